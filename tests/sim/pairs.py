@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final
 
 import pytest
@@ -29,11 +29,26 @@ NODES: Final = (0, 1, 2)
 PAGE_ROWS: Final = 3
 
 Step = Callable[[Client], Awaitable[object]]
+APPLY_TRIES: Final = 40
 
 
 async def healed(run: Run) -> None:
     run.cluster.network.heal()
     await asyncio.sleep(RECONNECT_SECONDS)
+
+
+async def roles_move(run: Run, told_by: Sequence[int], nodes: Sequence[int]) -> None:
+    """`nodes` are the cluster from now on: one of `told_by` says so, again and again if it must,
+    and then all can reach each other."""
+    for _ in range(APPLY_TRIES):
+        try:
+            await run.cluster.change_layout(run.random.choice(told_by), nodes)
+            break
+        except GarageLiteError:
+            await asyncio.sleep(0.5)
+    await asyncio.sleep(run.random.choice((1, 6)))
+    await healed(run)
+    await asyncio.sleep(run.random.choice((2, 12)))
 
 
 async def partly(run: Run, write: Step) -> None:
@@ -251,15 +266,7 @@ async def moves(run: Run) -> None:
             apart = run.random.choice(NODES + sides[1])
             if run.random.random() < 0.5:
                 run.cluster.isolate([apart])
-            for _ in range(40):
-                try:
-                    await run.cluster.change_layout(run.random.choice(sides[1 - turn]), sides[turn])
-                    break
-                except GarageLiteError:
-                    await asyncio.sleep(0.5)
-            await asyncio.sleep(run.random.choice((1, 6)))
-            await healed(run)
-            await asyncio.sleep(run.random.choice((2, 12)))
+            await roles_move(run, sides[1 - turn], sides[turn])
         over.set()
 
     await run.together(operate(), *(work(run.client(f"client {n}")) for n in range(2)))

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from garage_lite.core.errors import (
     BucketAlreadyExists,
-    GarageLiteError,
     NoSuchBucket,
     PreconditionFailed,
 )
@@ -24,7 +23,7 @@ from tests.sim.checkers import not_linearizable, stale_reads
 from tests.sim.clients import Client
 from tests.sim.cluster import SimNode
 from tests.sim.history import Kind, Operation
-from tests.sim.pairs import healed
+from tests.sim.pairs import roles_move
 from tests.sim.simulation import Run
 
 CLIENTS: Final = 3
@@ -32,7 +31,6 @@ KEYS: Final = ("key 0", "key 1")
 NAMES: Final = ("name-0", "name-1")
 CHANGES: Final = 2
 """Of the layout, in a run."""
-APPLY_TRIES: Final = 40
 
 
 class Founder(Client):
@@ -125,15 +123,7 @@ async def _change(run: Run) -> None:
     await asyncio.sleep(run.random.uniform(0, 2))
     if run.random.random() < 0.5:
         run.cluster.isolate(run.random.choice((chosen, chosen[:1], [run.random.choice(nodes)])))
-    for _ in range(APPLY_TRIES):
-        try:
-            await run.cluster.change_layout(run.random.choice(chosen), chosen)
-            break
-        except GarageLiteError:
-            await asyncio.sleep(0.5)
-    await asyncio.sleep(run.random.choice((1, 6)))
-    await healed(run)
-    await asyncio.sleep(run.random.choice((2, 12)))
+    await roles_move(run, chosen, chosen)
 
 
 async def look(run: Run) -> None:
