@@ -19,7 +19,8 @@ from tests.cluster.machines import Machine, machines
 
 ROOT = Path(__file__).resolve().parents[2]
 TREE = ("garage_lite", "packaging", "pyproject.toml", "README.md", "LICENSE")
-PYTHON = sys._base_executable  # type: ignore[attr-defined]
+PYTHON = Path(sys.base_prefix, "bin", "python3")
+"""As the README has it: not that of the environment in which the tests run."""
 READY_SECONDS_MAX = 60
 LAST_LINE = "Ctrl-C stops the node"
 
