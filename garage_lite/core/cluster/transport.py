@@ -121,6 +121,7 @@ class Link(asyncio.BufferedProtocol):
         self._to_seal: list[Buffer] = []
         self._sealing = False
         self._opening = False
+        self._peer_ended = False
         self._paused = False
         """The socket takes no more for now."""
         self._paused_at = 0.0
@@ -237,6 +238,9 @@ class Link(asyncio.BufferedProtocol):
 
     def _take(self, receiver: FrameReceiver) -> None:
         if not self._opening:
+            if not receiver.can_go_on:
+                self._after_opening(receiver)
+                return
             pool = _Ciphers.pool
             if pool is None or self._user is None or receiver.held < OFF_LOOP_BYTES:
                 self._deliver(receiver.open_ready())
@@ -265,8 +269,14 @@ class Link(asyncio.BufferedProtocol):
     def _after_opening(self, receiver: FrameReceiver) -> None:
         receiver.make_room()
         self._read(True)
-        if receiver.ended and self._transport is not None:
+        ended = receiver.ended or (self._peer_ended and not receiver.can_go_on)
+        if ended and self._transport is not None:
             self._transport.close()
+
+    def eof_received(self) -> bool:
+        """Whether the link stays for now: until all that has come is delivered."""
+        self._peer_ended = True
+        return self._opening
 
     def _read(self, on: bool) -> None:
         if self._transport is None or self._transport.is_closing():
@@ -327,7 +337,8 @@ class Link(asyncio.BufferedProtocol):
     def _sealed(self, sender: FrameSender, job: asyncio.Future[list[bytearray]]) -> None:
         if self._transport is None or self._transport.is_closing():
             return
-        self._transport.writelines(job.result())
+        for frame in job.result():
+            self._write(frame)
         if self._to_seal:
             self._start_sealing(sender)
         else:

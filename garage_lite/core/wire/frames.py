@@ -139,6 +139,15 @@ class FrameReceiver:
         """Bytes received and not yet opened."""
         return self._end - self._start
 
+    @property
+    def can_go_on(self) -> bool:
+        """Whether `open_ready` has something to do: the next header or body is whole."""
+        return self.held >= self._wanted
+
+    @property
+    def _wanted(self) -> int:
+        return self._length or (WIDE_HEADER_BYTES if self._wide else HEADER_BYTES)
+
     def room(self) -> memoryview:
         """Where the next bytes may be written; empty when frames must be opened first."""
         return memoryview(self._buffer)[self._end :]
@@ -150,10 +159,13 @@ class FrameReceiver:
     def make_room(self) -> None:
         """Move what is left to the front, in a bigger buffer if the next frame needs one. Not
         while a view of the room is in use."""
-        left = self._buffer[self._start : self._end]
         most = WIDE_RECEIVE_BYTES_MAX if self._wide else RECEIVE_BYTES_MAX
         crowded = self._end == len(self._buffer) or self._length > len(self._buffer)
-        if crowded and len(self._buffer) < most:
+        grows = crowded and len(self._buffer) < most
+        if not (grows or self._start):
+            return  # on a slow line a frame comes in hundreds of pieces
+        left = self._buffer[self._start : self._end]
+        if grows:
             self._buffer = bytearray(most)
         self._buffer[: len(left)] = left
         self._start, self._end = 0, len(left)
@@ -163,10 +175,7 @@ class FrameReceiver:
         or data after the goodbye; the receiver is of no use after that."""
         bodies: list[bytearray] = []
         end = self._end
-        while not self.ended:
-            header = WIDE_HEADER_BYTES if self._wide else HEADER_BYTES
-            if end - self._start < (self._length or header):
-                break
+        while not self.ended and end - self._start >= self._wanted:
             if not self._length:
                 self._take_header()
             elif body := self._open_body():

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -288,3 +290,48 @@ def test_an_address_that_cannot_be_had() -> None:
             listening_socket(TcpAddress("127.0.0.1", port))
     with pytest.raises(StartupError, match="does not have that address"):
         listening_socket(TcpAddress("192.0.2.1", 0))
+
+
+@pytest.fixture
+def threads() -> Iterator[None]:
+    """As on a machine with four cores, which every Raspberry Pi is."""
+    transport.cipher_in_threads(True)
+    yield
+    transport.cipher_in_threads(False)
+
+
+@pytest.mark.usefixtures("threads")
+async def test_half_a_frame_keeps_no_thread_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving() as server, asyncio.timeout(30):
+        link = (await server.dial()).link
+        here = await server.first.get()
+        assert link._sender is not None and here.link._receiver is not None
+        opening = Mock(wraps=here.link._receiver.open_ready)
+        monkeypatch.setattr(here.link._receiver, "open_ready", opening)
+        frame = link._sender.seal(bytes(60_000))
+        link._write(frame[:50_000])
+        await asyncio.sleep(0.3)
+        link._write(frame[50_000:])
+        assert await here.bodies.get() == bytes(60_000)
+        assert opening.call_count <= 3
+
+
+@pytest.mark.usefixtures("threads")
+async def test_what_a_thread_opens_while_the_peer_leaves_is_delivered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with serving() as server, asyncio.timeout(30):
+        link = (await server.dial()).link
+        here = await server.first.get()
+        assert here.link._receiver is not None
+        open_ready = here.link._receiver.open_ready
+
+        def slowly() -> list[bytearray]:
+            time.sleep(0.1)
+            return open_ready()
+
+        monkeypatch.setattr(here.link._receiver, "open_ready", slowly)
+        link.send(bytes(60_000))
+        link.close()
+        await here.link.closed
+        assert here.bodies.get_nowait() == bytes(60_000)
