@@ -46,5 +46,5 @@ async def test_a_reset_gives_a_code_that_opens(
     assert main(["reset-admin", "-d", str(tmp_path)]) == 0
     (code,) = re.findall(r"\w{4}-\w{4}$", capsys.readouterr().out.strip())
     assert running.is_claimed, "until somebody looks at the login page"
-    running.obey_reset()
+    await running.obey_reset()
     assert running.opens(code) and not running.is_claimed

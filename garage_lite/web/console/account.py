@@ -83,7 +83,6 @@ class Account:
             kept = self._read(CODE_NAME)
             code = normal(given or kept or "") or new_code(self._entropy)
             if code != kept:
-                make_durably(self._files, self.directory)
                 self._write(CODE_NAME, code)
         except OSError as error:
             raise DataDirError(f"can't keep the setup code in {self.directory}: {error}") from error
@@ -94,16 +93,17 @@ class Account:
         wanted = self.setup_code()
         return wanted is not None and hmac.compare_digest(normal(code).encode(), wanted.encode())
 
-    def obey_reset(self) -> None:
+    async def obey_reset(self) -> None:
         """If `garage-lite reset-admin` was run: forget password and sessions. Raises OSError."""
-        code = self._read(RESET_NAME)
-        if code is None:
-            return
-        self._password = None
-        self._sessions.end_all()
-        self._write(CODE_NAME, normal(code))
-        self._save()
-        self._files.remove(f"{self.directory}/{RESET_NAME}")
+        async with self._writing:
+            code = await asyncio.to_thread(self._read, RESET_NAME)
+            if code is None:
+                return
+            await asyncio.to_thread(self._write, CODE_NAME, normal(code))
+            self._password = None
+            self._sessions.end_all()
+            await self._save()
+            await asyncio.to_thread(self._files.remove, f"{self.directory}/{RESET_NAME}")
         log.warning("The console's password was reset; whoever has the setup code sets a new one")
 
     # --- the password
@@ -168,16 +168,16 @@ class Account:
 
     async def _store(self) -> None:
         async with self._writing:
-            await asyncio.to_thread(self._save)
+            await self._save()
 
-    def _save(self) -> None:
+    async def _save(self) -> None:
         kept = {"password": self._password, "sessions": self._sessions.as_json()}
-        make_durably(self._files, self.directory)
-        replace_whole(self._files, self.directory, ACCOUNT_NAME, json.dumps(kept).encode())
+        await asyncio.to_thread(self._write, ACCOUNT_NAME, json.dumps(kept))
 
     def _read(self, name: str) -> str | None:
         text = read_whole(self._files, f"{self.directory}/{name}", KIB)
         return None if text is None else text.decode("ascii", "replace").strip()
 
     def _write(self, name: str, text: str) -> None:
+        make_durably(self._files, self.directory)
         replace_whole(self._files, self.directory, name, f"{text}\n".encode())

@@ -11,7 +11,6 @@ POST   /api/password        {"old", "new"}: ends all sessions but makes a new on
 
 from __future__ import annotations
 
-import asyncio
 from html import escape
 from typing import Final
 
@@ -36,7 +35,7 @@ _YEAR_SECONDS: Final = 31_536_000
 
 
 async def show_login(visit: Visit) -> web.StreamResponse:
-    await asyncio.to_thread(visit.console.account.obey_reset)
+    await visit.console.account.obey_reset()
     if not visit.console.account.is_claimed:
         return see_other("/setup")
     if visit.session is not None:

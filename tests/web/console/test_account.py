@@ -68,10 +68,10 @@ async def test_a_reset_makes_the_next_one_set_a_password() -> None:
     await account.claim("a long password")
     cookie = await account.log_in("10.0.0.1", "Firefox")
     replace_whole(box.files, WHERE, "reset-admin", b"7KQ2-9MXV\n")
-    account.obey_reset()
+    await account.obey_reset()
     assert not account.is_claimed and account.session(cookie) is None
     assert account.opens("7kq29mxv")
-    account.obey_reset()
+    await account.obey_reset()
     assert await account.claim("yet another one")
 
 

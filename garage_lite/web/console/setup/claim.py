@@ -6,7 +6,6 @@ themselves; a script then puts it into its field.
 
 from __future__ import annotations
 
-import asyncio
 from html import escape
 from typing import Final
 
@@ -23,7 +22,7 @@ from garage_lite.web.console.setup.steps import steps
 
 
 async def show(visit: Visit) -> web.StreamResponse:
-    await asyncio.to_thread(visit.console.account.obey_reset)
+    await visit.console.account.obey_reset()
     if visit.console.account.is_claimed:
         return see_other("/" if visit.session is not None else "/login")
     return _form(visit)
