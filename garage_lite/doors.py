@@ -190,13 +190,13 @@ async def _certificates(
 async def _telling(mesh: Mesh, admin: AdminContext) -> AsyncIterator[Told]:
     """Tell peers what they show of this node, and whoever calls what this gives; a disk that hangs
     when it is asked holds nobody."""
-    told = await asyncio.to_thread(told_to_peers, admin)
+    told = await told_to_peers(admin)
 
     async def refresh() -> None:
         nonlocal told
         while True:
             await asyncio.sleep(TOLD_SECONDS)
-            told = await asyncio.to_thread(told_to_peers, admin)
+            told = await told_to_peers(admin)
 
     mesh.tell(FACT, lambda: told)
     task = asyncio.create_task(refresh())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -149,8 +150,9 @@ def _node_json(
     return shown
 
 
-def told_to_peers(context: AdminContext) -> dict[str, Any]:
+async def told_to_peers(context: AdminContext) -> dict[str, Any]:
     """What this node tells the others of itself: their `peer_json` reads it."""
+    partitions = await asyncio.to_thread(partitions_json, context)
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
@@ -158,7 +160,7 @@ def told_to_peers(context: AdminContext) -> dict[str, Any]:
         "resyncSecsLeft": context.resync.seconds_left,
         "empty": context.drain.empty,
         "recovering": context.is_recovering(),
-        **partitions_json(context),
+        **partitions,
     }
 
 

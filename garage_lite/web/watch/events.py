@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from typing import Any, Final
 
@@ -32,7 +31,7 @@ async def list_troubles(context: AdminContext, fields: Fields) -> Any:
     """What lasts now, with advice: what this node sees itself, and what others have noted."""
     fields.end()
     opened = still_open(EventLog(shared(context), context.facts.node.hex()).events())
-    seen = await asyncio.to_thread(observed, context)
+    seen = await observed(context)
     found = conditions(seen, set(opened), to_show=True)
     present = {condition.key: condition for condition in found}
     for key, event in opened.items():

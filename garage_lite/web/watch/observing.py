@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from statistics import median
 from typing import Final
 
@@ -20,8 +21,9 @@ ALERTS: Final = "alerts"
 NOT_THERE: Final = "its disk is not there"
 
 
-def observed(context: AdminContext) -> Observed:
-    """May wait for a disk: not for the event loop."""
+async def observed(context: AdminContext) -> Observed:
+    """Only the disks, which may hang, are asked in a thread: all else belongs to the event loop."""
+    disks = await asyncio.to_thread(_disks, context)
     history = context.layout.history
     up = context.up
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
@@ -43,7 +45,7 @@ def observed(context: AdminContext) -> Observed:
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
         nodes=nodes,
-        disks=tuple(_disks(context)),
+        disks=tuple(disks),
         metadata_failed=metadata.failed or None,
         metadata_damaged=next(iter(metadata.damage), None),
         skew_seconds=-median([0, *skews]) / 1e6,

@@ -29,7 +29,7 @@ async def create_kit(context: AdminContext, fields: Fields) -> Any:
     fields.end()
     if context.mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
-    kit = await asyncio.to_thread(_kit, context, context.mesh)
+    kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text))
     random = context.storage.tables.entropy.token
     phrase = new_phrase(random)
     name = name_of(context, context.facts.node) or context.facts.node.hex()[:16]
@@ -69,10 +69,9 @@ async def get_kits(context: AdminContext, fields: Fields) -> Any:
     return shown
 
 
-def _kit(context: AdminContext, mesh: Mesh) -> RecoveryKit:
+def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
     current = context.layout.history.current
     peers = [f"{peer.node.hex()}@{peer.address}" for peer in mesh.peers() if peer.address]
-    directories, _ = context.blocks.files.status()
     return RecoveryKit(
         made_s=context.now_ms() // 1000,
         hostname=context.facts.hostname,
@@ -86,8 +85,8 @@ def _kit(context: AdminContext, mesh: Mesh) -> RecoveryKit:
             [node.hex(), role.zone, role.capacity, list(role.tags)]
             for node, role in sorted(current.roles.items())
         ],
-        data_dirs=[directory.path for directory in directories],
-        config=context.config_text()[:CONFIG_CHARS_MAX],
+        data_dirs=[directory.path for directory in context.blocks.files.directories],
+        config=config[:CONFIG_CHARS_MAX],
     )
 
 

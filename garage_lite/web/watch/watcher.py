@@ -57,7 +57,7 @@ class Watcher:
         it is on the page all the same."""
         context = self._context
         events = self._log.events()
-        seen = await asyncio.to_thread(observed, context)
+        seen = await observed(context)
         found = conditions(seen, set(still_open(events)))
         new = news(found, events, context.now_ms(), seen)
         for event in new:

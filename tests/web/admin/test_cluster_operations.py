@@ -238,4 +238,4 @@ async def test_a_node_that_was_let_go(lone: Lone) -> None:
 
     assert "drained" not in await become(Role("a", None))
     assert (await become(None))["drained"] is True
-    assert told_to_peers(lone.context)["empty"] is True
+    assert (await told_to_peers(lone.context))["empty"] is True

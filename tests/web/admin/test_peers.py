@@ -32,7 +32,8 @@ async def test_connect_and_status(lone: Lone) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
         context.resync._due, context.resync._per_second = 600, 5.0
-        b.running.tell(FACT, lambda: told_to_peers(context))
+        told = await told_to_peers(context)
+        b.running.tell(FACT, lambda: told)
         results = await call(
             context, "ConnectClusterNodes", [str(b.peer), "what", f"{'00' * 32}@127.0.0.1:1"]
         )
@@ -69,7 +70,8 @@ async def test_a_peer_that_is_recovering_counts_for_no_quorum(
     async with nodes(2) as (a, b):
         context = beside(lone, a)
         there = replace(context, is_recovering=lambda: recovering)
-        b.running.tell(FACT, lambda: told_to_peers(there))
+        told = await told_to_peers(there)
+        b.running.tell(FACT, lambda: told)
         await a.running.connect_to(b.peer)
         role = {"id": b.id.hex(), "zone": "z", "capacity": 10**9, "tags": []}
         await call(context, "UpdateClusterLayout", {"roles": [role]})
@@ -174,7 +176,8 @@ async def test_answers_are_as_the_openapi_document_says(lone: Lone) -> None:
         invited = await _as_described(context, "InviteClusterNode", {"expiresInSecs": 60})
         await _as_described(context, "ListClusterInvitations")
         await _as_described(context, "RevokeClusterInvitation", {"id": invited["id"]})
-        b.running.tell(FACT, lambda: told_to_peers(context))
+        told = await told_to_peers(context)
+        b.running.tell(FACT, lambda: told)
         await _as_described(context, "AdmitClusterNode", {"id": b.id.hex()})
         await _as_described(context, "ConnectClusterNodes", [str(b.peer), "what"])
         status = await _as_described(context, "GetClusterStatus")
