@@ -156,6 +156,7 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
         self._form = form
         self._entries: list[str | _Event] = []
         self._due = False
+        self._missed = 0
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
@@ -197,8 +198,23 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
                 lines = [
                     entry if isinstance(entry, str) else self._line(entry) for entry in entries
                 ]
-                self.stream.write(self.terminator.join([*lines, ""]))
-                self.stream.flush()
+                self._write(lines)
+
+    def _write(self, lines: list[str]) -> None:
+        """A log that takes nothing (its disk is full, its reader has gone) is no failure of whoever
+        had something to say. What it missed is told when it takes lines again."""
+        told = []
+        if self._missed:
+            words = f"up to {self._missed} lines of this log could not be written"
+            fields = {"name": __name__, "levelname": "WARNING", "msg": words}
+            told.append(self.format(logging.makeLogRecord(fields)))
+        try:
+            self.stream.write(self.terminator.join([*told, *lines, ""]))
+            self.stream.flush()
+        except OSError:
+            self._missed += len(lines)
+        else:
+            self._missed = 0
 
     def _line(self, event: _Event) -> str:
         now_us, name, text, facts = event

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import io
 import json
 import logging
@@ -173,3 +174,21 @@ def test_a_gathering_handler_is_found_only_where_nobody_else_listens() -> None:
         assert gathering_handler() is None
     finally:
         root.handlers[:] = before
+
+
+def test_a_log_on_a_full_disk_fails_nobody_and_tells_what_it_missed() -> None:
+    class Disk(io.StringIO):
+        is_full = True
+
+        def write(self, text: str) -> int:
+            if self.is_full:
+                raise OSError(errno.ENOSPC, "No space left on device")
+            return super().write(text)
+
+    disk = Disk()
+    handler = GatheringHandler(disk, PlainFormat())
+    for word in ("one", "two", "three", "four"):
+        disk.is_full = word in ("one", "two")
+        handler.handle(logging.makeLogRecord({"name": "a", "levelno": WARNING, "msg": word}))
+    missed = "logs: up to 2 lines of this log could not be written"
+    assert disk.getvalue().splitlines() == [missed, "a: three", "a: four"]
