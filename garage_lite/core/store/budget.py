@@ -6,7 +6,8 @@ while he waits for his client: when others have waited for `patience_s`, streams
 reserved and have not filled, and after that the largest are asked to let go of what they hold
 (an upload stores a shorter block, a download drops the block and reads it again later). All
 memory is thus either on its way to the disk or can be taken back: there is no deadlock, whatever
-the number of streams.
+the number of streams. Streams that have not moved at all for that long (a paused video) let go as
+soon as anybody waits, all that is waited for at once.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 PATIENCE_S: Final = 0.5
@@ -37,7 +39,7 @@ class _Waiter(NamedTuple):
 class Hold:
     """What one stream has of the budget. Made by `Budget.hold`; to be closed."""
 
-    __slots__ = ("_budget", "let_go", "reserved", "since", "used")
+    __slots__ = ("_budget", "let_go", "moved_at", "reserved", "since", "used")
 
     def __init__(self, budget: Budget, let_go: Callable[[], None]) -> None:
         self._budget = budget
@@ -47,12 +49,18 @@ class Hold:
         self.used = 0
         self.since = 0.0
         """When it last began to reserve, on the loop's clock."""
+        self.moved_at = 0.0
+
+    def moves(self) -> None:
+        """Its client has sent or taken something, or has just got the chance to."""
+        self.moved_at = asyncio.get_running_loop().time()
 
     async def take(self, chunk: int, room: int) -> None:
         """Account for `chunk` more bytes; reserves up to `room` (the rest of the block) at once.
 
         Waits its turn when there is too little. More than the whole budget counts as all of it.
         """
+        self.moves()
         await self._budget.grant(self, chunk, max(chunk, room))
 
     def try_take(self, chunk: int) -> bool:
@@ -107,6 +115,11 @@ class Budget:
         self._holds.add(hold)
         return hold
 
+    @property
+    def holds(self) -> int:
+        """How many there are now."""
+        return len(self._holds)
+
     def forget(self, hold: Hold) -> None:
         self._holds.discard(hold)
 
@@ -131,6 +144,7 @@ class Budget:
         if self._timer is None:
             self._timer = loop.call_later(self._patience_s, self._lose_patience)
         self._serve()
+        self._take_from_still()
         try:
             await waiter.granted
         except asyncio.CancelledError:
@@ -149,8 +163,9 @@ class Budget:
         self._serve()
 
     def _reserve(self, hold: Hold, amount: int) -> None:
+        hold.moves()
         if not hold.reserved:
-            hold.since = asyncio.get_running_loop().time()
+            hold.since = hold.moved_at
         hold.reserved += amount
         self.free -= amount
 
@@ -202,11 +217,26 @@ class Budget:
                 return
             hold.let_go()
 
+    def _take_from_still(self) -> None:
+        """As much as all who wait need, from those who stand still, the largest first."""
+        before = asyncio.get_running_loop().time() - self._patience_s
+        still = {hold for hold in self._holds if hold.reserved and hold.moved_at <= before}
+        if still:
+            still -= {waiter.hold for waiter in self._waiters}
+        for hold in sorted(still, key=lambda hold: (-hold.used, hold.moved_at)):
+            needed = (waiter.amount(self.total, modest=False) for waiter in self._waiters)
+            if all(total <= self.free + self.leaving for total in accumulate(needed)):
+                return
+            hold.trim()
+            if self._waiters:
+                hold.let_go()
+
     def _lose_patience(self) -> None:
         """The first in the queue may have waited long enough: see who is slow."""
         loop = asyncio.get_running_loop()
         now = loop.time()
         self._timer = None
+        self._take_from_still()
         if self._waiters and now - self._waiters[0].since >= self._patience_s:
             self._serve([hold for hold in self._holds if now - hold.since >= self._patience_s])
         if self._waiters:

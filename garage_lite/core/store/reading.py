@@ -40,6 +40,9 @@ from garage_lite.core.store.writing import Storage
 
 PIECE_BYTES: Final = 256 * 1024
 """A client is given this much at a time; it is a copy, so that the block itself can go."""
+_PIECE_BYTES_MIN: Final = 32 * 1024
+_PIECES_BYTES: Final = 32 * PIECE_BYTES
+"""Shared among all blocks under way: a piece stays for as long as its client is slow."""
 _AHEAD: Final = 3
 """Blocks of one stream that are on their way or being sent: over a link of 200 ms two would not
 fill 50 Mbit/s."""
@@ -222,7 +225,8 @@ class _Fetch:
             if self._content is None:
                 await self._get()
             assert self._content is not None
-            piece = bytes(self._content[position : min(last, position + PIECE_BYTES)])
+            share = max(_PIECES_BYTES // self._storage.budget.holds, _PIECE_BYTES_MIN)
+            piece = bytes(self._content[position : min(last, position + min(share, PIECE_BYTES))])
             position += len(piece)
             if position == last:
                 self.close()
@@ -247,6 +251,10 @@ class _Fetch:
                 self._storage.pool, self._cipher.decrypt, content, self._span.offset
             )
         self._content = memoryview(content)
+        self.moves()
+
+    def moves(self) -> None:
+        self._hold.moves()
 
     def _let_go(self) -> None:
         if self._content is not None:
@@ -353,6 +361,7 @@ class ObjectStream:
         while True:
             if self._pieces is not None:
                 async for piece in self._pieces:
+                    self._fetches[0].moves()
                     return piece
                 self._fetches.popleft().close()
                 self._pieces = None

@@ -10,7 +10,7 @@ import pytest
 
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.budget import Budget
+from garage_lite.core.store.budget import Budget, Hold
 from garage_lite.core.store.reading import PIECE_BYTES
 from garage_lite.core.store.writing import StoreOptions
 from tests.core.store.world import BLOCK, Bytes, World, pattern
@@ -209,3 +209,22 @@ async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Pat
             await asyncio.gather(*puts)
         assert await w.get(b"9") == content
         assert w.budget.free == w.budget.total
+
+
+async def test_all_who_stand_still_make_way_at_once() -> None:
+    """Paused videos: one was asked four times a second, and everybody else waited behind them."""
+    budget = Budget(100, patience_s=60)
+
+    def viewer() -> Hold:
+        hold: Hold = budget.hold(lambda: hold.drop())
+        return hold
+
+    playing, *paused = [viewer() for _ in range(10)]
+    for hold in (playing, *paused):
+        await hold.take(10, 10)
+        hold.moved_at -= 61
+    playing.moves()
+    async with asyncio.timeout(5):
+        await asyncio.gather(*(viewer().take(10, 10) for _ in range(7)))
+    assert playing.used == 10
+    assert sum(hold.used for hold in paused) == 20, "no more is taken than is needed"
