@@ -41,6 +41,7 @@ from garage_lite.supervisor import Supervisor
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
+    allow_open_files,
     anonymous_bytes,
     give_back_free_memory,
     leave,
@@ -106,6 +107,7 @@ def advised(error: GarageLiteError) -> str:
 def tune() -> None:
     """What the interpreter's defaults make too slow or too big for a small board."""
     share_one_heap()
+    allow_open_files()
     # Hand over often, so that a busy background thread delays no request.
     sys.setswitchinterval(0.0005)
     gc.set_threshold(50_000, 20, 50)

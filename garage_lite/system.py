@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import resource
 import time
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 _STATM: Final = "/proc/self/statm"
 """proc(5): pages; the second field is what is resident, the third what of it are files'."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+_OPEN_FILES: Final = 65_536
 _MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
 """malloc.h of glibc: M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD."""
 
@@ -51,6 +53,15 @@ def offset_ms(at_ms: int) -> int:
 def usable_cores() -> int:
     """How many of the machine's cores this process may use."""
     return len(os.sched_getaffinity(0))
+
+
+def allow_open_files() -> None:
+    """As many as a node may need, or the system lets it have; a shell gives 1,024 unless asked."""
+    given, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if given < min(most, _OPEN_FILES):
+        # Where that is forbidden, ports take fewer connections.
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, _OPEN_FILES), most))
 
 
 def started_by() -> Supervisor:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import platform
+import resource
 
 import pytest
 
 from garage_lite import server
 from garage_lite.core.limits import MEMORY_KEPT
-from garage_lite.system import anonymous_bytes, give_back_free_memory
+from garage_lite.system import allow_open_files, anonymous_bytes, give_back_free_memory
 
 MIB = 1 << 20
 PIECE_BYTES = 64 * 1024
@@ -43,3 +44,13 @@ async def test_a_node_gives_back_once_there_is_much(monkeypatch: pytest.MonkeyPa
         used += 1
         async with asyncio.timeout(5):
             await given.wait()
+
+
+def test_more_files_may_be_open_than_a_shell_gives() -> None:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1000, before[1]))
+    try:
+        allow_open_files()
+        assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == min(before[1], 65_536)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)

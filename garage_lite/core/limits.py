@@ -39,6 +39,14 @@ FORM_FIELDS_MAX: Final = 200
 PRESIGN_SECONDS_MAX: Final = 604_800
 CLOCK_SKEW_SECONDS_MAX: Final = 900
 
+# --- HTTP
+CONNECTIONS_MAX: Final = 1024
+"""Of each of S3, websites and K2V. One that idles costs 5 KiB; one that carries a body has some
+100 KiB of it in hand, for which the budget below has room a hundred times."""
+DOCUMENT_FREE_BYTES: Final = 64 * KIB
+DOCUMENTS_BYTES_MAX: Final = 16 * MIB
+"""Of all XML and JSON bodies that are on their way in, beyond the first so many bytes of each."""
+
 # --- K2V
 K2V_KEY_BYTES_MAX: Final = 1024
 """Of a partition key or a sort key."""

@@ -12,11 +12,12 @@ import select
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import aiohttp
-from aiohttp import http_parser, web
+from aiohttp import http_parser
 
 from garage_lite.core.cluster.sockets import reason_of
 from garage_lite.core.errors import CannotListen, ConfigError, StartupError
@@ -25,9 +26,10 @@ from garage_lite.core.metrics import Requests
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
 from garage_lite.supervisor import HANDED_OVER
+from garage_lite.web.connections import BoundedServer
 from garage_lite.web.fast_path import HttpServer
 from garage_lite.web.middleware import Endpoint, Service
-from garage_lite.web.tls import HANDSHAKE_SECONDS, Certificate
+from garage_lite.web.tls import Certificate
 from garage_lite.web.traced import TracedService
 
 KEEPALIVE_SECONDS: Final = 120
@@ -35,7 +37,10 @@ LINGER_SECONDS: Final = 5
 """How long the rest of a refused body is read, so that the client gets to see the answer."""
 HEADERS_MAX: Final = 100
 BACKLOG: Final = 512
-READ_BUFFER_BYTES: Final = 64 * KIB
+ACCEPTS_A_TURN: Final = 64
+"""Each takes a file some turns of the loop before a full port can end another one for it."""
+READ_BUFFER_BYTES: Final = 16 * KIB
+"""A body is received until twice as much waits to be read."""
 _AIOHTTP: Final = (3, 14)
 QUIET_TURNS: Final = 4
 """Of the loop, in which nobody new has come: then those before are among the connections."""
@@ -160,13 +165,14 @@ async def open_door(
 
 
 async def listen(
-    web_server: web.Server, address: str, certificate: Certificate | None = None
+    web_server: BoundedServer, address: str, certificate: Certificate | None = None
 ) -> asyncio.Server:
     """On `host:port`, a socket's path, or a port that this process was given. Raises ConfigError,
     CannotListen."""
     loop = asyncio.get_running_loop()
-    context = None if certificate is None else certificate.context
-    seconds = None if certificate is None else HANDSHAKE_SECONDS
+    protocol: Callable[[], asyncio.BaseProtocol] = web_server
+    if certificate is not None:
+        protocol = partial(web_server.behind_tls, certificate)
     place: dict[str, Any] = {}
     if address.startswith(HANDED_OVER):
         place["sock"] = socket.socket(fileno=int(address.removeprefix(HANDED_OVER)))
@@ -175,12 +181,13 @@ async def listen(
         place["host"] = None if host == "::" else host
     try:
         if address.startswith("/"):
-            return await loop.create_unix_server(
-                web_server, address, backlog=BACKLOG, ssl=context, ssl_handshake_timeout=seconds
-            )
-        return await loop.create_server(
-            web_server, **place, backlog=BACKLOG, ssl=context, ssl_handshake_timeout=seconds
-        )
+            listener = await loop.create_unix_server(protocol, address, backlog=ACCEPTS_A_TURN)
+        else:
+            listener = await loop.create_server(protocol, **place, backlog=ACCEPTS_A_TURN)
+        for listened in listener.sockets:  # asyncio has one number for both
+            with listened.dup() as same:
+                same.listen(BACKLOG)
+        return listener
     except OSError as error:
         raise CannotListen(f"can't listen on {address}: {reason_of(error)}") from error
 

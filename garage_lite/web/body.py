@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
-from garage_lite.core.errors import BodyTooLarge, IncompleteBody
-from garage_lite.core.limits import PUT_BYTES_MAX
+from garage_lite.core.errors import BodyTooLarge, IncompleteBody, TooBusy
+from garage_lite.core.limits import DOCUMENT_FREE_BYTES, DOCUMENTS_BYTES_MAX, PUT_BYTES_MAX
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.store.digests import MD5, Digests
 from garage_lite.web.s3.aws_chunked import Decoder
@@ -21,6 +21,9 @@ from garage_lite.web.s3.integrity import Announcement
 
 SILENCE_SECONDS_MAX: Final = 30
 """A client that sends nothing for so long is told RequestTimeout (AWS: 20 s)."""
+
+_documents: Final[dict[RequestBody, int]] = {}
+"""The big bodies that this process is reading whole, and what each counts for."""
 
 
 class Stream(Protocol):
@@ -87,14 +90,22 @@ class RequestBody:
         return self.announced.check(digests, trailers)
 
     async def read_all(self, size_max: int) -> bytes:
-        """The whole content of a small body, checked. Raises BodyTooLarge beyond `size_max`."""
+        """The whole content of a small body, checked. Raises BodyTooLarge beyond `size_max`;
+        TooBusy where many big ones come at once, for to wait would be to wait for their clients."""
         digests = Digests({MD5, *self.digests})
         parts = []
-        while data := await self.read():
-            parts.append(data)
-            digests.update([data])
-            if digests.size > size_max:
-                raise BodyTooLarge
+        try:
+            while data := await self.read():
+                parts.append(data)
+                digests.update([data])
+                if digests.size > size_max:
+                    raise BodyTooLarge
+                if digests.size > DOCUMENT_FREE_BYTES:
+                    _documents[self] = digests.size - DOCUMENT_FREE_BYTES
+                    if sum(_documents.values()) > DOCUMENTS_BYTES_MAX:
+                        raise TooBusy
+        finally:
+            _documents.pop(self, None)
         self.finish(digests.size, digests.results())
         return b"".join(parts)
 

@@ -7,7 +7,7 @@ Both ways end in the same `Endpoint.serve`, so they can't differ in meaning.
 
 This relies on names that aiohttp does not promise (`_waiter`, `_messages`, `_parser`,
 `_process_keepalive`, `_current_request`, `_reading_paused`, `_buffer_paused`,
-`_pause_transport_reading`, `_lingering_time`), nor asyncio (`max_size`);
+`_pause_transport_reading`), nor asyncio (`max_size`);
 tests/web/test_aiohttp_contract.py pins what is expected of them.
 """
 
@@ -17,30 +17,33 @@ import asyncio
 from asyncio import selector_events
 from typing import Any, Final
 
-from aiohttp import web
 from aiohttp.http_parser import RawRequestMessage
 from aiohttp.web_protocol import RequestHandler
 
-from garage_lite.core.errors import BadContent, IncompleteBody
-from garage_lite.core.limits import MIB
+from garage_lite.core.errors import BadContent, HeadersTooLarge
+from garage_lite.core.limits import CONNECTIONS_MAX, KIB, MIB
+from garage_lite.web.connections import BoundedConnection, BoundedServer
 from garage_lite.web.exchange import NO_REQUEST_ID, Answered, Exchange
 from garage_lite.web.middleware import Endpoint
 from garage_lite.web.reply import head_of
 
 BODY_RECEIVE_BYTES_MAX: Final = MIB
 """Taken of one body at a time."""
+BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
+_CROWD: Final = 2
+"""Receives get smaller than usual where all together would be so many times the following."""
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
-"""The same of all together, where that is more than the usual size for each."""
+"""Taken of all bodies together, where that is more than the usual size for each."""
 HEADER_SECONDS_MAX: Final = 20
 """From the first byte of a request to the end of its headers."""
 
 
-class HttpConnection(RequestHandler):
+class HttpConnection(BoundedConnection):
     """One connection."""
 
     __slots__ = ("_direct", "_endpoint", "_full", "_header_timer", "_held")
 
-    def __init__(self, manager: web.Server, endpoint: Endpoint, **settings: Any) -> None:
+    def __init__(self, manager: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
         super().__init__(manager, **settings)
         self._endpoint = endpoint
         self._direct: asyncio.Task[None] | None = None
@@ -50,16 +53,11 @@ class HttpConnection(RequestHandler):
         self._full = False
         """Whether a body's buffer was full when last looked at."""
 
-    @property
-    def is_idle(self) -> bool:
-        """Whether it waits for a request."""
-        return self._waiter is not None
-
     def data_received(self, data: bytes) -> None:
         waiter = self._waiter
         if waiter is None or waiter.done() or self._messages:
-            self._receive_at_once()
             super().data_received(data)
+            self._receive_at_once()
             return
         # Hide the waiter, so that aiohttp queues what it parses and wakes nobody.
         self._waiter = None
@@ -83,16 +81,21 @@ class HttpConnection(RequestHandler):
             self._messages.popleft()
             self._serve_directly(Exchange(message, payload, self))
         elif self._waiter is not None:
+            self._receive_at_once()
             self._waiter.set_result(None)
 
     def _receive_at_once(self) -> None:
-        """A body is coming: where few requests are served, take more of it at a time.
+        """Where few requests are served, take more of a body at a time, and less among many.
 
         asyncio allocates that much before it knows how much has come; but each receive costs the
         same work whatever its size, a tenth of all that a big upload costs at 64 KiB.
         """
         transport: Any = self.transport
-        transport.max_size = max(_usual_size(), min(self._share, BODY_RECEIVE_BYTES_MAX))
+        if transport is not None:
+            # Never much of what follows the body: that is parsed before it can be refused.
+            most = max(_usual_size(), min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX))
+            least = min(_usual_size(), max(_CROWD * self._share, BODY_RECEIVE_BYTES_MIN))
+            transport.max_size = max(least, min(self._share, most))
 
     @property
     def _share(self) -> int:
@@ -116,10 +119,7 @@ class HttpConnection(RequestHandler):
     @property
     def _is_amid_body(self) -> bool:
         """Whether all that has come belongs to a body of known length, and more will."""
-        request: Any = self._current_request
-        if request is None or request.message.chunked:
-            return False
-        return bool(request.payload.total_bytes < int(request.headers.get("Content-Length", 0)))
+        return self.body_bytes_left > 0 and not self._messages
 
     def _serve_directly(self, exchange: Exchange) -> None:
         assert self._parser is not None and self._manager is not None
@@ -174,8 +174,7 @@ class HttpConnection(RequestHandler):
         """Who ended amid a body is told so; anybody else has gone."""
         request: Any = self._current_request
         if request is not None and not request.payload.is_eof():
-            self._lingering_time = 0.0
-            request.payload.set_exception(IncompleteBody())
+            self.break_off(request.payload)
         elif self.transport is not None:
             self.transport.close()
 
@@ -201,7 +200,9 @@ class HttpConnection(RequestHandler):
         message: str | None = None,
     ) -> Any:
         """What could not even be parsed is told so, and the connection ends."""
-        error = BadContent("An error occurred when parsing the HTTP request.")
+        error: Exception = BadContent("An error occurred when parsing the HTTP request.")
+        if self.head_is_too_large:
+            error = HeadersTooLarge()
         reply = self._endpoint.service.refusal(error, request)
         common = self._endpoint.service.common_headers(NO_REQUEST_ID)
         head = head_of(reply, keep_alive=False, common=common)
@@ -216,15 +217,16 @@ def _usual_size() -> int:
     return usual
 
 
-class HttpServer(web.Server):
+class HttpServer(BoundedServer):
     """aiohttp's low-level server, making our connections."""
 
     def __init__(self, endpoint: Endpoint, **settings: Any) -> None:
         self._endpoint = endpoint
         self._settings = settings
         super().__init__(
-            endpoint.serve,  # type: ignore[arg-type]
-            request_factory=Exchange,  # type: ignore[arg-type]
+            endpoint.serve,
+            CONNECTIONS_MAX,
+            request_factory=Exchange,
             handler_cancellation=True,
         )
 

@@ -83,6 +83,7 @@ async def send(
         raise ConnectionResetError("the client has gone")
     if not with_body or reply.status in _NO_BODY:
         transport.write(head)
+        await drain(connection)
         return 0
     if reply.stream is None:
         if len(reply.body) < _JOIN_BYTES_MAX:
@@ -130,4 +131,6 @@ async def drain(connection: Connection) -> None:
         async with asyncio.timeout(STALL_SECONDS_MAX):
             await connection._drain_helper()
     except TimeoutError as error:
+        if connection.transport is not None:  # a close would wait for him, too
+            connection.transport.abort()
         raise ConnectionResetError("the client takes nothing in") from error

@@ -22,6 +22,7 @@ from garage_lite.core.errors import CannotListen, ConfigError, StartupError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.store.writing import StoreOptions
 from garage_lite.web import app, fast_path
+from garage_lite.web.connections import BoundedServer
 from garage_lite.web.exchange import Answered, Exchange
 from garage_lite.web.middleware import Endpoint
 from garage_lite.web.reply import Reply, send
@@ -374,7 +375,7 @@ async def test_a_taken_address_is_told_in_plain_words() -> None:
         place = f"127.0.0.1:{taken.getsockname()[1]}"
         for address, why in ((place, "already in use"), ("192.0.2.1:80", "does not have")):
             with pytest.raises(CannotListen, match=f"can't listen on {address}: .*{why}"):
-                await app.listen(web.Server(nobody), address)
+                await app.listen(BoundedServer(nobody, 1), address)
 
 
 async def test_stopping_has_a_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -422,12 +423,18 @@ def test_only_the_parser_that_was_checked_is_used(monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.parametrize(
     ("together", "taken"),
-    [(0, None), (300 * KIB, 300 * KIB), (9 * MIB, fast_path.BODY_RECEIVE_BYTES_MAX)],
+    [
+        (0, fast_path.BODY_RECEIVE_BYTES_MIN),
+        (100 * KIB, None),
+        (300 * KIB, 300 * KIB),
+        (9 * MIB, fast_path.BODY_RECEIVE_BYTES_MAX),
+    ],
 )
 async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     w: S3World, monkeypatch: pytest.MonkeyPatch, together: int, taken: int | None
 ) -> None:
     sizes = []
+    w.storage.options = StoreOptions()
 
     class Noted(fast_path.HttpConnection):
         def data_received(self, data: bytes) -> None:
@@ -440,11 +447,11 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     usual = selector_events._SelectorTransport.max_size // 2  # type: ignore[attr-defined]
     monkeypatch.setattr(selector_events._SelectorTransport, "max_size", usual)  # type: ignore[attr-defined]
     wire = await w.wire()
-    await wire.send(signed(w, "PUT", "/bucket/k", bytes(usual * 4)))
+    await wire.send(signed(w, "PUT", "/bucket/k", bytes(2 * MIB)))
     assert (await wire.answer("PUT")).status == 200
     wire.close()
-    assert sizes[0] == usual
-    assert sizes[-1] == (taken or usual)
+    assert max(sizes) == (taken or usual)
+    assert sizes[-1] <= usual, "what follows the body is not taken in big pieces"
 
 
 @pytest.mark.parametrize("chunked", [False, True])

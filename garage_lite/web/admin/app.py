@@ -18,6 +18,7 @@ from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
 from garage_lite.web.admin.context import AdminContext
 from garage_lite.web.admin.endpoint import COMMON, AdminEndpoint
 from garage_lite.web.app import check_aiohttp, listen
+from garage_lite.web.connections import BoundedConnection, BoundedServer
 from garage_lite.web.tls import Certificate
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
@@ -33,21 +34,18 @@ UNIX_SOCKET_MODE: Final = 0o220
 """Garage's: whoever may write to the socket may connect."""
 
 
-class _Connection(RequestHandler):
+class _Connection(BoundedConnection):
     """One connection, that ends when it sends no whole request in time."""
 
-    __slots__ = ("_deadline", "_server")
+    __slots__ = ("_deadline",)
 
-    def __init__(self, manager: web.Server, **settings: Any) -> None:
+    def __init__(self, manager: BoundedServer, **settings: Any) -> None:
         super().__init__(manager, **settings)
-        self._server = manager
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self.expect_request(HEADER_SECONDS_MAX)
-        if len(self._server.connections) > CONNECTIONS_MAX:
-            self.force_close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self.request_arrived()
@@ -78,7 +76,7 @@ class _Connection(RequestHandler):
             self._deadline = None
 
 
-class _WebServer(web.Server):
+class _WebServer(BoundedServer):
     """aiohttp's low-level server, making our connections."""
 
     def __call__(self) -> RequestHandler:
@@ -139,7 +137,7 @@ async def open_port(
     `certificate`, for TLS alone. Raises StartupError.
     """
     check_aiohttp()
-    web_server = _WebServer(_timed(answer))
+    web_server = _WebServer(_timed(answer), CONNECTIONS_MAX)
     listener = await listen(web_server, address, certificate)
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)

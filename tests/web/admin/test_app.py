@@ -224,11 +224,21 @@ async def test_what_is_no_http_is_refused_and_fills_no_log(
 
 
 async def test_too_many_connections_are_turned_away(
-    port: Port, monkeypatch: pytest.MonkeyPatch
+    lone: Lone, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(app, "CONNECTIONS_MAX", 0)
+    full = await app.serve_admin(lone.context, "127.0.0.1:0")
+    reader, writer = await asyncio.open_connection("127.0.0.1", full.port)
     async with asyncio.timeout(5):
-        assert await port.raw(b"") == b""
+        assert await reader.read() == b""
+    writer.close()
+    await full.stop()
+
+
+async def test_headers_without_end_are_refused_before_it(port: Port) -> None:
+    lines = b"".join(b"h%d: %s\r\n" % (number, b"a" * 4000) for number in range(10))
+    async with asyncio.timeout(5):
+        assert b" 400 " in await port.raw(b"GET / HTTP/1.1\r\n" + lines)
 
 
 async def test_preflight(port: Port) -> None:
