@@ -81,6 +81,7 @@ class Tables:
         self.clock = clock
         self.entropy = entropy
         self._replica = replica
+        self.barrier = replica.barrier
         self._layout = layout
         self._cluster = cluster
         self._here = cluster.node
@@ -282,8 +283,14 @@ class Tables:
         return None if value == b"" and table in EMPTY_IS_REMOVED else value
 
     async def get_latest(self, key: bytes) -> bytes | None:
-        """As `get`, to decide a write on: on a node alone also what is not yet durable."""
-        return self._replica.latest.get(key) if self.alone else await self.get(key)
+        """As `get`, to decide a write on: on a node alone what is on its way to the disk, once
+        it is there."""
+        if not self.alone:
+            return await self.get(key)
+        value = self._replica.latest.get(key)
+        if value != self._replica.durable.get(key):
+            await self.barrier()
+        return value
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
         """The rows whose key without its table's suffix is `prefix`, ascending; meant for few."""

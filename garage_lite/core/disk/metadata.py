@@ -74,7 +74,7 @@ class MetadataStore:
         self._writing = Overlay(options.suffix_bytes)
         self._waiting: list[Waiting] = []
         self._waiting_bytes = 0
-        self._busy = False
+        self.busy = False  # whether records are on their way to the log
         self._failed = ""
         self._closed = False
         self._room: list[asyncio.Future[None]] = []
@@ -269,8 +269,8 @@ class MetadataStore:
         future: asyncio.Future[None] = self._loop.create_future()
         self._waiting.append(Waiting(payload, kind, rows, drops, future, then))
         self._waiting_bytes += len(payload) + HEADER_BYTES
-        if not self._busy:
-            self._busy = True
+        if not self.busy:
+            self.busy = True
             self._loop.call_soon(self._start_writing)
         return future
 
@@ -324,8 +324,8 @@ class MetadataStore:
         self._memory.active.update(self._writing.rows, size)
         self._writing = Overlay(self._options.suffix_bytes)
         self._waiting_bytes -= sum([len(w.payload) + HEADER_BYTES for w in batch])
-        self._busy = bool(self._waiting)
-        if self._busy:
+        self.busy = bool(self._waiting)
+        if self.busy:
             self._start_writing()
         for waiting in batch:
             waiting.end()
@@ -345,9 +345,9 @@ class MetadataStore:
     def _stop_writing(self, why: str, batch: Sequence[Waiting] = ()) -> None:
         """Refuse writes from now on; reads go on."""
         self._failed = why
-        if batch or not self._busy:
+        if batch or not self.busy:
             self._writing = Overlay(self._options.suffix_bytes)
-            self._busy = False
+            self.busy = False
             self._refuse(list(batch), StorageFailed(why))
         self._wake()
 
@@ -484,7 +484,7 @@ class MetadataStore:
         if self._closed:
             return
         self._closed = True
-        while self._busy:
+        while self.busy:
             future: asyncio.Future[None] = self._loop.create_future()
             self._room.append(future)
             await future

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from garage_lite.core.disk.metadata import MetadataStore
+from garage_lite.core.errors import CallerError
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.counts import TableCounts
@@ -79,16 +80,28 @@ class Replica:
         """
         await self._store.room()
         if guard is not None:
-            guard()
+            try:
+                guard()
+            except CallerError:
+                await self.barrier()
+                raise
+            if not changes:
+                await self.barrier()
         rows = plan_changes(changes, self.latest, now_ms, alone=alone, decided=decided)
         if not rows:
             if any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes):
                 # Somebody else has written the same, and it is still on its way to the disk.
-                await self._store.commit(())
+                await self.barrier()
             return
         # What is on its way to the log can't be called back: whoever listens hears of it even when
         # the caller goes away meanwhile.
         await self._store.commit(rows, reserve=deletes_only, then=partial(self._tell, rows))
+
+    async def barrier(self) -> None:
+        """All that `latest` shows now is durable on return: for who answers by what he saw there
+        and writes nothing himself. Raises as `apply`."""
+        if self._store.busy:
+            await self._store.commit((), reserve=True)
 
     def _tell(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         self.counts.changed(rows)

@@ -129,6 +129,7 @@ class _Deletion:
                 if update is not None:
                     changes.append(update)
             if not changes:
+                await self._tables.barrier()
                 return results
 
             def check(judged: dict[bytes, Rows] = judged, view: View = view) -> None:
