@@ -132,12 +132,16 @@ def _object_changed(plan: Plan, history: History, changed: Sequence[bytes]) -> N
         if version is not None and key not in history.versions:
             plan.rows.update(met_by_ballot(plan.get, history.prefix, key, version))
             changes[key] = _with_its_data(plan, key, version)
-    if not history.versions and len(changes) == 1:
-        ((key, first),) = changes.items()
-        if first is not None and not (first.removed or first.void):
-            # The first version of a key takes nothing away.
-            plan.count(bucket, Counters(objects=int(first.has_data), total_bytes=first.size))
-            if first.is_tombstone:
+    if len(changes) == 1:
+        ((key, new),) = changes.items()
+        if new is not None and history.leaves_only(new, sure=plan.alone):
+            objects, size = int(_has_object([new])), new.size
+            for row, old in history.versions.items():
+                _drop_data(plan, bucket, old, row)
+                plan.rows[row] = None
+                objects, size = objects - _has_object([old]), size - old.size
+            plan.count(bucket, Counters(objects, size))
+            if new.is_tombstone:
                 plan.forget_later(key)
             return
     _read_what_depends(history, changes)
@@ -301,12 +305,9 @@ def _forget_later(
 
 
 def _bury(plan: Plan, history: History, before: set[bytes], after: set[bytes]) -> None:
-    for stale in history.stale:
-        plan.rows[stale] = None
-    for key in before - after:
-        plan.rows[rowkeys.buried_row(key)] = None
-    for key in after - before:
-        plan.rows[rowkeys.buried_row(key)] = b"\x01"
+    plan.rows.update(dict.fromkeys(history.stale))
+    plan.rows.update({rowkeys.buried_row(key): None for key in before - after})
+    plan.rows.update({rowkeys.buried_row(key): b"\x01" for key in after - before})
 
 
 def _drop_data(plan: Plan, bucket: BucketId, version: ObjectVersion, key: bytes) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from operator import add
 from typing import Final
 
 from garage_lite.core.ids import BucketId
@@ -59,13 +60,13 @@ class Plan:
     def count(self, bucket: BucketId, change: Counters) -> None:
         before = self.counters.get(bucket)
         if before is not None:
-            change = Counters(*map(sum, zip(before, change, strict=True)))
+            change = Counters(*map(add, before, change))
         self.counters[bucket] = change
 
     def cascade(self, bucket: BucketId, removed: bytes, kind: bytes, cause: bytes) -> None:
+        """`cause`: key of the row that went, or whose state says that the thing goes."""
         if self.alone and kind == CascadeKind.FENCE:
             return
-        """`cause`: key of the row that went, or whose state says that the thing goes."""
         due_us = 0
         if not self.alone:
             data = kind in (CascadeKind.DATA, CascadeKind.PARTS)
