@@ -41,8 +41,8 @@ CLOCK_SKEW_SECONDS_MAX: Final = 900
 
 # --- HTTP
 CONNECTIONS_MAX: Final = 1024
-"""Of each of S3, websites and K2V. One that idles costs 5 KiB; one that carries a body has some
-100 KiB of it in hand, for which the budget below has room a hundred times."""
+"""Of each of S3, websites and K2V. One that idles costs 5 KiB; one that carries a body has up to
+200 KiB of it in hand: beyond a hundred of those a node may exceed the budget below."""
 DOCUMENT_FREE_BYTES: Final = 64 * KIB
 DOCUMENTS_BYTES_MAX: Final = 16 * MIB
 """Of all XML and JSON bodies that are on their way in, beyond the first so many bytes of each."""

@@ -28,6 +28,7 @@ from tests.bench.cluster_trouble import frozen, rebalance
 from tests.bench.link_proxy import LinkProxy
 from tests.bench.report import Processes, Report
 from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.wire import Request, drive, request
 from tests.cluster.load import client_of
 from tests.cluster.processes import ProcessCluster
 from tests.sigv4 import Client, Reply
@@ -95,6 +96,7 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
         return lambda: [call("POST", key, f"uploadId={upload}", document.encode())]
 
     def deleting(number: int) -> Callable[[], list[Reply]]:
+        fill(client, [f"many/{number}/{n}" for n in range(1000)], small)
         keys = "".join(f"<Object><Key>many/{number}/{n}</Key></Object>" for n in range(1000))
         document = f"<Delete><Quiet>true</Quiet>{keys}</Delete>".encode()
         digest = hashlib.sha256(document).digest()
@@ -113,10 +115,19 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
         "PUT If-None-Match": fresh(
             lambda key: client.call("PUT", BUCKET, key, "", small, {"if-none-match": "*"})
         ),
-        "PUT 100 KB": fresh(lambda key: call("PUT", key, body=medium)),
+        "PUT 100 KB": fresh(lambda key: call("PUT", key, body=key.encode() + medium)),
         "complete multipart": completing,
         "DELETE 1000 keys": deleting,
     }
+
+
+def fill(client: Client, keys: list[str], body: bytes) -> None:
+    """Store many objects, a hundred at a time."""
+    paths = [f"/{BUCKET}/{key}" for key in keys]
+    heads = [request("PUT", path, client.signer.sign("PUT", path), body) for path in paths]
+    address = (client.connection.host, client.connection.port)
+    drive(address, 100, [Request(head, body, "") for head in heads])
+    time.sleep(1)  # until the third node has them
 
 
 def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> None:
