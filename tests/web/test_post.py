@@ -46,6 +46,7 @@ async def send(
 
 @pytest.mark.parametrize("size", [0, 1, 3000, 200_000, 3_000_000])
 async def test_a_form_is_stored(w: S3World, size: int) -> None:
+    w.storage.options = replace(w.options, block_bytes=max(w.options.block_bytes, size // 100))
     content = (b"\r\n--" + BOUNDARY.encode()[:-1] + b"x") * (size // 30) + b"x" * (size % 30)
     fields = {"Content-Type": "text/plain", "x-amz-meta-colour": "grün", "x-ignore-me": "1"}
     conditions = [["starts-with", "$Content-Type", "text/"], {"x-amz-meta-colour": "grün"}]
