@@ -162,3 +162,16 @@ def test_a_completion_goes_by_the_versioning_of_now_whatever_its_node_knew() -> 
             assert isinstance(again, CompleteResult)
 
     at_each_moment(test)
+
+
+@pytest.mark.parametrize("by", [0, 1])
+def test_a_part_sent_again_counts_although_its_node_s_clock_is_behind(by: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        upload = await begun(cluster)
+        cluster.nodes[2].clock.skew_us = 20_000_000
+        await part(cluster, 2, upload, 1, FIRST)
+        again = await part(cluster, by, upload, 1, SECOND)
+        assert isinstance(await complete(cluster, 0, upload, again), CompleteResult)
+        assert await get(cluster, 1) == SECOND
+
+    run_on(test)

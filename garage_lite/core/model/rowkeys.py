@@ -255,8 +255,12 @@ def parts_prefix(bucket: BucketId, upload: VersionId) -> bytes:
     return in_bucket(Table.PART, bucket) + upload
 
 
+def part_number_prefix(bucket: BucketId, upload: VersionId, number: int) -> bytes:
+    return parts_prefix(bucket, upload) + number.to_bytes(2, "big")
+
+
 def part_row(bucket: BucketId, upload: VersionId, number: int, stamp: Stamp) -> bytes:
-    return parts_prefix(bucket, upload) + number.to_bytes(2, "big") + _stamp_bytes(stamp)
+    return part_number_prefix(bucket, upload, number) + _stamp_bytes(stamp)
 
 
 def part_number_of(row_key: bytes) -> int:

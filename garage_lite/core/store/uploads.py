@@ -25,7 +25,15 @@ from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.metalog.cache import ByteCache
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, part_row, upload_row
+from garage_lite.core.model.rowkeys import (
+    Stamp,
+    after_prefix,
+    object_prefix,
+    part_number_prefix,
+    part_row,
+    stamp_of,
+    upload_row,
+)
 from garage_lite.core.model.uploads import Part, Upload, UploadState
 from garage_lite.core.store.body import Body
 from garage_lite.core.store.closing import end_abandoned
@@ -182,17 +190,30 @@ class Uploads:
 
     @contextlib.asynccontextmanager
     async def _found(
-        self, bucket: BucketId, key: bytes, upload_id: VersionId
-    ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload]]]:
-        """The upload, and a look whether it is open: where this node knows the upload,
-        that goes on beside what is done with it. Raises NoSuchUpload."""
+        self, request: PartRequest
+    ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload], asyncio.Task[int]]]:
+        """The upload, a look whether it is open, and one for `_newest_clock`: where this node knows
+        the upload, they go on beside what is done with it. Raises NoSuchUpload."""
+        bucket, key, upload_id = request.bucket.id, request.key, request.upload_id
+        above = asyncio.create_task(self._newest_clock(bucket, upload_id, request.number))
         looking = asyncio.create_task(self.find(bucket, key, upload_id))
         try:
             known = self._known.get(upload_row(bucket, key, upload_id))
-            yield known or await looking, looking
+            yield known or await looking, looking, above
         finally:
             looking.cancel()
-            await asyncio.gather(looking, return_exceptions=True)
+            above.cancel()
+            await asyncio.gather(looking, above, return_exceptions=True)
+
+    async def _newest_clock(self, bucket: BucketId, upload_id: VersionId, number: int) -> int:
+        """Of the part of this number that a quorum has now, or 0: the node that took it may have a
+        clock that is ahead of this one's."""
+        if not self._tables.alone:
+            prefix = part_number_prefix(bucket, upload_id, number)
+            async for keys, _ in self._tables.scan(prefix, after_prefix(prefix)):
+                if keys:
+                    return stamp_of(keys[0]).clock
+        return 0
 
     async def put_part(self, request: PartRequest) -> Part:
         """Store a part, in place of one with the same number; durable on return.
@@ -200,12 +221,15 @@ class Uploads:
         Raises NoSuchUpload, also where the upload ended meanwhile, and as
         `Objects.put`: then nothing of this part is left behind.
         """
-        found = self._found(request.bucket.id, request.key, request.upload_id)
-        async with found as (upload, looking):
-            return await self._put_part(request, upload, looking)
+        async with self._found(request) as (upload, looking, above):
+            return await self._put_part(request, upload, looking, above)
 
     async def _put_part(
-        self, request: PartRequest, upload: Upload, looking: asyncio.Task[Upload]
+        self,
+        request: PartRequest,
+        upload: Upload,
+        looking: asyncio.Task[Upload],
+        above: asyncio.Task[int],
     ) -> Part:
         bucket, upload_id = request.bucket.id, request.upload_id
         data = DataId(self._tables.entropy.token(VERSION_ID_BYTES))
@@ -230,7 +254,7 @@ class Uploads:
                 checksum = Checksum(algorithm, results[algorithm])
             etag = etag_of(results[MD5], request.customer_key)
             part = Part(data, attempt.size, etag, self._tables.now_ms(), checksum)
-            stamp = Stamp(self._tables.stamp(), 0, VersionId(data))
+            stamp = Stamp(self._tables.stamp(await above), 0, VersionId(data))
             row = part_row(bucket, upload_id, request.number, stamp)
             is_open = Check(Rule.UPLOAD_OPEN, upload_row(bucket, request.key, upload_id))
             await attempt.commit([Update(row, part.encode())], checks=[is_open])
