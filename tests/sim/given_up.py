@@ -14,6 +14,7 @@ from typing import Final
 import pytest
 
 from garage_lite.core.cluster.ballot_service import ACCEPT
+from garage_lite.core.cluster.block_service import PUT
 from garage_lite.core.cluster.row_service import WRITE
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import partition_of
@@ -83,6 +84,30 @@ async def a_commit_comes_late(run: Run) -> None:
         late.let_go()
         await writing
         await by_pairs(run, ask)
+
+
+async def blocks_come_late(run: Run) -> None:
+    """Over long links, after the offer of the write that makes them an object, or never: their
+    writer is cut off. The other two can read what there is."""
+    run.cluster.network.weather.delay = 0.1
+    writer, *others = run.random.sample(NODES, 3)
+    client = run.client("writer", writer)
+    await client.put("key", small(run))
+    late = [holding(run, PUT, [other], [writer]) for other in others]
+    writing = asyncio.create_task(client.put("key", of_size(run, 3)))
+    await asyncio.sleep(run.random.uniform(0.2, 2))
+    run.cluster.isolate([writer])
+    for hold in late[: run.random.randrange(3)]:
+        hold.let_go()
+    await asyncio.sleep(1)
+    for other in others:
+        if (await run.client("reader", other).get("key")).outcome is not Outcome.OK:
+            run.wrong.append("two of three nodes can't read an object")
+    await writing
+    await forgetting(run)
+    for hold in late:
+        hold.let_go()
+    await by_pairs(run, ask)
 
 
 async def a_commit_is_missed(run: Run) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.blocks import Blocks
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
+from garage_lite.core.cluster.offers import Offers
 from garage_lite.core.cluster.quorum_rows import QuorumRows
 from garage_lite.core.cluster.recovering import Recovering
 from garage_lite.core.cluster.row_service import Flags, Question, RowService
@@ -377,6 +378,11 @@ def _looks_for_none(self: RowService, changes: Any) -> list[Any]:
 
 
 BLOCKS: Final = (
+    Mutant(
+        "an offer is taken before its blocks",
+        ("blocks come late",),
+        setting(Offers, "_until_held", nothing),
+    ),
     Mutant(
         "references that come by sync bring no block",
         ("deduplicated", "uploads"),

@@ -56,6 +56,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a commit comes late": Workload(
         given_up.a_commit_comes_late, (linearizable, readable), (), given_up.rest, (3,), seeds=2
     ),
+    "blocks come late": Workload(
+        given_up.blocks_come_late, (linearizable, readable), (), given_up.rest, (3,), seeds=6
+    ),
     "a commit is missed": Workload(
         given_up.a_commit_is_missed, (linearizable, readable), (), look, nodes=(3,), seeds=10
     ),

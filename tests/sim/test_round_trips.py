@@ -172,7 +172,7 @@ EXPECTED = {
     "list": 1.0,
     "create": 1.0,
     "part": 2.0,
-    "part of another's": 3.0,
+    "part of another's": 2.0,
     "and its next": 2.0,
     "complete": 2.0,
     "get parts": 1.0,

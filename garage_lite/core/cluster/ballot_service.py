@@ -37,7 +37,8 @@ from garage_lite.core.ballot import (
     unpack_proposal,
 )
 from garage_lite.core.cluster.peers import Endpoints
-from garage_lite.core.cluster.row_service import Question, RowService, read_checks
+from garage_lite.core.cluster.row_messages import read_checks
+from garage_lite.core.cluster.row_service import Question, RowService
 from garage_lite.core.cluster.rpc import Request
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, Fenced, InvalidArgument

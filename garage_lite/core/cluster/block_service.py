@@ -118,6 +118,8 @@ class BlockService:
         self.incoming = Permits(MEMORY_BLOCKS_IN)
         self.outgoing = Permits(MEMORY_BLOCKS_OUT)
         self.background = Permits(BACKGROUND_BYTES_MAX)
+        self.kept = asyncio.Event()
+        """Set for a moment whenever a block was kept with its rows."""
 
     def serve(self, endpoints: Endpoints) -> None:
         endpoints.serve(PUT, self._on_put)
@@ -160,6 +162,8 @@ class BlockService:
             except NodeError:
                 await store.look_again(block)
                 raise
+            self.kept.set()
+            self.kept.clear()
             if not self._any_live(references) and not store.facts(block).live:
                 # The references are gone before they came: an abort overtook them.
                 await store.look_again(block)

@@ -20,6 +20,7 @@ from garage_lite.core.cluster.block_sending import BlockSender
 from garage_lite.core.cluster.block_service import BlockService, Reference
 from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
+from garage_lite.core.cluster.offers import Offers
 from garage_lite.core.cluster.peers import Cluster
 from garage_lite.core.cluster.quorum_rows import Stale
 from garage_lite.core.cluster.read_leases import ReadLeases
@@ -50,6 +51,7 @@ class Blocks:
         self.sender = BlockSender(cluster, layout, self.service, self.throttle)
         self.fetcher = BlockFetcher(cluster, layout, store, self.throttle)
         self.offload = BlockOffload(cluster, layout, store, self.sender)
+        self.offers = Offers(store, cluster, layout, self.service.kept)
         self.leases = ReadLeases(store.leases, cluster, layout)
 
     async def put(

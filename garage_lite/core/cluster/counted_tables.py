@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.peers import Cluster
+from garage_lite.core.cluster.quorum_rows import Offered
 from garage_lite.core.cluster.row_batches import Row
 from garage_lite.core.cluster.tables import Tables
 from garage_lite.core.disk.replica import Guard, Replica
@@ -86,10 +87,13 @@ class CountedTables(Tables):
         checks: Sequence[Check] = (),
         deletes_only: bool = False,
         new: bool = True,
+        offered: Offered | None = None,
     ) -> None:
         begun = self._time()
         try:
-            await super().write(changes, guard, checks=checks, deletes_only=deletes_only, new=new)
+            await super().write(
+                changes, guard, checks=checks, deletes_only=deletes_only, new=new, offered=offered
+            )
         finally:
             tables = {change.key[0] for change in changes}
             self.rows.counts.put(tables, self._time() - begun)

@@ -6,12 +6,14 @@ Which replicas hold what it is told with each call; must not know how a layout c
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import asyncio
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
 from garage_lite.core.cluster.carried import Along
 from garage_lite.core.cluster.peers import Cluster
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, Round
+from garage_lite.core.cluster.row_messages import read_gaps
 from garage_lite.core.cluster.row_service import (
     FIRST,
     READ,
@@ -20,7 +22,6 @@ from garage_lite.core.cluster.row_service import (
     Late,
     Question,
     RowService,
-    read_gaps,
 )
 from garage_lite.core.errors import (
     BucketClosing,
@@ -49,6 +50,9 @@ _RANGES: Final = (Question.RANGE, Question.FOLD)
 _REPAIR: Final = Flags.MERGE | Flags.REPAIR
 _CARRIED_MAX: Final = 1000
 """Rows that come with a version: one, or the part lists of 10,000 parts."""
+
+Offered = Mapping[NodeId, asyncio.Task[bool]]
+"""Whether each has taken a write that it was offered (offers.py): durably, and on time."""
 
 
 class Stale(Exception):
@@ -90,6 +94,7 @@ class QuorumRows:
         changes: Sequence[Change],
         checks: Sequence[Check] = (),
         flags: int = Flags.NONE,
+        offered: Offered | None = None,
     ) -> None:
         """Durable at the quorum of each set on return, each replica having applied all or nothing.
 
@@ -107,6 +112,8 @@ class QuorumRows:
         async def send(node: NodeId) -> list[Late]:
             if node == self._cluster.node:
                 return await self._rows.write(changes, checks, flags)
+            if offered and node in offered:
+                return await _unless_taken(offered[node], self._write_at(node, payload))
             return await self._write_at(node, payload)
 
         asked = await self._calls.write(sets, send, size, _on_time)
@@ -310,6 +317,21 @@ class QuorumRows:
                     found[row.key] = [Update(*each) for each in held[node].rows.items()]
                     break
         return found
+
+
+async def _unless_taken(
+    offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[Late]]
+) -> list[Late]:
+    """A node's answer to a write, or to the offer of it where that says yes before."""
+    written = asyncio.create_task(write)
+    try:
+        await asyncio.wait([offer, written], return_when=asyncio.FIRST_COMPLETED)
+        if offer.done() and not offer.cancelled() and offer.result():
+            return []
+        return await written
+    finally:
+        written.cancel()
+        await asyncio.gather(written, return_exceptions=True)
 
 
 def size_of(changes: Iterable[Change]) -> int:

@@ -28,13 +28,21 @@ from garage_lite.core.block.resync import looks_for
 from garage_lite.core.cluster.carried import Along, rows_along
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.peers import Endpoints
+from garage_lite.core.cluster.row_messages import (
+    object_key,
+    read_changes,
+    read_checks,
+    read_fold,
+    read_keys,
+    sent_gaps,
+    shared,
+)
 from garage_lite.core.cluster.rpc import Request
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     InvalidArgument,
     Recovering,
     StaleLayout,
-    StorageFailed,
 )
 from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
 from garage_lite.core.ids import BucketId
@@ -48,8 +56,8 @@ from garage_lite.core.table.checks import Check, Rule, check_all
 from garage_lite.core.table.fences import fence_against, is_contested, refusal
 from garage_lite.core.table.folding import FOLDED, Fold, FoldedRows
 from garage_lite.core.table.history import history_for
-from garage_lite.core.table.reading import Answer, Gap
-from garage_lite.core.table.schema import Change, Removal, Update, is_everywhere, is_local
+from garage_lite.core.table.reading import Answer
+from garage_lite.core.table.schema import Change, Removal, Update, is_everywhere
 
 WRITE: Final = "rows/write"
 READ: Final = "rows/read"
@@ -243,14 +251,14 @@ class RowService:
         match request.payload:
             case [int() as version, list() as keys, int() as elapsed_us, *_] if elapsed_us >= 0:
                 self.layout.refuse_stale(request.peer, version)
-                return self.was_first(map(_object, _keys(keys)), elapsed_us)
+                return self.was_first(map(object_key, read_keys(keys)), elapsed_us)
         raise InvalidArgument("a peer asked for what are no objects")
 
     async def _on_write(self, request: Request) -> list[Late]:
         match request.payload:
             case [int() as version, list() as changes, int() as flags, list() as checks, *_]:
                 self.layout.refuse_stale(request.peer, version)
-                rows = _changes(changes)
+                rows = read_changes(changes)
                 if flags & 7 == Flags.MERGE:
                     self.counts.travelled(self.counts.received, request.peer, rows)
                 return await self.write(rows, read_checks(checks), flags)
@@ -284,11 +292,11 @@ class RowService:
     async def _read(self, question: Question, *arguments: Any) -> Answer:
         match question, arguments:
             case Question.GET, [list() as keys, *_]:
-                return self._get(_keys(keys))
+                return self._get(read_keys(keys))
             case Question.RANGE, [bytes() as start, bytes() as end, int() as most, *_]:
                 return await self._range(start, end, most)
             case Question.FOLD, [bytes() as start, bytes() as end, fold, int() as most, *_]:
-                return await self._folded(start, end, _read_fold(fold), most)
+                return await self._folded(start, end, read_fold(fold), most)
             case Question.PREFIX, [bytes() as prefix, *_]:
                 return Answer(dict(self._replica.durable.with_prefix(self.readable(prefix))), None)
             case Question.VERSIONS, [
@@ -298,13 +306,13 @@ class RowService:
                 int() as along,
                 *_,
             ] if along in _ALONG:
-                wanted = None if named is None else _keys(named)
+                wanted = None if named is None else read_keys(named)
                 return self._versions(prefix, wanted, down_to, Along(along))
         raise InvalidArgument("a peer asked what is no question")
 
     def readable(self, key: bytes) -> bytes:
         """`key`. Raises Recovering where rows near it may be missing here."""
-        if not self.may_answer(_shared(key)):
+        if not self.may_answer(shared(key)):
             raise Recovering
         return key
 
@@ -389,7 +397,7 @@ class RowService:
                 for key in [arguments[0]] if isinstance(arguments[0], bytes) else arguments[0]:
                     self._refuse_moved(key)
                 flat = list(chain.from_iterable(answer.rows.items()))
-                gaps = _sent_gaps(answer)
+                gaps = sent_gaps(answer)
                 return [flat, answer.reach, answer.undecided, answer.inline, gaps]
         raise InvalidArgument("a peer asked what is no question")
 
@@ -421,75 +429,3 @@ def _current(rows: dict[bytes, bytes]) -> ObjectVersion | None:
     """The newest survivor of rows that are in order."""
     alive = survivors([ObjectVersion.decode(stamp_of(key), rows[key]) for key in rows])
     return alive[0] if alive else None
-
-
-def _changes(sent: list[Any]) -> list[Change]:
-    found: list[Change] = []
-    for one in sent:
-        match one:
-            case [bytes() as key, bytes() as value]:
-                found.append(Update(_shared(key), value))
-            case [bytes() as key]:
-                found.append(Removal(_shared(key)))
-            case _:
-                raise InvalidArgument("a peer sent what is no row")
-    return found
-
-
-def read_checks(sent: list[Any]) -> list[Check]:
-    """Checks as they come from a peer. Raises InvalidArgument."""
-    found: list[Check] = []
-    for one in sent:
-        match one:
-            case [int() as rule, bytes() as key, bytes() as value] if rule in _RULES:
-                found.append(Check(_RULES[rule], _shared(key), value))
-            case _:
-                raise InvalidArgument("a peer sent a check that this node does not know")
-    return found
-
-
-_RULES: Final = {rule.value: rule for rule in Rule}
-
-
-def _read_fold(sent: Any) -> Fold:
-    match sent:
-        case [int() as prefix_bytes, bytes() as delimiter, bool() as versions] if delimiter:
-            return Fold(prefix_bytes, delimiter, versions)
-    raise InvalidArgument("a peer asked to fold by nothing")
-
-
-def _sent_gaps(answer: Answer) -> list[tuple[int, int]]:
-    """Each by the place of its row among the rows."""
-    places = {key: place for place, key in enumerate(answer.rows)} if answer.gaps else {}
-    return [(places[gap.after], gap.common) for gap in answer.gaps]
-
-
-def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[Gap, ...]:
-    """Gaps as they come from a peer with these rows. Raises StorageFailed."""
-    found: list[Gap] = []
-    for one in sent:
-        match one:
-            case [int() as place, int() as common] if 0 <= place < len(keys) and common > 0:
-                found.append(Gap(keys[place], common))
-            case _:
-                raise StorageFailed("a peer left out what it does not name")
-    return tuple(found)
-
-
-def _keys(sent: list[Any]) -> list[bytes]:
-    if all(isinstance(key, bytes) for key in sent):
-        return sent
-    raise InvalidArgument("a peer asked for what is no row")
-
-
-def _object(key: bytes) -> bytes:
-    if key[:1] != bytes((Table.OBJECT,)) or len(key) <= 2 + STAMP_BYTES:
-        raise InvalidArgument("a peer asked for what is no object")
-    return key
-
-
-def _shared(key: bytes) -> bytes:
-    """`key`, if it is one that peers may speak of."""
-    if len(key) < 2 or is_local(key):
-        raise InvalidArgument("a peer asked for a row that is none of its business")
-    return key

@@ -18,7 +18,7 @@ from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.current_versions import CurrentVersions
 from garage_lite.core.cluster.folded_pages import with_gaps
 from garage_lite.core.cluster.peers import Cluster
-from garage_lite.core.cluster.quorum_rows import QuorumRows, Stale
+from garage_lite.core.cluster.quorum_rows import Offered, QuorumRows, Stale
 from garage_lite.core.cluster.registers import Registers
 from garage_lite.core.cluster.row_batches import Batches, Pages, Row
 from garage_lite.core.cluster.row_service import Flags, Question, RowService
@@ -170,6 +170,7 @@ class Tables:
         checks: Sequence[Check] = (),
         deletes_only: bool = False,
         new: bool = True,
+        offered: Offered | None = None,
     ) -> None:
         """Join the changes into their rows, with all they bring along; durable at a write quorum
         of each row's replicas on return. Changes with the same replicas are one record at each.
@@ -178,7 +179,7 @@ class Tables:
         `latest()` of this node, and right before only where it is alone. What they raise is
         raised here, and then no quorum has applied anything. `deletes_only` lets the write use
         the room that a full disk keeps for deletions. `new` False: its object rows were written
-        before, so they can't come late.
+        before, so they can't come late. `offered`: see offers.py.
 
         Raises WrittenLate (object rows; never alone), QuorumNotReached, DiskFull; ValueError
         above TRANSACTION_BYTES_MAX.
@@ -191,7 +192,7 @@ class Tables:
         if not new:
             flags |= Flags.MERGE
         try:
-            await self._write(changes, guard, checks, flags)
+            await self._write(changes, guard, checks, flags, offered)
         except Stale as stale:
             await self.catch_up(stale.node)
             try:
@@ -206,6 +207,7 @@ class Tables:
         guard: Guard | None,
         checks: Sequence[Check],
         flags: int,
+        offered: Offered | None = None,
     ) -> None:
         with self._layout.writing() as lookup:
             if self._is_alone(lookup):
@@ -216,7 +218,7 @@ class Tables:
                 return
             if guard is not None:
                 guard()
-            await self._write_parts(lookup, changes, checks, flags)
+            await self._write_parts(lookup, changes, checks, flags, offered)
 
     async def _write_parts(
         self,
@@ -224,10 +226,12 @@ class Tables:
         changes: Sequence[Change],
         checks: Sequence[Check],
         flags: int,
+        offered: Offered | None,
     ) -> None:
         local, parts = self._split(lookup, changes)
         writes = [
-            self._quorum.write(lookup, sets, part, checks, flags) for sets, part in parts.items()
+            self._quorum.write(lookup, sets, part, checks, flags, offered)
+            for sets, part in parts.items()
         ]
         if local:
             reserve = bool(flags & Flags.DELETES)

@@ -25,7 +25,7 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
 from garage_lite.core.model.rowkeys import STAMP_BYTES, Stamp, object_prefix, object_row
 from garage_lite.core.store.conditions import WriteCondition, check_write
-from garage_lite.core.store.placing import Outdated, Place, commit_nothing, finished
+from garage_lite.core.store.placing import Outdated, Place, finished
 from garage_lite.core.store.versions import (
     FLOORS,
     Overtaken,
@@ -305,7 +305,7 @@ class _Deletion:
                 raise _NothingThere
 
         checks = self._checks
-        place = Place(self._tables, prefix, self._marker(), _no_riders, checks, commit_nothing)
+        place = Place(self._tables, prefix, self._marker(), _no_riders, checks)
         try:
             async with self._lookups:
                 results[index] = self._hidden_by(await place.if_allowed(judging))

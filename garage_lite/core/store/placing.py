@@ -41,7 +41,8 @@ class Write(Protocol):
 
 
 class Commit(Protocol):
-    """Adds to a write what makes it the end of something longer."""
+    """Adds to a write what makes it the end of something longer. It is done `by` what is given,
+    else by `Tables.write`, which is told `new`."""
 
     def __call__(
         self,
@@ -50,7 +51,8 @@ class Commit(Protocol):
         /,
         *,
         checks: Sequence[Check],
-        by: Write,
+        by: Write | None = None,
+        new: bool = True,
     ) -> Awaitable[None]: ...
 
 
@@ -61,13 +63,6 @@ class Outdated(VersioningChanged):
         """`sent`: the stamp under which a few replicas may have taken the write all the same."""
         super().__init__()
         self.sent = sent
-
-
-async def commit_nothing(
-    changes: Sequence[Change], guard: Guard | None, *, checks: Sequence[Check], by: Write
-) -> None:
-    """A write that ends nothing longer."""
-    await by(changes, guard, checks=checks)
 
 
 async def newest_clock(tables: Tables, prefix: bytes) -> int:
@@ -108,7 +103,8 @@ class Place(NamedTuple):
     version: ObjectVersion
     riders: Riders
     checks: Sequence[Check]
-    commit: Commit
+    commit: Commit | None = None
+    """None: it ends nothing longer."""
     once: Once | None = None
 
     @property
@@ -125,7 +121,7 @@ class Place(NamedTuple):
         """Raises QuorumNotReached, and what the checks raise."""
         placed, changes = self._at(Stamp(self.tables.stamp(), 0, self.version.id))
         try:
-            await self.commit(changes, None, checks=self.checks, by=self.tables.write)
+            await (self.commit or self.tables.write)(changes, None, checks=self.checks)
         except WrittenLate as late:
             riders = self._rows(placed)
             return await finished(self.tables, self.prefix, placed, riders, late.clock, self.checks)
@@ -138,14 +134,8 @@ class Place(NamedTuple):
         Raises as `blindly`."""
         stamp = stamp or Stamp(self.tables.stamp(clock), 0, self.version.id)
         placed, changes = self._at(stamp)
-
-        async def write(
-            changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Check]
-        ) -> None:
-            await self.tables.write(changes, guard, checks=checks, new=False)
-
         try:
-            await self.commit(changes, None, checks=self.checks, by=write)
+            await (self.commit or self.tables.write)(changes, None, checks=self.checks, new=False)
         except VersioningChanged as changed:
             raise Outdated(placed.stamp) from changed
         return placed
@@ -166,7 +156,10 @@ class Place(NamedTuple):
             result.append(decided)
 
         try:
-            await self.commit((), None, checks=self.checks, by=decide)
+            if self.commit is None:
+                await decide((), None, checks=self.checks)
+            else:
+                await self.commit((), None, checks=self.checks, by=decide)
         except VersioningChanged as changed:
             raise Outdated from changed
         return result[0]

@@ -36,7 +36,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.store.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.closing import end_abandoned
 from garage_lite.core.store.conditions import WriteCondition, check_write
-from garage_lite.core.store.placing import Commit, Once, Outdated, Place, Riders, commit_nothing
+from garage_lite.core.store.placing import Commit, Once, Outdated, Place, Riders
 from garage_lite.core.table.checks import Check, bucket_exists, versioning_known
 from garage_lite.core.table.history import rows_that_decide
 from garage_lite.core.table.schema import Update, View
@@ -193,8 +193,7 @@ async def publish(
     async def take(version: ObjectVersion, stamp: Stamp | None) -> ObjectVersion:
         versioned = _versioned(version, bucket)
         asked = [*checks, *acting_on(bucket)]
-        ending = commit or commit_nothing
-        acting = Place(tables, prefix, versioned, riders, asked, ending, once)
+        acting = Place(tables, prefix, versioned, riders, asked, commit, once)
         if tables.alone:
             return await _place_alone(acting, bucket, condition, guard, stamp)
         return await _place_in_cluster(acting, bucket, condition, above, stamp)
@@ -301,7 +300,7 @@ async def _place_alone(
         changes = [row, *place.riders(placed.stamp)]
         asked = check if judged or guard else None
         try:
-            await place.commit(changes, asked, checks=place.checks, by=tables.write)
+            await (place.commit or tables.write)(changes, asked, checks=place.checks)
         except Overtaken:
             continue
         except VersioningChanged as changed:

@@ -3,7 +3,8 @@
     pending row -> for each block: page and block_ref rows, then the file -> one last write,
                                                               by which the pending row is done
 
-A run of one block takes its pending row along with that block.
+A run of one block takes its pending row along with that block. Over a long link the last write is
+offered behind the last blocks (core/cluster/offers.py).
 
 The block is hashed in a thread (all digests of the stream and the block's name in one job, one
 job of a stream after another); up to three blocks of a stream are on their way to the disk while
@@ -21,7 +22,9 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from concurrent.futures import Executor
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from types import TracebackType
 from typing import Final
 
@@ -29,6 +32,7 @@ from blake3 import blake3
 
 from garage_lite.core.block.chunker import Chunker
 from garage_lite.core.cluster.blocks import Blocks
+from garage_lite.core.cluster.quorum_rows import Offered
 from garage_lite.core.cluster.tables import Tables
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
@@ -130,6 +134,10 @@ class Attempt:
         self._offset = 0
         self._hashing = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._travelling: dict[int, list[Change]] = {}
+        """By offset: the rows of the blocks that are sent and not yet acknowledged."""
+        self._unsent = 0
+        self._moved = asyncio.Event()
         self._failure: BaseException | None = None
         self._lease_until_ms = 0
         self._begun: asyncio.Task[None] | None = None
@@ -170,10 +178,15 @@ class Attempt:
         await self._wait_below(self._storage.options.blocks_in_flight)
 
     async def end(self) -> dict[str, bytes]:
-        """Every block is durable on return; gives the digests of the whole."""
+        """Gives the digests of the whole. Every block is durable on return, or on its way to far
+        nodes: `commit` waits for those."""
         self._cut()
         self._hold.close()
-        await self._wait_below(1)
+        while self._unsent and self._failure is None:
+            self._moved.clear()
+            await self._moved.wait()
+        if not self._may_offer:
+            await self._wait_below(1)
         return self._digests.results()
 
     @property
@@ -188,20 +201,49 @@ class Attempt:
         *,
         checks: Sequence[Check] = (),
         by: Write | None = None,
+        new: bool = True,
     ) -> None:
         """Make the data part of something, which ends the pending state.
 
         As `by`, else `Tables.write`. If it raises, it may be called again. Once begun it is not
         cancelled with the request, for what is committed must not be taken back.
         """
+        if by is not None or guard is not None or not self._may_offer:
+            await self._wait_below(1)
         if self._begun is not None:
             if self._storage.tables.now_ms() > self._lease_until_ms:
                 raise Unavailable("this upload took too long and was given up")
             checks = [Check(Rule.STILL_WRITING, self._row), *checks]
-        write: Write = by or self._storage.tables.write
+        write: Write = by or partial(self._write_behind, new=new)
         self._last_write = asyncio.create_task(_awaited(write(changes, guard, checks=checks)))
         await asyncio.shield(self._last_write)
         self._committed = True
+
+    @property
+    def _unacknowledged(self) -> list[bytes]:
+        return [row.key for rows in self._travelling.values() for row in rows]
+
+    @property
+    def _may_offer(self) -> bool:
+        is_sent = self._failure is None and not self._unsent
+        return is_sent and bool(self._storage.blocks.offers.takers(self._unacknowledged))
+
+    async def _write_behind(
+        self,
+        changes: Sequence[Change],
+        guard: Callable[[], None] | None,
+        *,
+        checks: Sequence[Check],
+        new: bool,
+    ) -> None:
+        offering: AbstractContextManager[Offered | None] = nullcontext()
+        if self._may_offer:
+            offering = self._storage.blocks.offers.made(self._unacknowledged, changes, checks, new)
+        with offering as offered:
+            await self._wait_below(1)
+            await self._storage.tables.write(
+                changes, guard, checks=checks, new=new, offered=offered
+            )
 
     async def abandon(self) -> None:
         """Wait for what is under way, then let the cascade take it all back."""
@@ -242,11 +284,13 @@ class Attempt:
         task = asyncio.create_task(self._store(parts, offset, size, self._hold.leave(size), first))
         if first:
             self._begun = task
+        self._unsent += 1
         self._tasks.add(task)
         task.add_done_callback(self._stored)
 
     def _stored(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
+        self._moved.set()
         if task.cancelled():
             self._failure = self._failure or asyncio.CancelledError()
         elif error := task.exception():
@@ -273,12 +317,13 @@ class Attempt:
             del parts
             if not first:
                 await self.begin()
-            await self._storage.blocks.put(
-                block,
-                stored,
-                self._rows_of(block, sum(len(part) for part in stored), offset + size),
-                compress=self._storage.options.compress and self._cipher is None,
-            )
+            rows = self._rows_of(block, sum(len(part) for part in stored), offset + size)
+            self._travelling[offset] = rows
+            self._unsent -= 1
+            self._moved.set()
+            compress = self._storage.options.compress and self._cipher is None
+            await self._storage.blocks.put(block, stored, rows, compress=compress)
+            del self._travelling[offset]
         finally:
             self._storage.budget.give(borrowed)
 

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.cluster.row_service import Question, read_gaps
+from garage_lite.core.cluster.row_messages import read_gaps
+from garage_lite.core.cluster.row_service import Question
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.model.objects import Kind
 from garage_lite.core.model.rowkeys import Table, in_bucket, upload_row
