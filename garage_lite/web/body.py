@@ -64,6 +64,8 @@ class RequestBody:
 
     async def read(self) -> bytes:
         """The next chunk of content, b"" at the end."""
+        if self._received == self.size and self._stream.at_eof() and self._decoder is None:
+            return b""
         if self._go_on is not None:
             go_on, self._go_on = self._go_on, None
             go_on()

@@ -91,7 +91,8 @@ async def send(
         else:
             transport.write(head)
             transport.write(reply.body)
-        await drain(connection)
+        if connection.writing_paused or transport.is_closing():
+            await drain(connection)
         return len(reply.body)
     return await _send_stream(connection, transport, head, reply)
 

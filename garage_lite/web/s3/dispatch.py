@@ -104,23 +104,33 @@ _OF_NO_BODY: Final = frozenset([*CHECKSUM_HEADERS, "x-amz-sdk-checksum-algorithm
 body yet, and SDKs write the checksum of an empty one. Signed headers of these names do count."""
 
 
-async def answer(
+def answer(
+    context: S3Context,
+    verifier: Verifier,
+    request: S3Request,
+    stream: Stream,
+    go_on: Callable[[], None],
+) -> Awaitable[Reply]:
+    """The answer to a request. Raises S3Error and the core's errors.
+
+    Before a key or a bucket is said not to exist, this node looks whether it is new elsewhere.
+    """
+    if request.method == "OPTIONS":
+        return cors.preflight(context, request)
+    if post.is_form(request):
+        return _answer_form(context, verifier, request, stream, go_on)
+    return _answer(context, verifier, request, stream, go_on)
+
+
+async def _answer_form(
     context: S3Context,
     verifier: Verifier,
     request: S3Request,
     stream: Stream,
     go_on: Callable[[], None],
 ) -> Reply:
-    """The answer to a request. Raises S3Error and the core's errors.
-
-    Before a key or a bucket is said not to exist, this node looks whether it is new elsewhere.
-    """
-    if request.method == "OPTIONS":
-        return await cors.preflight(context, request)
-    if post.is_form(request):
-        async with post.opened(request, stream, go_on):
-            return await _answer(context, verifier, request, stream, go_on)
-    return await _answer(context, verifier, request, stream, go_on)
+    async with post.opened(request, stream, go_on):
+        return await _answer(context, verifier, request, stream, go_on)
 
 
 async def _answer(

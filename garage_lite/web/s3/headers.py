@@ -38,6 +38,15 @@ STORED: Final = frozenset(
         MOVED,
     ]
 )
+USUAL: Final = STORED | {
+    *("accept", "accept-encoding", "amz-sdk-invocation-id", "amz-sdk-request", "authorization"),
+    *("connection", "content-length", "content-md5", "expect", "host", "user-agent"),
+    *("x-amz-checksum-crc32", "x-amz-checksum-crc64nvme", "x-amz-content-sha256", "x-amz-date"),
+    *("x-amz-decoded-content-length", "x-amz-meta-mtime", "x-amz-sdk-checksum-algorithm"),
+    *("x-amz-trailer", "x-amz-user-agent", "x-forwarded-for", "x-forwarded-proto"),
+}
+"""What clients send with any write. None of these asks for a condition, encryption, tags or another
+promise, so a request that has no others need not be searched for those."""
 NAMES: Final[Mapping[str, str]] = {
     "content-type": "Content-Type",
     "cache-control": "Cache-Control",

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass
-from enum import Enum
+from enum import StrEnum
 from typing import Final
 
 from garage_lite.web.s3.errors import S3Error
 
 
-class Scope(Enum):
+class Scope(StrEnum):
     """What the path names."""
 
     SERVICE = "service"
@@ -24,7 +24,7 @@ class Scope(Enum):
     OBJECT = "object"
 
 
-class Right(Enum):
+class Right(StrEnum):
     """What the key must hold. NONE: any valid key."""
 
     NONE = "none"

@@ -15,6 +15,7 @@ from garage_lite.web.reply import Reply
 from garage_lite.web.s3.context import S3Context
 from garage_lite.web.s3.errors import S3Error, as_s3_error
 from garage_lite.web.s3.headers import (
+    USUAL,
     check_promises,
     checksum_headers,
     customer_key,
@@ -55,11 +56,14 @@ def require_whole(request: S3Request) -> None:
 
 
 async def put_object(context: S3Context, request: S3Request) -> Reply:
-    require_whole(request)
+    if request.query:
+        require_whole(request)
     require_length(request)
-    check_promises(request.headers)
-    version = await context.objects.put(
-        PutRequest(
+    if USUAL.issuperset(request.headers):
+        put = PutRequest(request.bucket, request.key, request.body, stored_headers(request.headers))
+    else:
+        check_promises(request.headers)
+        put = PutRequest(
             bucket=request.bucket,
             key=request.key,
             body=request.body,
@@ -68,7 +72,7 @@ async def put_object(context: S3Context, request: S3Request) -> Reply:
             guard=write_condition(request.header),
             registers=made_with(of_header(request.header("x-amz-tagging"))),
         )
-    )
+    version = await context.objects.put(put)
     headers = version_headers(version)
     headers += expiration_headers(context, request.bucket, request.key, version)
     return Reply(headers=headers)
@@ -124,14 +128,15 @@ def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
     root = parse_body(body, "Delete")
     wanted = []
     for element in root.all("Object"):
-        key = element.value("Key")
+        said = {child.name: child.text for child in reversed(element.children)}
+        key = said.get("Key")
         if not key:
             raise malformed_xml()
-        if not _CONDITIONS_NOT_BUILT.isdisjoint([child.name for child in element.children]):
+        if not _CONDITIONS_NOT_BUILT.isdisjoint(said):
             raise S3Error("NotImplemented", "The only condition of a deletion here is the ETag.")
-        etag = element.value("ETag")
+        etag = said.get("ETag")
         condition = WriteCondition(if_match=etag) if etag else None
-        wanted.append(DeleteKey(key.encode(), element.value("VersionId") or None, condition))
+        wanted.append(DeleteKey(key.encode(), said.get("VersionId") or None, condition))
     if not 0 < len(wanted) <= DELETE_KEYS_MAX:
         raise malformed_xml()
     return wanted, (root.value("Quiet") or "").strip().lower() == "true"

@@ -7,6 +7,7 @@ or a leading slash are as good as any other.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
@@ -14,7 +15,7 @@ from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.web.s3.errors import S3Error
 from garage_lite.web.s3.operations import Operation, Scope
-from garage_lite.web.s3.signature import Verified, decode_query_part, split_target
+from garage_lite.web.s3.signature import Verified, decode_query_part
 
 if TYPE_CHECKING:
     from garage_lite.core.model.buckets import Bucket
@@ -62,13 +63,13 @@ class S3Request:
         self.method = method
         self.form = None
         self.by_policy = False
-        self.target = origin_form(target)
+        self.target = target if target[:1] == "/" else origin_form(target)
         self.headers = joined(headers.items())
         """By lower-case name, several of one name joined by commas; with `hoist`, also what the
         query says in their place."""
         self.header: Callable[[str], str | None] = self.headers.get
         """A header by its lower-case name."""
-        path, query = split_target(self.target)
+        path, _, query = self.target.partition("?")
         self.query = parse_query(query) if query else {}
         self.host_bucket = virtual_host(self.header("host"), root_domain)
         """The bucket where the host names it, None for path style."""
@@ -135,6 +136,7 @@ def origin_form(target: str) -> str:
     return rest if rest.startswith("/") else f"/{rest}"
 
 
+@lru_cache(maxsize=16)
 def virtual_host(host: str | None, root_domain: str | None) -> str | None:
     """The bucket that the Host header names, None for path style."""
     if not host or not root_domain:

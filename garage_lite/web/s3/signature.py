@@ -108,13 +108,12 @@ class SigningKeys:
 
 
 class _Claim(NamedTuple):
-    """What a request says of its own signature."""
+    """What a request says of how it was signed."""
 
     access_key_id: str
     date: str
     region: str
     signed_headers: str
-    signature: str
     timestamp: str
 
 
@@ -221,7 +220,13 @@ class Verifier:
 
     def verify_header(self, method: str, target: str, headers: Headers, now_s: int) -> Verified:
         """A request that carries an Authorization header. Raises S3Error."""
-        claim = _claim_of_header(headers, self.region, self.service)
+        text = headers.get("authorization") or ""
+        found = _AUTHORIZATION(text)
+        if found is None:
+            raise _unreadable_authorization(text)
+        credential, signed_headers, signature = found.groups()
+        timestamp = headers.get("x-amz-date") or _timestamp_of_date(headers.get("date"))
+        claim = _claim_of_header(credential, signed_headers, timestamp, self.region, self.service)
         _check_skew(claim.timestamp, now_s)
         payload = headers.get("x-amz-content-sha256")
         if payload is None and self.service != S3:
@@ -230,8 +235,8 @@ class Verifier:
             raise S3Error(
                 "InvalidRequest", "Missing required header for this request: x-amz-content-sha256"
             )
-        path, query = split_target(target)
-        return self._check(claim, method, path, canonical_query(query), headers, payload)
+        path, _, query = target.partition("?")
+        return self._check(claim, signature, method, path, canonical_query(query), headers, payload)
 
     def verify_query(
         self, method: str, target: str, query: Mapping[str, str], headers: Headers, now_s: int
@@ -247,23 +252,29 @@ class Verifier:
         payload = query.get("X-Amz-Content-Sha256") or headers.get("x-amz-content-sha256")
         path, raw_query = split_target(target)
         canonical = canonical_query(raw_query, without="X-Amz-Signature")
-        return self._check(claim, method, path, canonical, headers, payload or UNSIGNED_PAYLOAD)
+        signature, payload = query["X-Amz-Signature"], payload or UNSIGNED_PAYLOAD
+        return self._check(claim, signature, method, path, canonical, headers, payload)
 
     def _check(
-        self, claim: _Claim, method: str, path: str, query: str, headers: Headers, payload: str
+        self,
+        claim: _Claim,
+        signature: str,
+        method: str,
+        path: str,
+        query: str,
+        headers: Headers,
+        payload: str,
     ) -> Verified:
-        _check_all_signed(headers, claim.signed_headers)
+        _check_all_signed(tuple(headers), claim.signed_headers)
         key, secret = self.secret_of(claim.access_key_id)
         signing_key = self.signing_keys.get(secret, claim.date, claim.region)
         scope = f"{claim.date}/{claim.region}/{self.service}/aws4_request"
         if self.service != S3:
             path = quote_from_bytes(path.encode("utf-8", "surrogateescape"), safe="/-_.~")
         canonical = canonical_request(method, path, query, headers, claim.signed_headers, payload)
-        right = hmac.compare_digest(
-            sign(signing_key, claim.timestamp, scope, canonical), claim.signature
-        )
+        right = hmac.compare_digest(sign(signing_key, claim.timestamp, scope, canonical), signature)
         signer = signer_if(right, key, claim.access_key_id)
-        return Verified(signer, payload, claim.timestamp, scope, signing_key, claim.signature)
+        return Verified(signer, payload, claim.timestamp, scope, signing_key, signature)
 
 
 def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
@@ -285,13 +296,11 @@ def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessK
     return key
 
 
-def _claim_of_header(headers: Headers, region: str, its_service: str) -> _Claim:
-    text = headers.get("authorization") or ""
-    found = _AUTHORIZATION(text)
-    if found is None:
-        raise _unreadable_authorization(text)
-    credential, signed_headers, signature = found.groups()
-    timestamp = headers.get("x-amz-date") or _timestamp_of_date(headers.get("date"))
+@lru_cache(maxsize=16)
+def _claim_of_header(
+    credential: str, signed_headers: str, timestamp: str, region: str, its_service: str
+) -> _Claim:
+    """The same for all that a client sends within a second."""
     fields = credential_fields(credential)
     if fields is None:
         raise S3Error(
@@ -306,7 +315,7 @@ def _claim_of_header(headers: Headers, region: str, its_service: str) -> _Claim:
             f"The authorization header is malformed; {problem}",
             ("Region", region),
         )
-    return _Claim(fields[0], fields[1], fields[2], signed_headers, signature, timestamp)
+    return _Claim(fields[0], fields[1], fields[2], signed_headers, timestamp)
 
 
 def _unreadable_authorization(text: str) -> S3Error:
@@ -389,7 +398,7 @@ def _claim_of_query(query: Mapping[str, str], region: str, now_s: int, its_servi
             " X-Amz-Credential, X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and"
             " X-Amz-Expires parameters."
         )
-    algorithm, credential, timestamp, expires, signed_headers, signature = values
+    algorithm, credential, timestamp, expires, signed_headers, _ = values
     if algorithm != ALGORITHM:
         raise _query_error(f'X-Amz-Algorithm only supports "{ALGORITHM}"')
     fields = credential_fields(credential)
@@ -406,7 +415,7 @@ def _claim_of_query(query: Mapping[str, str], region: str, now_s: int, its_servi
             ("Region", region),
         )
     _check_lifetime(timestamp, expires, now_s)
-    return _Claim(fields[0], fields[1], fields[2], signed_headers, signature, timestamp)
+    return _Claim(fields[0], fields[1], fields[2], signed_headers, timestamp)
 
 
 def _query_error(message: str) -> S3Error:
@@ -440,7 +449,8 @@ def _check_lifetime(timestamp: str, expires: str, now_s: int) -> None:
         )
 
 
-def _check_all_signed(headers: Headers, signed_headers: str) -> None:
+@lru_cache(maxsize=16)
+def _check_all_signed(headers: tuple[str, ...], signed_headers: str) -> None:
     """Host and every x-amz-* header must be signed.
 
     x-amz-content-sha256 need not be named: its value is in the canonical request anyway.
