@@ -39,7 +39,7 @@ from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.peers import Endpoints
 from garage_lite.core.cluster.permits import Permits
 from garage_lite.core.cluster.rpc import Reply, Request
-from garage_lite.core.cluster.streams import put_off
+from garage_lite.core.cluster.streams import IncomingStream, put_off
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
     BlockCorrupt,
@@ -238,6 +238,8 @@ class BlockService:
         self, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> list[Buffer]:
         """All of a stream of `size` bytes, and no more. Raises Unavailable when it stalls."""
+        if isinstance(stream, IncomingStream):
+            stream.announced(size)
         stall = _stall_seconds(background)
         pieces: list[Buffer] = []
         left = size

@@ -23,6 +23,7 @@ class IncomingStream:
 
     def __init__(self, grant: Callable[[int], None], window: int) -> None:
         self._grant = grant
+        self._window = window
         self._step = window // 4
         self._pieces: deque[Buffer] = deque()
         self._taken = 0
@@ -30,6 +31,12 @@ class IncomingStream:
         self._done = False
         self._error: Exception | None = None
         self._wake = asyncio.Event()
+
+    def announced(self, size: int) -> None:
+        """It is said to have `size` bytes in all. If the window holds more, nothing is granted:
+        each grant would wake the sender for nothing."""
+        if size < self._window:
+            self._step = self._window
 
     def put(self, piece: Buffer) -> None:
         self._pieces.append(piece)
