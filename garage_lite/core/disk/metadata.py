@@ -35,7 +35,7 @@ from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MA
 from garage_lite.core.metalog.cache import ByteCache
 from garage_lite.core.metalog.manifest import Range
 from garage_lite.core.metalog.memtable import ROW_OVERHEAD_BYTES
-from garage_lite.core.metalog.merge import live_rows
+from garage_lite.core.metalog.merge import in_ranges, live_rows
 from garage_lite.core.metalog.overlay import Overlay
 from garage_lite.core.metalog.record import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -152,9 +152,9 @@ class MetadataStore:
     def get(self, key: bytes, *, latest: bool = False) -> bytes | None:
         """The value of a row, or None. Raises DamagedRow when that can't be told."""
         if latest:
-            value = self._queued.get(key, self._writing.get(key, ABSENT))
-            if value is not ABSENT:
-                return value
+            for overlay in (self._queued, self._writing):
+                if key in overlay.rows or (overlay.drops and in_ranges(key, overlay.drops)):
+                    return overlay.rows.get(key)
         value = self._memory.get(key)
         if value is ABSENT:
             value = self._tiers.view.get(key, self._access)
@@ -165,16 +165,17 @@ class MetadataStore:
     ) -> list[tuple[bytes, bytes]]:
         """The rows whose key without its table's suffix is `prefix`, ascending: the first `most`,
         read no further than that, or all, meant for few. Raises DamagedRow."""
-        fresh: dict[bytes, bytes | None] = {}
+        bound = most
         changing = latest and (self._queued.touches(prefix) or self._writing.touches(prefix))
-        if changing:
-            fresh = self._queued.lay_over(prefix, self._writing.lay_over(prefix, fresh))
+        if changing and bound is not None:
+            bound += len(self._queued.lay_over(prefix, self._writing.lay_over(prefix, {})))
         rows: dict[bytes, bytes | None] = {}
-        bound = None if most is None else most + len(fresh)
         known = self._tiers.view.with_prefix(prefix, self._access, rows, bound)
         known = lesser(known, self._memory.with_prefix(prefix, rows, bound))
         if changing:
             rows = self._queued.lay_over(prefix, self._writing.lay_over(prefix, rows))
+        if known is None and not rows:
+            return []
         length = len(prefix) + self._options.suffix_bytes.get(prefix[0], 0)
         live = [(k, v) for k, v in sorted(rows.items()) if v is not None and len(k) == length]
         if known is None:
@@ -277,12 +278,12 @@ class MetadataStore:
     async def room(self) -> None:
         """Wait while too much waits for the log, for a flush or for merges; callers await it
         before they start a write."""
-        while self._crowded():
+        while self.is_crowded():
             future: asyncio.Future[None] = self._loop.create_future()
             self._room.append(future)
             await future
 
-    def _crowded(self) -> bool:
+    def is_crowded(self) -> bool:
         if self._failed or self._closed:
             return False
         if self._waiting_bytes > COMMIT_QUEUE_BYTES_MAX:

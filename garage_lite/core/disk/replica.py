@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from typing import Final
 
 from garage_lite.core.disk.metadata import MetadataStore
 from garage_lite.core.errors import CallerError
@@ -20,6 +21,10 @@ from garage_lite.core.table.schema import Change, View, is_everywhere
 
 Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
+
+_OBJECT: Final = int(Table.OBJECT)
+_TOLD: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
+"""The other tables of whose changes somebody is told."""
 
 
 def _ignored(key: bytes) -> None:
@@ -78,7 +83,8 @@ class Replica:
         Raises what `guard` raises, DiskFull, StorageFailed, Unavailable; then nothing has changed,
         except after StorageFailed (unknown).
         """
-        await self._store.room()
+        if self._store.is_crowded():
+            await self._store.room()
         if guard is not None:
             try:
                 guard()
@@ -106,12 +112,15 @@ class Replica:
     def _tell(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         self.counts.changed(rows)
         for key, value in rows:
-            if is_everywhere(key):
+            table = key[0]
+            if table == _OBJECT:
+                self.object_written(key)
+            elif table not in _TOLD:
+                continue
+            elif is_everywhere(key):
                 for listener in self._listeners:
                     listener(key, value)
-            elif key[0] == Table.OBJECT:
-                self.object_written(key)
-            elif key[0] == Table.K2V_ITEM:
+            elif table == Table.K2V_ITEM:
                 self.item_written(key)
-            elif key[0] == Table.CASCADE and value is not None:
+            elif table == Table.CASCADE and value is not None:
                 self.cascades.set()

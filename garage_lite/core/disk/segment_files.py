@@ -52,8 +52,8 @@ _SYNC_BYTES: Final = 8 * MIB
 _ENTRY_OVERHEAD_BYTES: Final = 75
 """Of a string inside a cached block: its object and its slot."""
 _SMALL_ROW_BYTES_MAX: Final = KIB
-_CACHED_ROW_OVERHEAD_BYTES: Final = 350
-"""Of a row by itself: two byte strings, two tuples' worth of objects, its place in the cache."""
+_CACHED_ROW_OVERHEAD_BYTES: Final = 150
+"""Of a row by itself: two byte strings and its place in a dict. A dict of its own is twice that."""
 _ALWAYS: Final = memoryview(array("Q", [(1 << 64) - 1]))
 
 
@@ -276,7 +276,7 @@ class Segment:
             if high < len(suffixes) or full:
                 for place in range(low, high):
                     rows[shared + suffixes[place]] = values[place]
-                return shared + suffixes[high - 1] if full else None
+                return None if high < len(suffixes) else shared + suffixes[-1]
         taken = 0
         for keys, found in self.blocks(prefix, end, by):
             rows.update(zip(keys, found, strict=True))
@@ -309,21 +309,36 @@ class SegmentSet:
             for segments, firsts in self.runs
         ]
         """Per run its first segment's filter: most runs have but one, and this loop is hot."""
-        self._rows: ByteCache[bytes] = ByteCache(MEMORY_ROW_CACHE)
-        """Small ones that were asked for: every write of an object asks for its bucket's."""
+        self._rows: dict[bytes, bytes | None] = {}
+        """What `get` gave lately: every write of an object asks for the rows of its bucket."""
+        self._groups: dict[bytes, dict[bytes, bytes | None]] = {}
+        """All rows of prefixes that were asked for lately: a replica looks at those of an object
+        to tell whether a write is late, to plan it, and for its digests."""
+        self._remembered_bytes = 0
 
     def get(self, key: bytes, by: Access) -> bytes | None:
         """The newest value, None of a deletion, or ABSENT. Raises DamagedRow."""
-        known = self._rows.get(key)
-        if known is not None:
-            return known
-        found = self._search(key, by)
-        if found is not None and found is not ABSENT and len(found) <= _SMALL_ROW_BYTES_MAX:
-            self._rows.put(key, found, len(key) + len(found) + _CACHED_ROW_OVERHEAD_BYTES)
+        if key in self._rows:
+            return self._rows[key]
+        suffix = self._suffix_bytes.get(key[0]) if key else 0
+        prefix = key[:-suffix] if suffix else key
+        if prefix in self._groups:
+            return self._groups[prefix].get(key, ABSENT)
+        found = self._search(key, prefix, by)
+        size = 0 if found is None or found is ABSENT else len(found)
+        if size <= _SMALL_ROW_BYTES_MAX:
+            self._make_room(len(key) + size + _CACHED_ROW_OVERHEAD_BYTES)
+            self._rows[key] = found
         return found
 
-    def _search(self, key: bytes, by: Access) -> bytes | None:
-        position, mask = probe(key_hash(key, self._suffix_bytes))
+    def _make_room(self, size: int) -> None:
+        """All is forgotten at once: to keep an order would cost more than to look again."""
+        self._remembered_bytes += size
+        if self._remembered_bytes > MEMORY_ROW_CACHE:
+            self._rows, self._groups, self._remembered_bytes = {}, {}, size
+
+    def _search(self, key: bytes, prefix: bytes, by: Access) -> bytes | None:
+        position, mask = probe(crc32(prefix))
         for words, count, segments, firsts in self._filters:
             which = 0
             if len(segments) > 1:
@@ -355,19 +370,34 @@ class SegmentSet:
         """Put the rows, deletions too, whose key without its suffix is `prefix` (and maybe some
         whose key only starts with it) into `rows`: all, or of each run the first `most` and some.
         Returns up to which key that is all of them, None: they are all. Raises DamagedRow."""
+        if prefix in self._groups:
+            rows.update(self._groups[prefix])
+            return None
         position, mask = probe(crc32(prefix))
+        for words, count, segments, _ in self._filters:
+            if words[position * count >> 32] & mask == mask or len(segments) > 1:
+                break
+        else:
+            return None
         end = prefix + b"\xff" * (self._suffix_bytes.get(prefix[0], 0) + 1)
         known: bytes | None = None
+        group: dict[bytes, bytes | None] = {}
         for segments, _ in reversed(self.runs):
             for segment in segments:
                 opened = segment.opened
                 if opened.words[
                     position * opened.word_count >> 32
                 ] & mask == mask and segment.overlaps(prefix, end):
-                    reached = segment.lay_over(prefix, end, rows, by, most)
+                    reached = segment.lay_over(prefix, end, group, by, most)
                     if reached is not None:
                         known = lesser(known, reached)
                         break  # the run goes on with greater keys
+        rows.update(group)
+        if known is None and len(group) == 1:
+            ((key, value),) = group.items()
+            if (size := len(value or b"")) <= _SMALL_ROW_BYTES_MAX:
+                self._make_room(2 * len(key) + size + 3 * _CACHED_ROW_OVERHEAD_BYTES)
+                self._groups[prefix] = group
         return known
 
     def sources(self, start: bytes, end: bytes | None, by: Access) -> list[Iterator[Batch]]:

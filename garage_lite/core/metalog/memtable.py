@@ -63,10 +63,13 @@ class Memtable:
 
     def with_prefix(self, prefix: bytes, most: int | None = None) -> list[bytes]:
         """Keys that start with `prefix`, ascending, at most the first `most`."""
-        found = _with_prefix(self._sorted, prefix, most)
-        if young := _with_prefix(self._fresh(), prefix, most):
-            return sorted(found + young)[:most]
-        return found
+        found: list[bytes] = []
+        for keys in (self._sorted, self._fresh()):
+            first = place = bisect_left(keys, prefix)
+            while place < len(keys) and keys[place].startswith(prefix) and place - first != most:
+                found.append(keys[place])
+                place += 1
+        return sorted(found)[:most] if len(found) > 1 else found
 
     def any_within(self, start: bytes, end: bytes) -> bool:
         """Whether a key is there with start <= key < end."""
@@ -99,12 +102,3 @@ def _sort_in(keys: list[bytes], more: list[bytes]) -> None:
     else:
         keys.extend(more)
         keys.sort()
-
-
-def _with_prefix(keys: list[bytes], prefix: bytes, most: int | None) -> list[bytes]:
-    found: list[bytes] = []
-    for place in range(bisect_left(keys, prefix), len(keys)):
-        if len(found) == most or not keys[place].startswith(prefix):
-            break
-        found.append(keys[place])
-    return found

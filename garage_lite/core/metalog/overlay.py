@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 from garage_lite.core.metalog.memtable import Batch
 from garage_lite.core.metalog.merge import in_ranges, without_ranges
-
-Absent = TypeVar("Absent")
 
 
 class Overlay:
@@ -34,12 +31,6 @@ class Overlay:
         """Delete start <= key < end here and beneath."""
         self.rows = {k: v for k, v in self.rows.items() if not start <= k < end}
         self.drops.append((start, end))
-
-    def get(self, key: bytes, absent: Absent) -> bytes | None | Absent:
-        """The row's value; None: it is deleted; `absent`: what is beneath counts."""
-        if key in self.rows:
-            return self.rows[key]
-        return None if self.drops and in_ranges(key, self.drops) else absent
 
     def touches(self, prefix: bytes) -> bool:
         """Whether `lay_over` may change anything."""

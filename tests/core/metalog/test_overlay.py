@@ -5,6 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from garage_lite.core.metalog.merge import in_ranges
 from garage_lite.core.metalog.overlay import Overlay
 
 KEYS = st.sampled_from([b"\x10a12", b"\x10a34", b"\x10b12", b"\x20a12", b"\x20b12"])
@@ -27,7 +28,8 @@ def test_an_overlay_is_the_last_word_on_each_key(
             overlay.add([(key, value)])
             model[key] = value
     for key in everything:
-        assert overlay.get(key, ABSENT) == model.get(key, ABSENT)
+        beneath = None if in_ranges(key, overlay.drops) else ABSENT
+        assert overlay.rows.get(key, beneath) == model.get(key, ABSENT)
     for prefix in (b"\x10a", b"\x10b", b"\x20a12"):
         mine = {k: v for k, v in below.items() if k.startswith(prefix)}
         merged = overlay.lay_over(prefix, mine)
