@@ -150,9 +150,9 @@ class QuorumCalls:
         counts: Callable[[Any], bool] = lambda answer: True,
         known: Mapping[NodeId, Any] | None = None,
     ) -> Round:
-        """Send to every node of the sets; returns once each has its quorum or can't have it. Where
-        answers that don't count are among those of a quorum, a silent node is not waited for long:
-        the caller has another way.
+        """Send to every node of the sets, to this one last; returns once each has its quorum or
+        can't have it. Where answers that don't count are among those of a quorum, a silent node is
+        not waited for long: the caller has another way.
 
         `size`: bytes of a message. `known`: answers that are there already, whose nodes are not
         asked. The caller looks at `verdict()`.
@@ -164,7 +164,7 @@ class QuorumCalls:
         nodes = dict.fromkeys(node for one in sets for node in one.nodes)
         tasks = {
             node: self._start(node, send(node), waiting)
-            for node in nodes
+            for node in sorted(nodes, key=self._cluster.node.__eq__)
             if node not in asked.answers
         }
         try:

@@ -44,6 +44,7 @@ from garage_lite.core.table.schema import Change, Removal, Update
 
 _ROW_BYTES: Final = 32
 """What a row costs in a message besides its key and value, at most."""
+_FEW_ROWS: Final = 8
 _REPAIR_BYTES_MAX: Final = TRANSACTION_BYTES_MAX // 2
 _RANGES: Final = (Question.RANGE, Question.FOLD)
 """The questions about ranges, of which the first argument is where they start."""
@@ -111,6 +112,8 @@ class QuorumRows:
 
         async def send(node: NodeId) -> list[Late]:
             if node == self._cluster.node:
+                if len(changes) > _FEW_ROWS:
+                    await asyncio.sleep(0)  # the messages leave first, and travel meanwhile
                 return await self._rows.write(changes, checks, flags)
             if offered and node in offered:
                 return await _unless_taken(offered[node], self._write_at(node, payload))

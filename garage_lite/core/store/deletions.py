@@ -69,6 +69,8 @@ class DeleteResult(NamedTuple):
     """Whether `version_id` is a delete marker, made or removed."""
 
 
+_NOTHING_TO_TELL: Final = DeleteResult()
+
 Results = list[DeleteResult | CallerError]
 
 
@@ -83,7 +85,15 @@ async def delete_many(tables: Tables, bucket: Bucket, keys: Sequence[DeleteKey])
     deletion = _Deletion(tables, bucket)
     if tables.alone:
         return [result for batch in batches for result in await deletion.by_looking(batch)]
-    done = await asyncio.gather(*(deletion.in_cluster(batch) for batch in batches))
+
+    async def in_turn(turn: int, batch: Sequence[DeleteKey]) -> Results:
+        # One in each turn of the event loop: the first is on its way while the next are made, and
+        # other requests get between them.
+        for _ in range(turn):
+            await asyncio.sleep(0)
+        return await deletion.in_cluster(batch)
+
+    done = await asyncio.gather(*(in_turn(*one) for one in enumerate(batches)))
     return [result for results in done for result in results]
 
 
@@ -166,7 +176,7 @@ class _Deletion:
             raise PreconditionFailed(condition="If-Match")
         check_write(wanted.condition, current)
 
-    def _marker(self, above: int = 0) -> ObjectVersion:
+    def _marker(self, above: int = 0, replaces: Stamp | None = None) -> ObjectVersion:
         clock = self._tables.stamp(above)
         return ObjectVersion(
             stamp=Stamp(clock, 0, VersionId(self._tables.entropy.token(VERSION_ID_BYTES))),
@@ -174,11 +184,12 @@ class _Deletion:
             mtime_ms=self._tables.now_ms(),
             null=self._versioning is not Versioning.ENABLED,
             floor=FLOORS[self._versioning],
+            replaces=replaces,
         )
 
     def _hidden_by(self, marker: ObjectVersion) -> DeleteResult:
         if self._versioning is Versioning.OFF:
-            return DeleteResult()
+            return _NOTHING_TO_TELL
         return DeleteResult(marker.version_id, delete_marker=True)
 
     # --- in a cluster
@@ -216,7 +227,7 @@ class _Deletion:
         changes = []
         markers = []
         for index, key in keys:
-            marker = self._marker()._replace(replaces=sent.get(index))
+            marker = self._marker(replaces=sent.get(index))
             markers.append((index, key, marker))
             row = object_row(object_prefix(self._bucket.id, key), marker.stamp)
             changes.append(Update(row, marker.encode()))
