@@ -133,16 +133,24 @@ class ClusterLayout:
 
         Until it is given back this node does not acknowledge a newer version.
         """
-        number = self.history.current.number
-        self._writing[number] += 1
+        number = self.begin_write()
         try:
             yield self.lookup
         finally:
-            self._writing[number] -= 1
-            if not self._writing[number]:
-                del self._writing[number]
-                if number < self.history.current.number:
-                    self._on_release()
+            self.end_write(number)
+
+    def begin_write(self) -> int:
+        """Take the lock of `writing`, without a context; gives what `end_write` needs."""
+        number = self.history.current.number
+        self._writing[number] += 1
+        return number
+
+    def end_write(self, number: int) -> None:
+        self._writing[number] -= 1
+        if not self._writing[number]:
+            del self._writing[number]
+            if number < self.history.current.number:
+                self._on_release()
 
     @property
     def may_advance(self) -> bool:

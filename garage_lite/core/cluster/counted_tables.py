@@ -91,8 +91,14 @@ class CountedTables(Tables):
     ) -> None:
         begun = self._time()
         try:
-            await super().write(
-                changes, guard, checks=checks, deletes_only=deletes_only, new=new, offered=offered
+            await Tables.write(
+                self,
+                changes,
+                guard,
+                checks=checks,
+                deletes_only=deletes_only,
+                new=new,
+                offered=offered,
             )
         finally:
             tables = {change.key[0] for change in changes}

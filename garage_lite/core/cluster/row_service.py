@@ -236,16 +236,18 @@ class RowService:
                 continue
             if not is_sure:
                 late.append(Late(key, met or key))
+            elif clock > before:
+                continue
             elif met and met != key and deciding.is_late(stamp_of(key), [stamp_of(met)]):
                 late.append(Late(key, met))
 
     def _newest(self, prefix: bytes) -> bytes | None:
         """The key of the newest row that is here or that a ballot may have chosen."""
         latest = self._replica.latest
-        keys = [key for key, _ in latest.with_prefix(prefix, 1)]
-        undecided = latest.with_prefix(undecided_row(prefix), 1)
-        keys += [prefix[:1] + key[1:] for key, _ in undecided]
-        return min(keys, default=None)
+        rows = latest.with_prefix(prefix, 1)
+        for key, value in latest.with_prefix(undecided_row(prefix), 1):
+            rows.append((prefix[:1] + key[1:], value))
+        return min(rows)[0] if rows else None
 
     async def _on_first(self, request: Request) -> bool:
         match request.payload:

@@ -188,37 +188,28 @@ class Tables:
         if self._stamps.newest > bound:
             bound = self._stamps.newest + _STAMP_AHEAD_US
             changes = [*changes, Update(_NEWEST_STAMP, bound.to_bytes(8, "big"))]
-        flags: int = Flags.DELETES if deletes_only else Flags.NONE
-        if not new:
-            flags |= Flags.MERGE
-        try:
-            await self._write(changes, guard, checks, flags, offered)
-        except Stale as stale:
-            await self.catch_up(stale.node)
+        for is_again in (False, True):
+            locked, lookup = self._layout.begin_write(), self._layout.lookup
             try:
-                await self._write(changes, guard, checks, flags)
-            except Stale as still:
-                raise QuorumNotReached("the cluster layout is changing") from still
-        self._bound = max(bound, self._bound)
-
-    async def _write(
-        self,
-        changes: Sequence[Change],
-        guard: Guard | None,
-        checks: Sequence[Check],
-        flags: int,
-        offered: Offered | None = None,
-    ) -> None:
-        with self._layout.writing() as lookup:
-            if self._is_alone(lookup):
-                if checks:
-                    guard = _with_checks(checks, self._replica.latest, guard)
-                reserve = bool(flags & Flags.DELETES)
-                await self._replica.apply(changes, self.now_ms(), guard, reserve, alone=True)
-                return
-            if guard is not None:
-                guard()
-            await self._write_parts(lookup, changes, checks, flags, offered)
+                if self._is_alone(lookup):
+                    replica = self._replica
+                    both = _with_checks(checks, replica.latest, guard) if checks else guard
+                    await replica.apply(changes, self.now_ms(), both, deletes_only, alone=True)
+                else:
+                    if guard is not None:
+                        guard()
+                    flags = (Flags.DELETES if deletes_only else 0) | (0 if new else Flags.MERGE)
+                    await self._write_parts(lookup, changes, checks, flags, offered)
+                break
+            except Stale as stale:
+                if is_again:
+                    raise QuorumNotReached("the cluster layout is changing") from stale
+                ahead, offered = stale.node, None
+            finally:
+                self._layout.end_write(locked)
+            await self.catch_up(ahead)
+        if bound > self._bound:
+            self._bound = bound
 
     async def _write_parts(
         self,

@@ -5,6 +5,7 @@ The cluster's figure is the maximum over the current owners that are not recover
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from operator import add
 from typing import NamedTuple
 
@@ -39,3 +40,14 @@ class Counters(NamedTuple):
     def decode(cls, data: bytes) -> Counters:
         objects, total_bytes, uploads, parts, part_bytes, pending = decode(data, TAG)
         return cls(objects, total_bytes, uploads, parts, part_bytes, pending)
+
+
+@row_decoder
+def counted_on(stored: bytes | None, change: Iterable[int]) -> bytes:
+    """A row of `Counters` (None: there is none) with changes of its first fields, none of which
+    goes below zero. Raises StorageFailed."""
+    fields = list(Counters()) if stored is None else decode(stored, TAG)
+    for place, more in enumerate(change):
+        total = fields[place] + more
+        fields[place] = total if total > 0 else 0
+    return encode(TAG, fields)

@@ -102,8 +102,7 @@ class Encryption:
         return cls(salt, verifier, key_md5)
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectMeta:
+class ObjectMeta(NamedTuple):
     """What a client said of an object, returned as it was said."""
 
     headers: tuple[tuple[str, str], ...] = ()
@@ -115,6 +114,7 @@ class ObjectMeta:
 _KINDS: Final = {int(kind): kind for kind in Kind}
 _FLOORS: Final = {int(floor): floor for floor in Floor}
 """To look one up costs a tenth of what its class takes to find it."""
+_pack: Final = msgpack.Packer().pack
 _NO_REGISTERS: Final[LwwMap[Any]] = LwwMap()
 
 
@@ -187,17 +187,25 @@ class ObjectVersion(NamedTuple):
         meta = self.meta
         extra = b""
         if meta != _NO_META or self.replaces or self.ballot:
-            extra = msgpack.packb(
+            extra = _pack(
                 [
-                    [list(pair) for pair in meta.headers],
+                    meta.headers,
                     meta.checksum.pack() if meta.checksum else None,
                     meta.encryption.pack() if meta.encryption else None,
                     list(self.replaces) if self.replaces else None,
                     list(self.ballot) if self.ballot else None,
                 ]
             )
-        head = [int(self.kind), self.mtime_ms, self.size, self.etag, self.parts]
-        fields = [*head, flags, int(self.floor), extra]
+        fields = (
+            self.kind,
+            self.mtime_ms,
+            self.size,
+            self.etag,
+            self.parts,
+            flags,
+            self.floor,
+            extra,
+        )
         if not self.registers.entries:
             return encode(TAG, fields)
         return encode(TAG_WITH_REGISTERS, [*fields, self.registers.pack()])
@@ -217,7 +225,7 @@ class ObjectVersion(NamedTuple):
         if extra:
             headers, checksum, encryption, replaces, ballot = msgpack.unpackb(extra, raw=False)
             meta = ObjectMeta(
-                tuple((name, value) for name, value in headers),
+                tuple([(name, value) for name, value in headers]),
                 Checksum.unpack(checksum),
                 Encryption.unpack(encryption),
             )
@@ -271,6 +279,16 @@ def is_without_blocks(data: bytes) -> bool:
     """Whether an encoded version surely has neither blocks nor parts: told by one of its bytes,
     for every write asks it, and to decode the row costs ten times as much."""
     return data[_KIND_AT : _KIND_AT + 1] in _WITHOUT_BLOCKS
+
+
+@row_decoder
+def plain_outline(data: bytes) -> tuple[Kind | None, int, Floor]:
+    """Kind, size and floor of an encoded version; no kind where it is removed or void, replaces
+    another or has a ballot. Raises StorageFailed."""
+    fields = decode(data, TAG_WITH_REGISTERS if data[_TAG_AT] == TAG_WITH_REGISTERS else TAG)
+    kind, _, size, _, _, flags, floor, extra = fields[:8]
+    is_special = flags & (2 | 8) or (extra and any(msgpack.unpackb(extra)[3:]))
+    return None if is_special else _KINDS[kind], size, _FLOORS[floor]
 
 
 def _fixed_part(version: ObjectVersion) -> bytes:

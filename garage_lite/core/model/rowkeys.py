@@ -33,6 +33,7 @@ The bloom filters hash a key without its table's suffix (`SUFFIX_BYTES`): one lo
 from __future__ import annotations
 
 from enum import IntEnum
+from struct import Struct
 from typing import Final, NamedTuple
 
 from blake3 import blake3
@@ -116,7 +117,9 @@ SUFFIX_BYTES: Final[dict[int, int]] = {
 
 KEY_END: Final = b"\x00\x01"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
+_STAMP: Final = Struct(">QH16s")
 _OBJECT: Final = bytes((Table.OBJECT,))
+_INLINE: Final = bytes((Table.INLINE,))
 _BURIED: Final = bytes((Table.BURIED,))
 _BALLOT: Final = bytes((Table.BALLOT,))
 _UNDECIDED: Final = bytes((Table.UNDECIDED,))
@@ -145,7 +148,7 @@ def stamp_from_text(text: str) -> Stamp | None:
         return None
     if len(plain) != STAMP_BYTES or plain.hex() != text:
         return None
-    return _stamp_from(plain)
+    return Stamp(*_STAMP.unpack(plain))
 
 
 def escape(name: bytes) -> bytes:
@@ -173,11 +176,11 @@ def in_bucket(table: Table, bucket: BucketId) -> bytes:
 
 def object_prefix(bucket: BucketId, name: bytes) -> bytes:
     """The common start of the versions of one object key; what the bloom filter hashes."""
-    return bytes((Table.OBJECT, bucket[0])) + bucket + escape(name) + KEY_END
+    return b"".join((_OBJECT, bucket[:1], bucket, escape(name), KEY_END))
 
 
 def object_row(prefix: bytes, stamp: Stamp) -> bytes:
-    return prefix + _stamp_bytes(stamp)
+    return prefix + _plain_stamp(stamp).translate(_INVERT)
 
 
 def buried_row(object_row_key: bytes) -> bytes:
@@ -217,17 +220,9 @@ def _stamp_bytes(stamp: Stamp) -> bytes:
     return _plain_stamp(stamp).translate(_INVERT)
 
 
-def _stamp_from(plain: bytes) -> Stamp:
-    return Stamp(
-        int.from_bytes(plain[:8], "big"),
-        int.from_bytes(plain[8:10], "big"),
-        VersionId(plain[10:]),
-    )
-
-
 def stamp_of(row_key: bytes) -> Stamp:
     """The stamp at the end of an object or part row's key."""
-    return _stamp_from(row_key[-STAMP_BYTES:].translate(_INVERT))
+    return tuple.__new__(Stamp, _STAMP.unpack(row_key[-STAMP_BYTES:].translate(_INVERT)))
 
 
 def object_name_of(row_key: bytes) -> bytes:
@@ -236,7 +231,7 @@ def object_name_of(row_key: bytes) -> bytes:
 
 
 def inline_row(bucket: BucketId, version: VersionId) -> bytes:
-    return in_bucket(Table.INLINE, bucket) + version
+    return b"".join((_INLINE, bucket[:1], bucket, version))
 
 
 def upload_row(bucket: BucketId, name: bytes, upload: VersionId) -> bytes:

@@ -109,6 +109,16 @@ class Digests:
         return {name: digest.digest() for name, digest in self._running.items()}
 
 
+def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:
+    """MD5 and the named ones, of bytes that are all here."""
+    results = {MD5: hashlib.md5(content, usedforsecurity=False).digest()}
+    for name in names:
+        digest = new_digest(name)
+        digest.update(content)
+        results[name] = digest.digest()
+    return results
+
+
 def combines(algorithm: str) -> bool:
     """Whether the checksum of a whole follows from those of its parts."""
     return algorithm in _MODELS

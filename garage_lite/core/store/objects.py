@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
-from garage_lite.core.errors import CallerError, NoSuchKey
+from garage_lite.core.errors import CallerError, NoSuchKey, VersioningChanged
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import (
@@ -23,13 +23,15 @@ from garage_lite.core.model.objects import (
     survivors,
 )
 from garage_lite.core.model.rowkeys import (
+    Stamp,
     inline_row,
     object_prefix,
+    object_row,
 )
 from garage_lite.core.store.body import Body, PutRequest
 from garage_lite.core.store.conditions import WriteCondition, check_write
 from garage_lite.core.store.deletions import DeleteKey, DeleteResult, delete_many
-from garage_lite.core.store.digests import MD5, Digests
+from garage_lite.core.store.digests import MD5, digests_of
 from garage_lite.core.store.encryption import (
     Cipher,
     CustomerKey,
@@ -42,6 +44,7 @@ from garage_lite.core.store.reading import ByteStream, PlacedPart, parts_of, rea
 from garage_lite.core.store.version_registers import set_register
 from garage_lite.core.store.versions import (
     FLOORS,
+    acting_on,
     check_quota,
     counted,
     decoded,
@@ -68,13 +71,17 @@ class Objects:
         raises, DiskFull and StorageFailed: then the key is as it was and nothing is left behind.
         """
         body = request.body
-        await self._check_early(request, body.size or 0)
+        is_judged = request.guard is not None or has_quotas(request.bucket)
+        if is_judged:
+            await self._check_early(request, body.size or 0)
         version_id = VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
         encryption = cipher = None
         if request.customer_key is not None:
             encryption = new_encryption(request.customer_key, self._tables.entropy)
             cipher = Cipher(encryption, request.customer_key, DataId(version_id))
         chunks, ended = await self._first_chunks(body)
+        if ended and not is_judged and cipher is None and self._tables.alone:
+            return await self._put_plainly(request, version_id, b"".join(chunks))
         if ended:
             return await self._put_inline(request, version_id, chunks, encryption, cipher)
         data = DataId(version_id)
@@ -103,6 +110,33 @@ class Objects:
                 above=above,
             )
 
+    async def _put_plainly(
+        self, request: PutRequest, version_id: VersionId, content: bytes
+    ) -> ObjectVersion:
+        """`_put_inline` on a node alone, where nothing is to be decided: its stamp places it."""
+        tables, bucket = self._tables, request.bucket
+        results = digests_of(content, request.body.digests)
+        checksum = request.body.finish(len(content), results)
+        floor = FLOORS[bucket.versioning.value]
+        version = ObjectVersion(
+            Stamp(tables.stamp(), 0, version_id),
+            Kind.INLINE,
+            tables.now_ms(),
+            len(content),
+            results[MD5],
+            null=bool(floor),
+            floor=floor,
+            meta=ObjectMeta(request.headers, checksum),
+            registers=request.registers,
+        )
+        row = object_row(object_prefix(bucket.id, request.key), version.stamp)
+        inline = Update(inline_row(bucket.id, version_id), content)
+        try:
+            await tables.write([Update(row, version.encode()), inline], checks=acting_on(bucket))
+        except VersioningChanged:
+            return await publish(tables, bucket, request.key, version, lambda stamp: [inline])
+        return version
+
     async def _put_inline(
         self,
         request: PutRequest,
@@ -112,9 +146,7 @@ class Objects:
         cipher: Cipher | None,
     ) -> ObjectVersion:
         content = chunks[0] if len(chunks) == 1 else b"".join(chunks)
-        digests = Digests({MD5, *request.body.digests})
-        digests.update([content])
-        results = digests.results()
+        results = digests_of(content, request.body.digests)
         checksum = request.body.finish(len(content), results)
         version = self._version(
             request, version_id, Kind.INLINE, len(content), results[MD5], checksum, encryption
@@ -154,7 +186,7 @@ class Objects:
         """Refuse what is sure to be refused before gigabytes are read. Decided again at the end."""
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._storage.options.inline_bytes
-        if not limited and (request.guard is None or (short and not self._tables.alone)):
+        if not limited and short and not self._tables.alone:
             return
         rows = await self._tables.versions(object_prefix(request.bucket.id, request.key), ())
         alive = survivors(decoded(rows))

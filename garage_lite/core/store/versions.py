@@ -123,7 +123,7 @@ def current(view: View, bucket: BucketId, key: bytes) -> ObjectVersion | None:
 
 def has_quotas(bucket: Bucket) -> bool:
     limits = bucket.quotas.value
-    return limits is not None and any(limit is not None for limit in limits)
+    return limits is not None and (limits[0] is not None or limits[1] is not None)
 
 
 async def counted(tables: Tables, bucket: BucketId) -> Counters:

@@ -21,7 +21,7 @@ from dataclasses import replace
 from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.counters import Counters, counted_on
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, below_floor, survivors
 from garage_lite.core.model.rowkeys import CascadeKind, Stamp, Table, stamp_of
 from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
@@ -30,6 +30,7 @@ from garage_lite.core.table.deciding import met_by_ballot
 from garage_lite.core.table.fences import fence_against
 from garage_lite.core.table.history import History
 from garage_lite.core.table.k2v import k2v_item_changed
+from garage_lite.core.table.plain import plan_plainly
 from garage_lite.core.table.plan import Plan
 from garage_lite.core.table.schema import Change, Removal, Update, View, is_local, merge_rows
 
@@ -49,6 +50,9 @@ def plan_changes(
     Raises StorageFailed if a row can't be read.
     """
     plan = Plan(view, now_ms, alone)
+    if plan_plainly(plan, changes):
+        return list(plan.rows.items())
+    plan.rows.clear()
     before: dict[bytes, bytes | None] = {}
     objects: dict[bytes, History] = {}
     repeated: list[bytes] = []
@@ -72,9 +76,7 @@ def plan_changes(
     for bucket, change_of in plan.counters.items():
         if any(change_of):
             row = rowkeys.counter_row(bucket)
-            stored = view.get(row)
-            counted = Counters.decode(stored) if stored is not None else Counters()
-            plan.rows[row] = counted.plus(change_of).encode()
+            plan.rows[row] = counted_on(view.get(row), change_of)
     return list(plan.rows.items())
 
 
@@ -132,15 +134,10 @@ def _object_changed(plan: Plan, history: History, changed: Sequence[bytes]) -> N
         if version is not None and key not in history.versions:
             plan.rows.update(met_by_ballot(plan.get, history.prefix, key, version))
             changes[key] = _with_its_data(plan, key, version)
-    if len(changes) == 1:
+    if len(changes) == 1 and history.is_empty:
         ((key, new),) = changes.items()
-        if new is not None and history.leaves_only(new, sure=plan.alone):
-            objects, size = int(_has_object([new])), new.size
-            for row, old in history.versions.items():
-                _drop_data(plan, bucket, old, row)
-                plan.rows[row] = None
-                objects, size = objects - _has_object([old]), size - old.size
-            plan.count(bucket, Counters(objects, size))
+        if new is not None and not (new.removed or new.void):
+            plan.count(bucket, Counters(_has_object([new]), new.size))
             if new.is_tombstone:
                 plan.forget_later(key)
             return
@@ -187,7 +184,7 @@ def _pruned(
             continue
         new_to_this = key in changes or version.stamp not in dropped
         if version.stamp not in stay and new_to_this and version.id not in kept:
-            _drop_data(plan, bucket, version, key)
+            plan.drop_data(bucket, version.kind, key)
         if version.stamp in gone:
             plan.rows[key] = None
             continue
@@ -308,15 +305,6 @@ def _bury(plan: Plan, history: History, before: set[bytes], after: set[bytes]) -
     plan.rows.update(dict.fromkeys(history.stale))
     plan.rows.update({rowkeys.buried_row(key): None for key in before - after})
     plan.rows.update({rowkeys.buried_row(key): b"\x01" for key in after - before})
-
-
-def _drop_data(plan: Plan, bucket: BucketId, version: ObjectVersion, key: bytes) -> None:
-    if version.kind is Kind.INLINE:
-        plan.rows[rowkeys.inline_row(bucket, version.id)] = None
-    elif version.kind is Kind.BLOCKS:
-        plan.cascade(bucket, version.id, CascadeKind.DATA, key)
-    elif version.kind is Kind.MULTIPART:
-        plan.cascade(bucket, version.id, CascadeKind.PARTS, key)
 
 
 # --- data and what it becomes part of

@@ -8,6 +8,7 @@ taken for old.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import Final, NamedTuple
 
 KEYS_MAX: Final = 2_000
@@ -26,7 +27,7 @@ class Arrivals:
     """By the start that an object key's rows have in common; times are this node's own."""
 
     def __init__(self) -> None:
-        self._steps: dict[bytes, list[_Step]] = {}
+        self._steps: OrderedDict[bytes, list[_Step]] = OrderedDict()
 
     def came(self, prefix: bytes, name: bytes, before: int, now_us: int) -> None:
         """A version above all there were, the highest of which had the clock `before`."""
@@ -35,7 +36,7 @@ class Arrivals:
         del steps[:-STEPS_MAX]
         self._steps[prefix] = steps
         if len(self._steps) > KEYS_MAX:
-            del self._steps[next(iter(self._steps))]
+            self._steps.popitem(last=False)
 
     def was_highest(self, prefix: bytes, name: bytes) -> bool:
         """Whether a version was above all there were when it came, from whomever."""

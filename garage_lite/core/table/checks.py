@@ -81,16 +81,16 @@ def check_all(checks: Sequence[Check], view: View, *, alone: bool) -> None:
     """Raises the error of the first rule that does not hold. `alone`: this is the only replica,
     so a row that is not here does not exist."""
     for check in checks:
-        if check.rule is Rule.NOT_REPLACED:
-            _check_parts(check, view)
-        elif check.rule is Rule.VERSIONING_KNOWN:
+        if check.rule is Rule.VERSIONING_KNOWN:
             _check_versioning(check, view)
+        elif check.rule is Rule.NOT_REPLACED:
+            _check_parts(check, view)
         elif check.rule is Rule.NOT_LISTED:
             if any(value for _, value in view.with_prefix(check.key)):
                 raise NoSuchUpload
         else:
             _check_row(check, view.get(check.key), alone)
-        if check.rule in _NOT_BECOME and not alone and is_undecided(check.key, view):
+        if not alone and check.rule in _NOT_BECOME and is_undecided(check.key, view):
             raise Undecided
 
 
@@ -128,19 +128,21 @@ def _check_row(check: Check, row: bytes | None, alone: bool) -> None:
 
 def _check_versioning(check: Check, view: View) -> None:
     """By whichever of the two rows that say it has come here."""
-    known_us = int.from_bytes(check.value, "big")
-    state = view.get(check.key)
-    if state and BucketState.decode(state).versioning.stamp_us > known_us:
-        raise VersioningChanged
-    bucket = BucketId(check.key[2:_IN_BUCKET_BYTES])
-    row = view.get(everywhere_row(Table.BUCKET, bucket))
-    if row and _bucket(bucket, row).versioning.stamp_us > known_us:
+    if _is_changed(check, view.get(check.key), view.get(_BUCKETS + check.key[2:])):
         raise VersioningChanged
 
 
 @functools.lru_cache(maxsize=16)
+def _is_changed(check: Check, state: bytes | None, row: bytes | None) -> bool:
+    known_us = int.from_bytes(check.value, "big")
+    if state and BucketState.decode(state).versioning.stamp_us > known_us:
+        return True
+    return bool(row and _bucket(BucketId(check.key[2:]), row).versioning.stamp_us > known_us)
+
+
+@functools.lru_cache(maxsize=16)
 def _bucket(bucket: BucketId, row: bytes) -> Bucket:
-    """Two checks of each small write ask for it."""
+    """Each write in a cluster asks for it."""
     return Bucket.decode(bucket, row)
 
 
@@ -177,6 +179,7 @@ _IN_BUCKET_BYTES: Final = 34
 _PART_BYTES: Final = 12
 """Of a part row's key: its number, the clock of its stamp, and of its id what tells two of one
 microsecond apart. Ten thousand of them are kept with a proposal."""
+_BUCKETS: Final = everywhere_row(Table.BUCKET, b"")
 _GIVEN_UP = (PendingState.FENCED, PendingState.REMOVED)
 
 
@@ -191,8 +194,12 @@ def closing_not(bucket: BucketId, attempt: bytes, *states: Closing) -> Check:
 
 def versioning_known(bucket: Bucket) -> Check:
     """For what removes versions by the bucket's versioning."""
-    known_us = bucket.versioning.stamp_us
-    return Check(Rule.VERSIONING_KNOWN, bucket_state_row(bucket.id), known_us.to_bytes(8, "big"))
+    return _versioning_known(bucket.id, bucket.versioning.stamp_us)
+
+
+@functools.lru_cache(maxsize=64)
+def _versioning_known(bucket: BucketId, known_us: int) -> Check:
+    return Check(Rule.VERSIONING_KNOWN, bucket_state_row(bucket), known_us.to_bytes(8, "big"))
 
 
 def parts_not_replaced(prefix: bytes, part_rows: Iterable[bytes]) -> Check:

@@ -57,10 +57,10 @@ class TableCounts:
 
     def put(self, tables: Iterable[int], seconds: float) -> None:
         """Rows of `tables` were written together, wherever they go."""
+        took_us = int(seconds * 1_000_000)
         for table in tables:
-            labels = _LABELS.get(table)
-            if labels is not None:
-                self.puts.observe(int(seconds * 1_000_000), labels)
+            if table in _LABELS:
+                self.puts.observe(took_us, _LABELS[table])
 
     def changed(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         """Rows of this node were; None: dropped."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Iterable
 from enum import IntEnum
+from functools import lru_cache
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -75,6 +76,11 @@ class Place(NamedTuple):
 
 def place_of(key: bytes) -> Place | None:
     """Where a row is compared; None if it is not."""
+    return _place_at(key[:2])
+
+
+@lru_cache(maxsize=512)
+def _place_at(key: bytes) -> Place | None:
     table = key[0]
     if table in _METADATA:
         return Place(Realm.METADATA, key[1])

@@ -74,16 +74,10 @@ class History:
         """The rows by key, in no order."""
         return self._versions
 
-    def leaves_only(self, new: ObjectVersion, *, sure: bool) -> bool:
-        """Whether `new` is the key's first row, or plainly removes the one living row that it has:
-        nearly every write does, and needs no weighing of versions. `sure`: it can't turn void."""
-        if new.removed or new.void or not self.complete or len(self._versions) > 1:
-            return False
-        for old in self._versions.values():
-            removes = new.floor is Floor.ALL and (sure or not new.may_be_void)
-            plain = not (old.removed or old.void or old.replaces or new.replaces)
-            return removes and plain and old.stamp < new.stamp and old.id != new.id
-        return True
+    @property
+    def is_empty(self) -> bool:
+        """Whether the key has no rows: then there is nothing to weigh a new one against."""
+        return self.complete and not self._rows
 
     def read_until(self, enough: Callable[[], bool]) -> None:
         """Read further down until it is enough, or all is here."""

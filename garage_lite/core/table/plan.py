@@ -11,6 +11,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.objects import Kind
 from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.table.schema import View
 
@@ -74,6 +75,16 @@ class Plan:
             fence = FENCE_DELAY_MS if kind == CascadeKind.FENCE else 0
             due_us = (self.now_ms + read + fence) * 1000
         self.rows[rowkeys.cascade_row(bucket, removed, kind, due_us)] = cause
+
+    def drop_data(self, bucket: BucketId, kind: Kind, key: bytes) -> None:
+        """Of the version whose row has this key."""
+        version = rowkeys.stamp_of(key).id
+        if kind is Kind.INLINE:
+            self.rows[rowkeys.inline_row(bucket, version)] = None
+        elif kind is Kind.BLOCKS:
+            self.cascade(bucket, version, CascadeKind.DATA, key)
+        elif kind is Kind.MULTIPART:
+            self.cascade(bucket, version, CascadeKind.PARTS, key)
 
     def end(self, key: bytes) -> None:
         """The row only says "removed" from now on; where it could come back from no other

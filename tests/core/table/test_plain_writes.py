@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from itertools import product
 from typing import Any
 from unittest.mock import patch
@@ -9,9 +10,11 @@ from unittest.mock import patch
 import pytest
 
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row
+from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
 from garage_lite.core.table.history import History
+from garage_lite.core.table.plain import plan_plainly
+from garage_lite.core.table.plan import Plan
 from garage_lite.core.table.schema import Update
 from tests.core.table.views import DictView
 
@@ -37,6 +40,41 @@ def test_both_ways_give_one_record(stamp: Stamp, alone: bool) -> None:
     for old in rows(OLD, stamp):
         view = DictView()
         view.apply([old], alone=alone)
-        short = [dict(view.plan([new], alone=alone)) for new in news]
-        with patch.object(History, "leaves_only", lambda *_, **__: False):
-            assert short == [dict(view.plan([new], alone=alone)) for new in news]
+        assert_alike(view, [[new] for new in news], alone)
+
+
+def assert_alike(view: DictView, writes: list[list[Update]], alone: bool) -> None:
+    short = [dict(view.plan(write, alone=alone)) for write in writes]
+    with (
+        patch("garage_lite.core.table.apply.plan_plainly", lambda *_: False),
+        patch.object(History, "is_empty", False),
+    ):
+        assert short == [dict(view.plan(write, alone=alone)) for write in writes]
+
+
+def some_version(chance: random.Random, clock: int) -> list[Update]:
+    """With its bytes, of one of a few keys."""
+    bucket = BucketId(bytes([chance.random() < 0.1]) * 32)
+    stamp = Stamp(clock + chance.choice((0, 0, 0, 9)), 0, VersionId(chance.randbytes(16)))
+    (kind,) = chance.choices(list(Kind), (5, 10, 1, 1))
+    (floor,) = chance.choices(list(Floor), (1, 1, 12))
+    meta = ObjectMeta(chance.choice(((), (("content-type", "text/plain"),))))
+    ballot = (1, b"\xc0\xc0") if chance.random() < 0.05 else None
+    version = ObjectVersion(
+        stamp, kind, 1, kind * clock, null=bool(floor), floor=floor, meta=meta, ballot=ballot
+    )
+    row = object_row(object_prefix(bucket, b"%d" % chance.randrange(12)), stamp)
+    inline = [Update(inline_row(bucket, stamp.id), b"bytes")] if kind is Kind.INLINE else []
+    return [Update(row, version.encode()), *inline]
+
+
+@pytest.mark.parametrize("alone", [True, False])
+def test_both_ways_agree_on_writes_of_several_keys_and_on_their_repetition(alone: bool) -> None:
+    chance, view, plain = random.Random(1), DictView(), 0
+    for clock in range(600):
+        write = [row for _ in range(chance.randint(1, 3)) for row in some_version(chance, clock)]
+        plain += plan_plainly(Plan(view, 1, alone), write)
+        for _ in range(2):
+            assert_alike(view, [write], alone)
+            view.apply(write, alone=alone)
+    assert 100 < plain < 500, "each way was taken often"
