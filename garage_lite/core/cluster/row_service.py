@@ -14,6 +14,7 @@ Whatever comes from a peer is checked before it is used.
       FOLD      start, end, fold, rows at most    a range with gaps, see core/table/folding.py
       PREFIX    prefix                        see `View.with_prefix`; meant for few
       VERSIONS  prefix, [key, ...] | nil, down to, Along      see `rows_that_decide`
+      NAMED     start, [prefix, ...], [key, ...]    of one bucket; see core/table/named_versions.py
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion, survivors
 from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, stamp_of, undecided_row
 from garage_lite.core.ports import Clock
-from garage_lite.core.table import deciding
+from garage_lite.core.table import deciding, named_versions
 from garage_lite.core.table.arrivals import Arrivals
 from garage_lite.core.table.checks import Check, Rule, check_all
 from garage_lite.core.table.fences import fence_against, is_contested, refusal
@@ -87,6 +88,7 @@ class Question(IntEnum):
     PREFIX = 2
     VERSIONS = 3
     FOLD = 4
+    NAMED = 5
 
 
 class Late(NamedTuple):
@@ -301,6 +303,10 @@ class RowService:
                 return await self._folded(start, end, read_fold(fold), most)
             case Question.PREFIX, [bytes() as prefix, *_]:
                 return Answer(dict(self._replica.durable.with_prefix(self.readable(prefix))), None)
+            case Question.NAMED, [bytes() as start, list() as prefixes, list() as keys, *_]:
+                self.readable(object_key(start))
+                if all(one.startswith(start) for one in read_keys(prefixes + keys)):
+                    return named_versions.held(self._replica.durable, prefixes, keys)
             case Question.VERSIONS, [
                 bytes() as prefix,
                 list() | None as named,

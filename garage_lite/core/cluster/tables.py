@@ -32,13 +32,14 @@ from garage_lite.core.model.objects import Kind, ObjectVersion, survivors
 from garage_lite.core.model.rowkeys import (
     STAMP_BYTES,
     Table,
+    in_bucket,
     inline_row,
     local_row,
     object_row,
     stamp_of,
 )
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.table import deciding
+from garage_lite.core.table import deciding, named_versions
 from garage_lite.core.table.checks import Check, check_all
 from garage_lite.core.table.folding import Fold, Run, runs_of
 from garage_lite.core.table.history import rows_that_decide
@@ -324,6 +325,15 @@ class Tables:
             if joined.reach is None or current <= joined.reach:
                 return rows
             down_to = current
+
+    async def named(
+        self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
+    ) -> dict[bytes, list[Row]]:
+        """See core/table/named_versions.py; not of a node alone. Raises QuorumNotReached, and
+        InvalidArgument where replicas are too old to know the question."""
+        start = in_bucket(Table.OBJECT, bucket)
+        joined = await self._read(start, Question.NAMED, start, prefixes, keys)
+        return named_versions.told(joined, prefixes + [key[:-STAMP_BYTES] for key in keys])
 
     def scan(
         self, start: bytes, end: bytes, *, told: Sequence[Update] = ()

@@ -17,7 +17,9 @@ from garage_lite.core.cluster.quorum_rows import WrittenLate
 from garage_lite.core.cluster.tables import Tables
 from garage_lite.core.errors import (
     CallerError,
+    InvalidArgument,
     PreconditionFailed,
+    QuorumNotReached,
     VersioningChanged,
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
@@ -327,19 +329,43 @@ class _Deletion:
         except CallerError as error:
             results[index] = error
 
-    async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
-        async def look_up(index: int, wanted: DeleteKey) -> Update | None:
+    async def _at_one_look(self, keys: Sequence[DeleteKey]) -> dict[bytes, Rows]:
+        """By object prefix, as far as one question tells: the rows that the version ids need."""
+        if len(keys) < 2:
+            return {}
+        prefixes, rows = [], []
+        for wanted in keys:
             prefix = object_prefix(self._bucket.id, wanted.key)
-            version_id = wanted.version_id or ""
-            named = row_of(prefix, version_id)
+            if named := row_of(prefix, wanted.version_id or ""):
+                rows += named
+            else:
+                prefixes.append(prefix)
+        try:
+            return await self._tables.named(self._bucket.id, prefixes, rows)
+        except (InvalidArgument, QuorumNotReached):
+            return {}  # older nodes refuse it; if it was anything else, the next question says so
+
+    async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
+        known = await self._at_one_look([wanted for _, wanted in keys])
+
+        async def look_up(prefix: bytes, named: list[bytes]) -> Rows:
             async with self._lookups:
                 found = await self._tables.get(named[0]) if named else None
                 # What is not met may be undecided.
-                rows = [(named[0], found)] if found else await self._tables.versions(prefix, named)
+                return [(named[0], found)] if found else await self._tables.versions(prefix, named)
+
+        async def removal_of(index: int, wanted: DeleteKey) -> Update | None:
+            prefix = object_prefix(self._bucket.id, wanted.key)
+            version_id = wanted.version_id or ""
+            named = row_of(prefix, version_id)
+            if prefix in known:
+                rows = [row for row in known[prefix] if not named or row[0] in named]
+            else:
+                rows = await look_up(prefix, named)
             removal, results[index] = _removal(version_id, prefix, rows)
             return removal
 
-        found = await asyncio.gather(*(look_up(index, wanted) for index, wanted in keys))
+        found = await asyncio.gather(*(removal_of(index, wanted) for index, wanted in keys))
         changes = [removal for removal in found if removal is not None]
         if changes:
             await self._tables.write(changes, deletes_only=True, new=False)
