@@ -8,6 +8,7 @@ blocks that come out equal are already there and are not written twice.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -104,6 +105,8 @@ class _StreamBody:
         return Checksum(self._digest, digests[self._digest]) if self._digest else None
 
 
+_PARTS_AT_ONCE: Final = 32
+"""Whose block lists are asked for together: in a cluster each takes a round trip."""
 _TOO_LARGE: Final = (
     "The specified copy source is larger than the maximum allowable size for a copy source: "
     f"{PUT_BYTES_MAX}"
@@ -327,8 +330,13 @@ async def _blocks_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion
 ) -> AsyncIterator[BlockEntry]:
     """All blocks of a version that is not encrypted, in order."""
-    async for data in _data_of(storage, bucket, version):
-        async for _, blocks in pages_of(storage, bucket, data):
+
+    async def listed(data: DataId) -> list[BlockEntry]:
+        return [block async for _, blocks in pages_of(storage, bucket, data) for block in blocks]
+
+    runs = [data async for data in _data_of(storage, bucket, version)]
+    for at in range(0, len(runs), _PARTS_AT_ONCE):
+        for blocks in await asyncio.gather(*map(listed, runs[at : at + _PARTS_AT_ONCE])):
             for block in blocks:
                 yield block
 
