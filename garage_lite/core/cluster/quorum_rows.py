@@ -34,7 +34,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
-from garage_lite.core.limits import TRANSACTION_BYTES_MAX
+from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_ANSWER_BYTES_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.model.rowkeys import Table, stamp_of
 from garage_lite.core.ports import Clock
 from garage_lite.core.quorum import Verdict
@@ -51,6 +51,9 @@ _RANGES: Final = (Question.RANGE, Question.FOLD)
 _REPAIR: Final = Flags.MERGE | Flags.REPAIR
 _CARRIED_MAX: Final = 1000
 """Rows that come with a version: one, or the part lists of 10,000 parts."""
+_INLINE_AT_ONCE: Final = ROWS_ANSWER_BYTES_MAX // INLINE_BYTES_MAX
+_LISTS_AT_ONCE: Final = 16
+"""Versions whose rows are fetched in one round trip: a node may have missed a whole page."""
 
 Offered = Mapping[NodeId, asyncio.Task[bool]]
 """Whether each has taken a write that it was offered (offers.py): durably, and on time."""
@@ -307,18 +310,29 @@ class QuorumRows:
     ) -> dict[bytes, list[Update]]:
         """By row: those that must come with it (inline bytes, part lists). A version whose rows
         nobody has any more (it is being replaced) is not among them."""
-        found: dict[bytes, list[Update]] = {}
-        for row in rows:
-            start, end = rows_of_version(row)
-            if not start:
-                found[row.key] = []
-                continue
-            for node in [node for node, answer in answers.items() if row.key in answer.rows]:
-                holder = NodeSet(0, (node,), 1)
-                held = await self.ask(lookup, holder, Question.RANGE, start, end, _CARRIED_MAX)
-                if held[node].rows:
-                    found[row.key] = [Update(*each) for each in held[node].rows.items()]
-                    break
+        ranges = {row.key: rows_of_version(row) for row in rows}
+        found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
+
+        async def held(node: NodeId, question: Question, *arguments: Any) -> dict[bytes, bytes]:
+            answer = await self.ask(lookup, NodeSet(0, (node,), 1), question, *arguments)
+            return answer[node].rows
+
+        async def fetch_list(node: NodeId, key: bytes) -> None:
+            if lists := await held(node, Question.RANGE, *ranges[key], _CARRIED_MAX):
+                found[key] = [Update(*each) for each in lists.items()]
+
+        for node, answer in answers.items():
+            missing = [key for key in ranges if key not in found and key in answer.rows]
+            inline = [key for key in missing if ranges[key][0][0] == Table.INLINE]
+            for at in range(0, len(inline), _INLINE_AT_ONCE):
+                some = {key: ranges[key][0] for key in inline[at : at + _INLINE_AT_ONCE]}
+                got = await held(node, Question.GET, list(some.values()))
+                found.update({k: [Update(row, got[row])] for k, row in some.items() if row in got})
+            listed = [key for key in missing if ranges[key][0][0] != Table.INLINE]
+            for at in range(0, len(listed), _LISTS_AT_ONCE):
+                await asyncio.gather(
+                    *(fetch_list(node, k) for k in listed[at : at + _LISTS_AT_ONCE])
+                )
         return found
 
 
