@@ -141,6 +141,7 @@ class Listing:
                     break
                 builder.feed(run.keys, run.values)
                 at = max(run.past, builder.resume)
+            most = max(most, LIST_KEYS_MAX + _SPARE_ROWS)  # much does not count: it was deleted
 
     async def _fill_here(self, builder: _Builder, end: bytes) -> None:
         rows = 0
