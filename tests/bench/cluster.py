@@ -61,12 +61,14 @@ def latency(asked: argparse.Namespace, directory: Path) -> None:
                 f"{name:<22} {median / round_trip:5.2f} round trips  {median * 1000:7.0f} ms,"
                 f" at best {min(times) * 1000:.0f}"
             )
+        pictures(client)
         bulk(cluster, client, asked)
 
 
 def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Reply]]]]:
     """Each makes what it needs, and gives what is to be timed."""
     small, medium = b"x" * 1000, random.Random(1).randbytes(100_000)
+    large = random.Random(5).randbytes(1_000_000)
 
     def call(method: str, key: str, query: str = "", body: bytes = b"", **extra: str) -> Reply:
         headers = {name.replace("_", "-"): value for name, value in extra.items()}
@@ -95,9 +97,11 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
         )
         return lambda: [call("POST", key, f"uploadId={upload}", document.encode())]
 
-    def deleting(number: int) -> Callable[[], list[Reply]]:
+    def deleting(number: int, version: str = "") -> Callable[[], list[Reply]]:
         fill(client, [f"many/{number}/{n}" for n in range(1000)], small)
-        keys = "".join(f"<Object><Key>many/{number}/{n}</Key></Object>" for n in range(1000))
+        keys = "".join(
+            f"<Object><Key>many/{number}/{n}</Key>{version}</Object>" for n in range(1000)
+        )
         document = f"<Delete><Quiet>true</Quiet>{keys}</Delete>".encode()
         digest = hashlib.sha256(document).digest()
         checksum = base64.b64encode(digest).decode()
@@ -116,8 +120,10 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
             lambda key: client.call("PUT", BUCKET, key, "", small, {"if-none-match": "*"})
         ),
         "PUT 100 KB": fresh(lambda key: call("PUT", key, body=key.encode() + medium)),
+        "PUT 1 MB": fresh(lambda key: call("PUT", key, body=key.encode() + large)),
         "complete multipart": completing,
         "DELETE 1000 keys": deleting,
+        "DELETE 1000 versions": lambda n: deleting(ROUNDS + n, "<VersionId>null</VersionId>"),
     }
 
 
@@ -128,6 +134,18 @@ def fill(client: Client, keys: list[str], body: bytes) -> None:
     address = (client.connection.host, client.connection.port)
     drive(address, 100, [Request(head, body, "") for head in heads])
     time.sleep(1)  # until the third node has them
+
+
+def pictures(client: Client, count: int = 320, size: int = 30_000) -> None:
+    """Objects of one small block each, from 32 connections."""
+    requests = []
+    for number in range(count):
+        path, body = f"/{BUCKET}/pictures/{number}", random.Random(number).randbytes(size)
+        head = request("PUT", path, client.signer.sign("PUT", path), body)
+        requests.append(Request(head, body, ""))
+    began = time.perf_counter()
+    drive((client.connection.host, client.connection.port), 32, requests)
+    print(f"PUT {size // 1000} KB x32: {count / (time.perf_counter() - began):.1f} /s")
 
 
 def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> None:

@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.cluster import offers
 from garage_lite.core.cluster.block_fetching import TIDYING_MAX
-from garage_lite.core.cluster.block_sending import SENDS_PER_NODE, TOLD_MAX
+from garage_lite.core.cluster.block_flight import WINDOWS_BYTES_MAX
+from garage_lite.core.cluster.block_sending import TOLD_MAX
 from garage_lite.core.cluster.permits import WAITING_MAX
 from garage_lite.core.cluster.rpc import CONTROL_BYTES_MAX, SEND_BYTES_MAX
 from garage_lite.core.ids import PARTITIONS
@@ -87,8 +89,9 @@ def _of_blocks(node: Node) -> Iterator[Level]:
         yield Level("bytes of stragglers", stragglers.held, stragglers.total)
     yield Level("nodes being told of references", len(sender._telling), TOLD_MAX)
     yield Level("blocks being tidied", len(blocks.fetcher._tidying), TIDYING_MAX)
-    for turn in sender._turns.values():
-        yield Level("blocks under way to a node", SENDS_PER_NODE - turn._value, SENDS_PER_NODE)
+    for flight in sender._flights.values():
+        yield Level("windows of blocks under way", flight.windows_bytes, WINDOWS_BYTES_MAX)
+    yield Level("offers waiting for blocks", blocks.offers._waiting, offers.WAITING_MAX)
     service = sender._service
     for permits in (service.incoming, service.outgoing, service.background):
         yield Level("bytes of blocks beyond the permits", -permits.free, 0)

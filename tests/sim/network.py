@@ -35,7 +35,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
-from garage_lite.core.wire.messages import Budget
+from garage_lite.core.wire.messages import WINDOW_BYTES, Budget
 from garage_lite.core.wire.outbox import NORMAL
 from tests.sim.loop import Process, SimLoop
 
@@ -210,13 +210,14 @@ class SimPeers:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         link = self.links.get(node)
         if link is None or link.session is None:
             raise NotConnected(f"node {node.hex()[:16]} is not connected")
         self.calls += 1
         return await link.session.call(
-            endpoint, payload, timeout=timeout, priority=priority, stream=stream
+            endpoint, payload, timeout=timeout, priority=priority, stream=stream, window=window
         )
 
     def connected(self) -> Collection[NodeId]:

@@ -11,11 +11,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import traceback
+from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.block.frame import StoredBlock, plain_size
+from garage_lite.core.cluster.block_flight import Flight, window_for
 from garage_lite.core.cluster.block_service import PUT, REFER, BlockService, Reference, cut
 from garage_lite.core.cluster.block_stragglers import Sending, Stragglers
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
@@ -47,10 +49,6 @@ REFER_SECONDS: Final = 10.0
 FILES_SECONDS: Final = 2.0
 """How long to wait, once references are at a quorum, for more nodes to say that they have a
 file; it is put again otherwise."""
-SENDS_PER_NODE: Final = 3
-"""Blocks under way to one node at once: each may leave a window of bytes waiting there, and with
-those of two other nodes that is what it has room for (limits.MEMORY_WINDOWS_IN). It fills a link
-of 100 Mbps and 200 ms."""
 BUSY_SECONDS: Final = 0.02
 BUSY_SECONDS_MAX: Final = 0.5
 """Until a node that had no room is asked again, longer each time."""
@@ -69,7 +67,7 @@ class BlockSender:
         self._service = service
         self._throttle = throttle
         self.stragglers = Stragglers()
-        self._turns: dict[NodeId, asyncio.Semaphore] = {}
+        self._flights: dict[NodeId, Flight] = defaultdict(Flight)
         self._telling: set[asyncio.Task[Any]] = set()
 
     def takes_along(self, block: BlockHash, rows: Sequence[Change]) -> bool:
@@ -171,9 +169,8 @@ class BlockSender:
         if node == self._cluster.node:
             await self._service.keep(block, stored, references, rows, verify=False)
             return
-        turns = self._turns.setdefault(node, asyncio.Semaphore(SENDS_PER_NODE))
         pause = BUSY_SECONDS
-        async with turns:
+        async with self._flights[node].place(stored.size):
             while True:
                 try:
                     return await self._stream(
@@ -227,6 +224,7 @@ class BlockSender:
                     timeout=BACKGROUND_SECONDS if background else PUT_SECONDS,
                     priority=BACKGROUND if background else BULK,
                     stream=pieces(),
+                    window=window_for(stored.size),
                 )
         except TimeoutError as error:
             raise Unavailable("a node stopped taking a block") from error

@@ -45,7 +45,7 @@ from garage_lite.core.wire.handshake import SEED_BYTES, Handshake
 from garage_lite.core.wire.interfaces import WILDCARDS, told_addresses
 from garage_lite.core.wire.join_string import Invitation
 from garage_lite.core.wire.members import Mode
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.messages import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.outbox import NORMAL, URGENT
 from garage_lite.core.wire.peering import ADDRESSES_MAX, LinkName, PeerBook, Source
 
@@ -198,6 +198,7 @@ class Mesh:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         best = self._links.best(node)
         if best is None:
@@ -205,7 +206,7 @@ class Mesh:
         if self._settings.call_seconds_max is not None:
             timeout = min(timeout, self._settings.call_seconds_max)
         return await best.session.call(
-            endpoint, payload, timeout=timeout, priority=priority, stream=stream
+            endpoint, payload, timeout=timeout, priority=priority, stream=stream, window=window
         )
 
     def connected(self) -> Collection[NodeId]:

@@ -18,6 +18,7 @@ from garage_lite.core.errors import InvalidArgument, InvariantBroken, Unavailabl
 from garage_lite.core.ids import NodeId
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tracing import Tracer
+from garage_lite.core.wire.messages import WINDOW_BYTES
 from garage_lite.core.wire.outbox import NORMAL
 
 
@@ -37,6 +38,7 @@ class Peers(Protocol):
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109 - the deadline also cancels at the peer
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         """As Session.call: NotConnected, LinkLost, CallTimedOut, PeerFailed. Cancelling it
         cancels the peer's work. An answer's stream must be read to its end."""
@@ -63,6 +65,7 @@ class NoPeers:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         raise NotConnected(f"node {node.hex()[:16]} is not connected")
 
@@ -132,12 +135,19 @@ class Cluster:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         """The answer of `node`. A call to this node runs its handler at once; what the handler
         raises is raised as it is, elsewhere it comes as PeerFailed with the error's code."""
         if node != self.node:
             call = self.peers.call(
-                node, endpoint, payload, timeout=timeout, priority=priority, stream=stream
+                node,
+                endpoint,
+                payload,
+                timeout=timeout,
+                priority=priority,
+                stream=stream,
+                window=window,
             )
             return await self.counts.counted(endpoint, node, call)
         async with asyncio.timeout(timeout):

@@ -53,7 +53,7 @@ WINDOW_BYTES: Final = MIB + 128 * KIB
 """A block of the default size fits without a grant: over a link of 200 ms each grant that a sender
 waits for costs as much as a megabyte at 40 Mbps."""
 NARROW_WINDOW_BYTES: Final = 256 * KIB
-"""For streams that last long, of which a node must take many: 10 Mbps over a link of 200 ms."""
+"""For streams of which a node must take many: 10 Mbps over a link of 200 ms, or a small block."""
 CALLS_MAX: Final = 256
 """Calls one peer may have open at this node at once; a caller lets more wait."""
 

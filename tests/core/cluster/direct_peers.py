@@ -12,7 +12,7 @@ from garage_lite.core.cluster.rpc import CALL_SECONDS, Reply, Request
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.ports import Buffer
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.messages import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.outbox import NORMAL
 
 
@@ -45,6 +45,7 @@ class DirectPeers:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         if node not in self.connected():
             raise NotConnected

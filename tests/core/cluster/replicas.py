@@ -34,7 +34,7 @@ from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.messages import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.outbox import NORMAL
 from tests.sim.files import SimFiles
 from tests.sim.loop import SimClock, SimEntropy, SimLoop
@@ -76,6 +76,7 @@ class SlowPeers:
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
+        window: int = WINDOW_BYTES,
     ) -> Reply:
         world, target = self._world, node[0] - 1
         if not world.linked(self._number, target):

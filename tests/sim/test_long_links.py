@@ -1,0 +1,93 @@
+"""Work on many things at once does not cost a round trip for each."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TypeVar
+
+import pytest
+
+from garage_lite.core.model.rowkeys import inline_row
+from garage_lite.core.store.body import PutRequest
+from garage_lite.core.store.copies import CopyRequest, Source
+from garage_lite.core.store.deletions import DeleteKey
+from garage_lite.core.workers.sync import SyncWorker
+from garage_lite.node import Node
+from tests.core.store.world import Bytes
+from tests.sim.clients import content
+from tests.sim.cluster import Cluster
+from tests.sim.test_completions import KEY, begun, complete, part
+from tests.sim.test_conditional import BUCKET, ROUND_TRIP, at, run_on
+
+T = TypeVar("T")
+
+
+async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
+    """At the third node."""
+    start = cluster.loop.time()
+    result = await at(cluster, 2, work)
+    assert round((cluster.loop.time() - start) / ROUND_TRIP) <= round_trips
+    return result
+
+
+async def put_many(node: Node, count: int, size: int) -> None:
+    bodies = {b"%d" % n: Bytes(random.Random(n).randbytes(size), chunk=size) for n in range(count)}
+    await asyncio.gather(*(node.objects.put(PutRequest(BUCKET, *one)) for one in bodies.items()))
+
+
+def test_small_blocks_travel_side_by_side() -> None:
+    run_on(lambda cluster: within(8, cluster, lambda node: put_many(node, 60, 20_000)))
+
+
+def test_a_page_of_objects_that_a_node_has_missed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def mended(node: Node) -> None:
+        for number in (0, 200, 399):
+            version = await node.objects.head(BUCKET.id, b"%d" % number)
+            held = node.tables.durable().get(inline_row(BUCKET.id, version.id))
+            assert held == random.Random(number).randbytes(20)
+
+    async def test(cluster: Cluster) -> None:
+        await cluster.nodes[2].stop()
+        await at(cluster, 0, lambda node: put_many(node, 400, 20))
+        await cluster.nodes[2].start()
+        await asyncio.sleep(5)
+        page = await within(5, cluster, lambda node: node.listing.objects(BUCKET.id))
+        assert len(page.entries) == 400
+        await within(3, cluster, mended)
+
+    monkeypatch.setattr(SyncWorker, "_plan", lambda self: None)
+    run_on(test)
+
+
+def test_whether_anything_is_left_in_a_folder() -> None:
+    async def test(cluster: Cluster) -> None:
+        keys = [DeleteKey(b"a/%d" % number) for number in range(2000)]
+        await at(cluster, 0, lambda node: node.objects.delete_many(BUCKET, keys))
+        page = await within(
+            3,
+            cluster,
+            lambda node: node.listing.objects(BUCKET.id, prefix=b"a/", delimiter=b"/", limit=1),
+        )
+        assert not page.entries
+
+    run_on(test)
+
+
+def test_a_copy_of_many_parts() -> None:
+    async def test(cluster: Cluster) -> None:
+        assert cluster.nodes[0].running is not None
+        storage = cluster.nodes[0].running.storage
+        storage.options = replace(storage.options, part_bytes_min=1)
+        upload = await begun(cluster)
+        bodies = [b"part %d" % number for number in range(50)]
+        parts = (part(cluster, 0, upload, *one) for one in enumerate(bodies, 1))
+        await complete(cluster, 0, upload, *await asyncio.gather(*parts))
+        await asyncio.sleep(2)
+        copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, b"copy")
+        await within(6, cluster, lambda node: node.copies.copy_object(copy))
+        assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
+
+    run_on(test)
