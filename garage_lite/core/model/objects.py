@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import IntEnum
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -252,7 +253,8 @@ class ObjectVersion(NamedTuple):
         """Join of two copies of the same version (equal stamps)."""
         if self == other:
             return self
-        base = max(self, other, key=lambda version: _fixed_part(version))
+        is_alike = _FIXED(self) == _FIXED(other)
+        base = self if is_alike else max(self, other, key=_fixed_part)
         return base._replace(
             removed=self.removed or other.removed,
             settled=self.settled or other.settled,
@@ -272,6 +274,7 @@ class ObjectVersion(NamedTuple):
 
 
 _NO_META = ObjectMeta()
+_FIXED: Final = attrgetter("kind", "mtime_ms", "size", "etag", "parts", "null", "meta", "replaces")
 _WITHOUT_BLOCKS: Final = frozenset(bytes((kind,)) for kind in (Kind.INLINE, Kind.DELETE_MARKER))
 
 
