@@ -278,12 +278,12 @@ class MetadataStore:
     async def room(self) -> None:
         """Wait while too much waits for the log, for a flush or for merges; callers await it
         before they start a write."""
-        while self.is_crowded():
+        while self._crowded():
             future: asyncio.Future[None] = self._loop.create_future()
             self._room.append(future)
             await future
 
-    def is_crowded(self) -> bool:
+    def _crowded(self) -> bool:
         if self._failed or self._closed:
             return False
         if self._waiting_bytes > COMMIT_QUEUE_BYTES_MAX:

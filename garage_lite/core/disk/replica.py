@@ -83,8 +83,7 @@ class Replica:
         Raises what `guard` raises, DiskFull, StorageFailed, Unavailable; then nothing has changed,
         except after StorageFailed (unknown).
         """
-        if self._store.is_crowded():
-            await self._store.room()
+        await self._store.room()
         if guard is not None:
             try:
                 guard()
