@@ -142,6 +142,7 @@ class Attempt:
         self._lease_until_ms = 0
         self._begun: asyncio.Task[None] | None = None
         self._last_write: asyncio.Task[None] | None = None
+        self._only_offered = False
         self._committed = False
 
     async def __aenter__(self) -> Attempt:
@@ -240,7 +241,9 @@ class Attempt:
         if self._may_offer:
             offering = self._storage.blocks.offers.made(self._unacknowledged, changes, checks, new)
         with offering as offered:
+            self._only_offered = bool(offered)
             await self._wait_below(1)
+            self._only_offered = False
             await self._storage.tables.write(
                 changes, guard, checks=checks, new=new, offered=offered
             )
@@ -260,6 +263,12 @@ class Attempt:
                 # Nothing was written: what refused writes take must not eat the room that a full
                 # disk keeps for deletions.
                 return
+            if self._only_offered:
+                # Peers may have taken what this node has not. A fence that stayed here alone, while
+                # it is cut off, would keep it from reading that with one of them.
+                row = await tables.get(self._row)
+                if row is not None and Pending.decode(row).state is PendingState.DONE:
+                    return
             if self._last_write is not None and not tables.alone:
                 # It may have reached some replicas: is it done at too many, it stays.
                 fence = Check(Rule.NOT_DONE, self._row)
