@@ -21,6 +21,7 @@ from tests.sim.clients import content
 from tests.sim.cluster import Cluster
 from tests.sim.test_completions import KEY, begun, complete, part
 from tests.sim.test_conditional import BUCKET, ROUND_TRIP, at, run_on
+from tests.sim.trouble import block_paths
 
 T = TypeVar("T")
 
@@ -89,5 +90,17 @@ def test_a_copy_of_many_parts() -> None:
         copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, b"copy")
         await within(6, cluster, lambda node: node.copies.copy_object(copy))
         assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
+
+    run_on(test)
+
+
+def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
+    async def test(cluster: Cluster) -> None:
+        behind = cluster.nodes[2]
+        await behind.stop()
+        await at(cluster, 0, lambda node: put_many(node, 41, 4000))
+        await behind.start()
+        await cluster.until(lambda: len(block_paths(behind)) > 10, 600)
+        await within(35, cluster, lambda _: cluster.until(lambda: len(block_paths(behind)) == 41))
 
     run_on(test)

@@ -63,7 +63,8 @@ class Background:
         self.peer_rate = self.variables.rate(PEER_BANDWIDTH, minute)
         """Bytes per second that may go to other nodes now; 0: no limit."""
         for number in range(1, RESYNC_WORKERS_MAX + 1):
-            self.runner.add(ResyncWorker(self.resync, number, self.variables))
+            worker = ResyncWorker(self.resync, number, self.variables, blocks.fetcher.nearest_us)
+            self.runner.add(worker)
         self.runner.add(self.scrub)
         self.drain = DrainWatch(store, layout)
         self.runner.add(self.drain)

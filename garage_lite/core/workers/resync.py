@@ -315,7 +315,15 @@ async def failed_entries(
 class ResyncWorker:
     """One of up to eight; those above `resync-worker-count` stay idle."""
 
-    def __init__(self, queue: ResyncQueue, number: int, variables: LiveVariables) -> None:
+    def __init__(
+        self,
+        queue: ResyncQueue,
+        number: int,
+        variables: LiveVariables,
+        round_trip_us: Callable[[], int] = lambda: 0,
+    ) -> None:
+        """`round_trip_us()`: to the nearest peer."""
+        self._round_trip_us = round_trip_us
         self.name = f"Block resync worker #{number}"
         self._queue = queue
         self._number = number
@@ -326,10 +334,12 @@ class ResyncWorker:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
             return IDLE
         clock = self._queue.store.tables.clock
-        start = clock.monotonic_us()
+        start, received = clock.monotonic_us(), self._queue.received
         if not await self._queue.step():
             return IDLE
         took = clock.monotonic_us() - start
+        if self._queue.received != received and took > (idle := self._round_trip_us()):
+            took -= idle  # neither line nor disk had anything to do: nothing to rest from
         rest = self._pace.rest_us(took, self._variables[RESYNC_TRANQUILITY])
         return Step(State.THROTTLED, rest)
 
