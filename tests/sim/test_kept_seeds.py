@@ -19,6 +19,8 @@ from tests.sim.simulation import simulate
         pytest.param("writers die", 10, id="a file that was made right before a crash"),
         pytest.param("beside blind", 7, id="a deletion that readers had seen was done once more"),
         pytest.param("registers", 178, id="a slow write that readers had seen was done once more"),
+        pytest.param("beside blind", 66, id="a write that a quorum had on time was done once more"),
+        pytest.param("blocks come late", 1, id="a writer fenced what its peers had taken"),
         pytest.param("a disk is lost", 10, id="an emptied node answered before it was told so"),
     ],
 )

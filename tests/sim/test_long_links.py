@@ -1,4 +1,4 @@
-"""Work on many things at once does not cost a round trip for each."""
+"""Over long links: work on many things costs no round trip for each, and slow answers count."""
 
 from __future__ import annotations
 
@@ -10,17 +10,23 @@ from typing import TypeVar
 
 import pytest
 
-from garage_lite.core.model.rowkeys import inline_row
+from garage_lite.core.cluster.ballot_service import PREPARE
+from garage_lite.core.cluster.row_service import FIRST, WRITE
+from garage_lite.core.ids import VersionId
+from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.copies import CopyRequest, Source
 from garage_lite.core.store.deletions import DeleteKey
+from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.sync import SyncWorker
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.clients import content
 from tests.sim.cluster import Cluster
+from tests.sim.pairs import small_and_late
 from tests.sim.test_completions import KEY, begun, complete, part
-from tests.sim.test_conditional import BUCKET, ROUND_TRIP, at, run_on
+from tests.sim.test_conditional import BUCKET, ROUND_TRIP, at, put, run_on
 from tests.sim.trouble import block_paths
 
 T = TypeVar("T")
@@ -104,3 +110,31 @@ def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
         await within(35, cluster, lambda _: cluster.until(lambda: len(block_paths(behind)) == 41))
 
     run_on(test)
+
+
+def test_a_slow_answer_that_makes_the_quorum_saves_a_write_from_being_done_again() -> None:
+    """It is late at one node, which alone has a version stamped higher. The other one's answer
+    comes while the writer asks what was first, and it answers nothing more."""
+
+    async def test(cluster: Cluster) -> None:
+        async def ahead(node: Node) -> None:
+            stamp = Stamp(node.tables.stamp() + 20_000_000, 0, VersionId(bytes(16)))
+            marker = ObjectVersion(stamp, Kind.DELETE_MARKER, 0, floor=Floor.ALL)
+            row = object_row(object_prefix(BUCKET.id, KEY), stamp)
+            await node.tables.rows.write([Update(row, marker.encode())])
+
+        await at(cluster, 2, ahead)
+        await asyncio.sleep(2)
+        slow = cluster.nodes[1].id
+        write = cluster.network.hold(lambda node, called, _: (node, called) == (slow, WRITE))
+        question = cluster.network.hold(
+            lambda node, called, _: node == slow and called in (FIRST, PREPARE)
+        )
+        writing = asyncio.ensure_future(put(cluster, 0, b"once", None))
+        await question.met.wait()
+        write.let_go()
+        assert (await writing).replaces is None
+        question.let_go()
+
+    with small_and_late():
+        run_on(test)

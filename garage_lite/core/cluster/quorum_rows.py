@@ -158,7 +158,8 @@ class QuorumRows:
 
         meeting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
         asked = await self._calls.write(meeting, send, size_of(changes), bool, known)
-        return asked.verdict() is Verdict.DONE
+        # A slow answer to the write itself may have come meanwhile, and made its quorum.
+        return Verdict.DONE in (asked.verdict(), written.verdict())
 
     async def _write_at(self, node: NodeId, payload: list[Any]) -> list[Late]:
         reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
