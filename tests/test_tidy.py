@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import functools
+import gc
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -137,6 +138,8 @@ class Module(NamedTuple):
 
 @functools.cache
 def parsed(directory: str) -> tuple[tuple[Path, ast.Module], ...]:
+    # Python 3.11 breaks where what an earlier test left is finalized amid a parse (gh-106905).
+    gc.collect()
     return tuple(
         (path, ast.parse(path.read_text(), str(path)))
         for path in sorted((ROOT / directory).rglob("*.py"))
