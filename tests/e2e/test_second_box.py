@@ -125,6 +125,7 @@ def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:
     second.set_up(zone="parents", cluster="join", join=invitation)
     second.kill()
     shutil.rmtree(second.directory / "state")
+    second.code_file.unlink(missing_ok=True)  # it was on that card, too
     second.start()
     second.set_up(zone="parents")
     until = time.monotonic() + 60
