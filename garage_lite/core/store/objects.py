@@ -183,7 +183,8 @@ class Objects:
         )
 
     async def _check_early(self, request: PutRequest, size: int) -> None:
-        """Refuse what is sure to be refused before gigabytes are read. Decided again at the end."""
+        """Of a request with a condition or a quota: refuse what is sure to be refused before
+        gigabytes are read. Decided again at the end."""
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._storage.options.inline_bytes
         if not limited and short and not self._tables.alone:

@@ -143,6 +143,7 @@ class Attempt:
         self._begun: asyncio.Task[None] | None = None
         self._last_write: asyncio.Task[None] | None = None
         self._only_offered = False
+        """The last write was offered to peers, and never sent: its blocks had no answer."""
         self._committed = False
 
     async def __aenter__(self) -> Attempt:
