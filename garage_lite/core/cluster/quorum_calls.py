@@ -180,7 +180,8 @@ class QuorumCalls:
 
     async def read(self, asked: NodeSet, send: Send) -> Round:
         """Ask as many as are needed, and others for those that fail or are late; returns once
-        there is a quorum or can't be one. The caller looks at `verdict()`."""
+        there is a quorum or can't be one. The caller looks at `verdict()`. Unlike a write's, the
+        round does not change afterwards."""
         answers = Round((asked,), lambda answer: True)
         waiting = _Waiting(answers)
         order = self._by_promise(asked.nodes)
@@ -202,6 +203,7 @@ class QuorumCalls:
                     tasks[rest[0]] = self._start(rest[0], send(rest[0]), waiting)
                     rest = rest[1:]
         finally:
+            waiting.over = True  # a task that has just ended can't be cancelled, and still reports
             for task in tasks.values():
                 task.cancel()
         return answers
@@ -280,18 +282,21 @@ class _Waiting:
     """Who waits for a round, woken by its answers."""
 
     def __init__(self, asked: Round) -> None:
+        self.over = False
         self._round = asked
         self._wake: asyncio.Future[None] | None = None
         self._failures: int | None = None
         self._heard = False
 
     def answered(self, node: NodeId, answer: Any) -> None:
-        self._round.answered(node, answer)
-        self._look()
+        if not self.over:
+            self._round.answered(node, answer)
+            self._look()
 
     def failed(self, node: NodeId, error: Exception) -> None:
-        self._round.failed(node, error)
-        self._look()
+        if not self.over:
+            self._round.failed(node, error)
+            self._look()
 
     def _ready(self) -> bool:
         more_failed = self._failures is not None and len(self._round.failures) > self._failures
