@@ -4,11 +4,13 @@ costs next to nothing."""
 from __future__ import annotations
 
 import random
+import tracemalloc
 from dataclasses import replace
 from unittest.mock import patch
 
 from garage_lite.core.disk import segment_files
 from garage_lite.core.disk.metadata import MetadataStore
+from garage_lite.core.limits import MEMORY_ROW_CACHE
 from garage_lite.core.metalog.segment import decode_block
 from tests.core.disk.metadata_world import SMALL, open_store
 from tests.sim.files import SimFiles
@@ -62,3 +64,20 @@ def test_a_read_decodes_as_few_blocks_among_many_rows_as_among_few() -> None:
 
     for count in (3_000, 30_000):
         run(main(count))
+
+
+def test_what_segments_remember_is_bounded() -> None:
+    async def main() -> None:
+        store = await filled(4000)
+        tracemalloc.start()
+        try:
+            for read in (store.get, store.with_prefix):
+                for number in range(8000):
+                    assert bool(read(key(number))) == (number % 2 == 0)
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        await store.close()
+        assert peak < 2 * MEMORY_ROW_CACHE
+
+    run(main())

@@ -24,6 +24,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Kind
 from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.deletions import DeleteKey, DeleteResult
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
@@ -318,3 +319,28 @@ async def test_keys_are_any_bytes(w: World) -> None:
         await w.put(key, key)
     for key in keys:
         assert await w.get(key) == key
+
+
+@pytest.mark.parametrize("state", Versioning)
+async def test_a_small_put_makes_the_same_version_with_and_without_judging(
+    w: World, state: Versioning
+) -> None:
+    w.versioning(state)
+    made = []
+    for objects in (None, 10):
+        w.quotas(None, objects)
+        await w.put(b"%r" % objects, Bytes(b"abc", digests=["CRC32"]), headers=(("a", "b"),))
+        made.append(await w.objects.head(w.bucket.id, b"%r" % objects))
+    plain, judged = made
+    assert plain._replace(stamp=judged.stamp, mtime_ms=judged.mtime_ms) == judged
+
+
+async def test_a_small_put_that_began_before_versioning_removes_nothing(w: World) -> None:
+    before = w.bucket
+    w.versioning(Versioning.ENABLED)
+    await w.keep_bucket(w.bucket)
+    kept = await w.put(b"key", b"kept")
+    late = await w.objects.put(PutRequest(before, b"key", Bytes(b"late")))
+    assert not late.null
+    assert await w.get(b"key") == b"late"
+    assert await w.get(b"key", version_id=kept.version_id) == b"kept"

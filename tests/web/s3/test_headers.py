@@ -17,6 +17,7 @@ from garage_lite.core.store.digests import MD5
 from garage_lite.web.s3.aws_chunked import Form
 from garage_lite.web.s3.errors import S3Error
 from garage_lite.web.s3.headers import (
+    USUAL,
     check_promises,
     checksum_headers,
     customer_key,
@@ -269,3 +270,11 @@ def test_wrong_digests_are_refused(headers: dict[str, str], payload: str, code: 
     with pytest.raises((S3Error, BadDigest)) as refused:
         check(headers, payload)
     assert (refused.value.code if isinstance(refused.value, S3Error) else "BadDigest") == code
+
+
+def test_the_usual_headers_ask_for_nothing() -> None:
+    """A write that has no others is not searched."""
+    headers = dict.fromkeys(USUAL, "*")
+    check_promises(headers)
+    assert customer_key(headers.get) is None and write_condition(headers.get) is None
+    assert "x-amz-tagging" not in headers
