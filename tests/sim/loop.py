@@ -16,8 +16,10 @@ import contextvars
 import gc
 import heapq
 import random
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from concurrent.futures import Executor
+from functools import partial
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
@@ -77,7 +79,11 @@ class SimLoop(asyncio.BaseEventLoop):
         self._now = 0.0
         self._clock_resolution = 1e-9
         self._free_at: dict[int, float] = {}
+        self._jobs: dict[Executor, deque[Callable[[], None]]] = {}
         self._turns = 0
+        self.turn_seconds = 0.0
+        """How long a turn takes, at most. Without that no message and no timer ever comes between
+        a callback and those that it sets off, as they do on a busy machine."""
         self.job_seconds = 5e-4
         """How long a job of an executor takes, at most."""
         self.after_turn: Callable[[], None] = _nothing
@@ -113,9 +119,14 @@ class SimLoop(asyncio.BaseEventLoop):
         if executor is not None:
             begin = max(begin, self._free_at.get(id(executor), 0.0))
         begin += self.random.uniform(1e-6, self.job_seconds)
-        if executor is not None:
+        job = partial(self._run_job, future, func, args)
+        if executor is None:
+            self.call_at(begin, job)
+        else:
             self._free_at[id(executor)] = begin
-        self.call_at(begin, self._run_job, future, func, args)
+            jobs = self._jobs.setdefault(executor, deque())
+            jobs.append(job)  # several may be due in one turn
+            self.call_at(begin, lambda: jobs.popleft()())
         return future
 
     def busy(self, executor: Executor, seconds: float) -> None:
@@ -188,6 +199,8 @@ class SimLoop(asyncio.BaseEventLoop):
                     continue
             if not handle.cancelled():
                 handle._run()
+        if self.turn_seconds:
+            self._now += self.turn_seconds * self.random.random() ** 4  # most are short
         self.after_turn()
 
     def resume(self, process: Process) -> None:

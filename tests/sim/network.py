@@ -82,6 +82,7 @@ class SimLink:
         self.closed: asyncio.Future[None] = network.loop.create_future()
         self.session: Session | None = None
         self.other: SimLink | None = None
+        self.flying: deque[bytes] = deque()
         self.waiting: deque[bytes] = deque()
         """Stopped by a cut; what comes after it waits, too."""
         self.arrived: deque[bytes] = deque()
@@ -347,10 +348,11 @@ class SimNetwork:
         start = max(self.loop.time(), link.last_arrival - self._latency(link))
         arrival = start + len(body) / weather.bytes_per_second + self._latency(link) + extra
         link.last_arrival = arrival = max(arrival, link.last_arrival + 1e-6)
-        self.loop.call_at(arrival, self._arrive, link, body, context=_WIRE)
+        link.flying.append(body)  # several may be due in one turn
+        self.loop.call_at(arrival, self._arrive, link, context=_WIRE)
 
-    def _arrive(self, link: SimLink, body: bytes) -> None:
-        link.waiting.append(body)
+    def _arrive(self, link: SimLink) -> None:
+        link.waiting.append(link.flying.popleft())
         if len(link.waiting) == 1:
             self._release(link)
 

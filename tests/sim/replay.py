@@ -23,7 +23,7 @@ def main(arguments: list[str]) -> int:
     if count == 1:
         logging.basicConfig(level=logging.INFO, format="%(levelname)s %(name)s %(message)s")
     else:
-        logging.disable(logging.CRITICAL)
+        logging.basicConfig(level=logging.ERROR, handlers=[logging.NullHandler()])
     failed = 0
     begin = time.process_time()
     for number in range(seed, seed + count):

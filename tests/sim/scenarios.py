@@ -7,12 +7,13 @@ A few seeds of each are enough: the trouble comes in every run.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from tests.sim import directed, given_up
 from tests.sim.history import Kind, Outcome
 from tests.sim.simulation import Run, Workload
-from tests.sim.workloads import WORKLOADS, linearizable, listed, look, regular
+from tests.sim.workloads import WORKLOADS, linearizable, listed, look, prompt, regular
 
 
 def readable(run: Run) -> Sequence[str]:
@@ -86,4 +87,10 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
 }
 
-EVERY_WORKLOAD: Final[dict[str, Workload]] = {**WORKLOADS, **SCENARIOS}
+BUSY: Final[dict[str, Workload]] = {
+    f"{name}, busy": replace(one, turn_seconds=(0.001, 0.01, 0.05), seeds=1 + one.seeds // 15)
+    for name, one in WORKLOADS.items()
+    if prompt not in one.checks
+}
+
+EVERY_WORKLOAD: Final[dict[str, Workload]] = {**WORKLOADS, **SCENARIOS, **BUSY}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
@@ -76,6 +77,21 @@ class Workload:
     """Chance of a run without any trouble."""
     seeds: int = 200
     """How many run in CI."""
+    turn_seconds: tuple[float, ...] = ()
+    """Of the loop, one for each run; none: the processors are infinitely fast."""
+
+
+class _Slips(logging.Handler):
+    """Exceptions that a worker or the handler of a call did not foresee. A node logs them and goes
+    on, and a quorum or the next try hides them from every client."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.ERROR)
+        self.found: list[str] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info:
+            self.found.append(f"{record.exc_info[1]!r}: {self.format(record)}")
 
 
 async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
@@ -95,6 +111,8 @@ async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
     holders = cluster.nodes[: max(nodes, copies)]
     await cluster.until(lambda: all(_bucket(node.running) == bucket for node in holders))
     cluster.network.weather = trouble.weather(seed, fair=not workload.troubles)
+    if workload.turn_seconds:
+        loop.turn_seconds = chance.choice(workload.turn_seconds)
     return Run(cluster, bucket, Journal(), chance)
 
 
@@ -133,13 +151,22 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemake
 def simulate(workload: Workload, seed: int) -> None:
     """Raises Violation, with the history, or whatever broke in the nodes themselves."""
     runs: list[tuple[Run, Troublemaker]] = []
+    slips, log = _Slips(), logging.getLogger("garage_lite")
+
+    async def work() -> None:
+        log.addHandler(slips)
+        try:
+            await _work(workload, seed, runs)
+        finally:
+            log.removeHandler(slips)  # before the killed are woken to be cancelled
+
     try:
-        run(_work(workload, seed, runs), seed)
+        run(work(), seed)
     except (WrongContent, TimeoutError) as error:
         raise Violation(f"{error!r}\n{_story(runs)}") from error
     made, _ = runs[0]
     cluster = made.cluster
-    wrong = [*made.wrong, *cluster.network.damaged, *cluster.loop.unforeseen]
+    wrong = [*made.wrong, *cluster.network.damaged, *cluster.loop.unforeseen, *slips.found]
     wrong += sorted(made.watch.over.values())
     wrong += [line for check in workload.checks for line in check(made)]
     wrong += [str(op) for op in made.journal.operations if "NotImplemented" in op.note]

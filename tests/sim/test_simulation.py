@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import subprocess
 import sys
@@ -58,6 +59,27 @@ def test_what_nobody_catches_is_a_fault() -> None:
 
     with pytest.raises(Violation, match="nobody sees it"):
         simulate(replace(WORKLOADS["calm"], drive=drive, rest=None), 1)
+
+
+def test_what_a_node_logs_as_unforeseen_is_a_fault() -> None:
+    async def drive(run: Run) -> None:
+        logging.getLogger("garage_lite.core").error("failed", exc_info=KeyError("only logged"))
+
+    with pytest.raises(Violation, match="only logged"):
+        simulate(replace(WORKLOADS["calm"], drive=drive, rest=None), 1)
+
+
+@pytest.mark.parametrize("busy", [False, True])
+def test_on_a_busy_machine_timers_come_between_callbacks(busy: bool) -> None:
+    async def drive(run: Run) -> None:
+        rung = asyncio.Event()
+        run.cluster.loop.call_later(0.001, rung.set)
+        for _ in range(50):
+            await asyncio.sleep(0)
+        assert rung.is_set() == busy
+
+    turns = (0.01,) if busy else ()
+    simulate(replace(WORKLOADS["calm"], drive=drive, rest=None, turn_seconds=turns), 1)
 
 
 def test_workloads_are_not_idle() -> None:
