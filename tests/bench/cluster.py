@@ -163,6 +163,13 @@ def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> 
         get = BIG_BYTES / (time.perf_counter() - began)
         assert reply.body == body
         print(f"GET at node {number}: {get / 1e6:.2f} MB/s, {get / line:.0%} of the line")
+    begun = client.call("POST", BUCKET, "copy", "uploads=")
+    query = "partNumber=1&uploadId=" + re.findall("<UploadId>([^<]+)<", begun.body.decode())[0]
+    began = time.perf_counter()
+    reply = client.call("PUT", BUCKET, "copy", query, extra={"x-amz-copy-source": f"/{BUCKET}/big"})
+    copy = BIG_BYTES / (time.perf_counter() - began)
+    assert hashlib.md5(body).hexdigest().encode() in reply.body, reply
+    print(f"UploadPartCopy: {copy / 1e6:.2f} MB/s, {copy / line:.0%} of the line")
 
 
 async def line_bytes_per_second(delay_ms: float, mbps: float) -> float:

@@ -29,7 +29,7 @@ from garage_lite.core.model.tags import REGISTER, Tag, document, made_with, of_r
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.completion import CompleteRequest, PartClaim
 from garage_lite.core.store.conditions import WriteCondition
-from garage_lite.core.store.copies import CopyRequest, Source
+from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
 from garage_lite.core.store.deletions import DeleteKey
 from garage_lite.core.store.uploads import CreateRequest, PartRequest
 from garage_lite.node import Node
@@ -194,6 +194,29 @@ class Client:
                 if written.value is not None:
                     self.journal.operations.append(replace(operation, value=written.value))
         return operation
+
+    async def copy_by_parts(self, source: str, target: str) -> None:
+        """In two that meet anywhere."""
+
+        async def parts(node: Node) -> tuple[int, CompleteRequest]:
+            storage, key = node.storage, target.encode()
+            storage.options = replace(storage.options, part_bytes_min=1)
+            upload, _ = await node.uploads.create(CreateRequest(self.bucket, key, "GK"))
+            named = Source(self.bucket.id, source.encode())
+            whole = CopyPartRequest(named, self.bucket, key, upload, 1)
+            version = await node.copies.source_of_part(whole)
+            cut, claims = self.random.randrange(1, version.size), []
+            for number, first, last in ((1, 0, cut - 1), (2, cut, version.size - 1)):
+                request = replace(whole, number=number, first=first, last=last)
+                part = await node.copies.copy_part(request, version)
+                claims.append(PartClaim(number, part.etag_text))
+            return self._value_with(version), CompleteRequest(self.bucket, key, upload, claims)
+
+        at = self._somewhere()
+        if copied := await self._run(self._aside(f"parts of {source}"), parts, at):
+            value, request = copied
+            operation = self._begin(Kind.PUT, target, value)
+            await self._run(operation, lambda node: node.uploads.complete(request), at)
 
     # --- tags
 

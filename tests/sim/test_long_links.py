@@ -16,7 +16,7 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
 from garage_lite.core.store.body import PutRequest
-from garage_lite.core.store.copies import CopyRequest, Source
+from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
 from garage_lite.core.store.deletions import DeleteKey
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.sync import SyncWorker
@@ -96,6 +96,17 @@ def test_a_copy_of_many_parts() -> None:
         copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, b"copy")
         await within(6, cluster, lambda node: node.copies.copy_object(copy))
         assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
+
+    run_on(test)
+
+
+def test_a_copied_part_does_not_cross_the_lines_again() -> None:
+    async def test(cluster: Cluster) -> None:
+        await at(cluster, 2, lambda node: put_many(node, 1, 20 << 20))
+        request = CopyPartRequest(Source(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
+        source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
+        cluster.network.weather.bytes_per_second = 1e6
+        await within(3, cluster, lambda node: node.copies.copy_part(request, source))
 
     run_on(test)
 

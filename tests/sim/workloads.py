@@ -149,7 +149,7 @@ async def sets(run: Run) -> None:
     await each(run, step)
 
 
-async def copies(run: Run) -> None:
+async def copies(run: Run, by_parts: bool = False) -> None:
     """Copies whose source is overwritten and deleted meanwhile."""
     sources = keys_of(run)
 
@@ -161,11 +161,16 @@ async def copies(run: Run) -> None:
             case 2:
                 await client.delete(source)
             case 3 | 4:
-                await client.copy(source, f"copy {client.random.randrange(2)}")
+                copy = client.copy_by_parts if by_parts else client.copy
+                await copy(source, f"copy {client.random.randrange(2)}")
             case _:
                 await client.get(f"copy {client.random.randrange(2)}")
 
     await each(run, step)
+
+
+async def part_copies(run: Run) -> None:
+    await copies(run, by_parts=True)
 
 
 async def copies_onto_self(run: Run) -> None:
@@ -370,6 +375,8 @@ WORKLOADS: Final[dict[str, Workload]] = {
     "registers": Workload(registers, (linearizable,), trouble.ALL, look, seeds=120),
     "sets": Workload(sets, (listed, regular), trouble.ALL, look, seeds=100),
     "copies": Workload(copies, (regular, listed), trouble.ALL, look, seeds=60),
+    "part copies": Workload(part_copies, (regular, listed), trouble.ALL, look, seeds=20),
+    "part copies at rest": Workload(part_copies, (regular,), trouble.ALL, at_rest, seeds=4),
     "copies onto self": Workload(copies_onto_self, (regular,), trouble.ALL, look, seeds=80),
     "deduplicated": Workload(deduplicated, (regular,), trouble.ALL, look, seeds=80),
     "uploads": Workload(uploads, (regular, listed), trouble.ALL, look, seeds=20),

@@ -2,8 +2,8 @@
 
 Where nothing about the bytes changes, a copy shares the source's blocks: new pages and
 references under a data id of its own, acknowledged only where the files are. Otherwise (an
-encryption key on either side, another checksum, a part) the source is read and put again; the
-blocks that come out equal are already there and are not written twice.
+encryption key on either side, another checksum) the source is read and put again; the blocks that
+come out equal are already there and are not written twice. Parts share by sharing.py.
 """
 
 from __future__ import annotations
@@ -21,15 +21,13 @@ from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import MOVED, Checksum, Kind, ObjectMeta, ObjectVersion
 from garage_lite.core.model.rowkeys import (
-    block_ref_row,
     inline_row,
     object_prefix,
-    page_row,
 )
 from garage_lite.core.model.tags import Tags, made_with, of_registers
 from garage_lite.core.model.uploads import Part
-from garage_lite.core.model.versions import PAGE_BLOCKS, BlockEntry, BlockRef, encode_page
-from garage_lite.core.store.body import PutRequest
+from garage_lite.core.model.versions import PAGE_BLOCKS, BlockEntry
+from garage_lite.core.store.body import Body, PutRequest
 from garage_lite.core.store.conditions import (
     ReadCondition,
     WriteCondition,
@@ -40,10 +38,11 @@ from garage_lite.core.store.encryption import CustomerKey, check_key
 from garage_lite.core.store.objects import Objects
 from garage_lite.core.store.placing import asking
 from garage_lite.core.store.reading import ByteStream, pages_of, parts_of, read_version
+from garage_lite.core.store.sharing import SharedRange
 from garage_lite.core.store.uploads import PartRequest, Uploads
 from garage_lite.core.store.versions import find, newest, publish, unplaced
 from garage_lite.core.store.writing import Attempt, Storage
-from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.table.schema import Update
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,35 +140,30 @@ class Copies:
             return await self._copy_inline(request, source, meta), source
         return await self._share_blocks(request, source, meta), source
 
-    async def copy_part(self, request: CopyPartRequest) -> tuple[Part, ObjectVersion]:
-        """Store a stretch of a version as a part; returns the part and the source.
-
-        Raises InvalidRange, and as `copy_object` and `Uploads.put_part`.
-        """
+    async def source_of_part(self, request: CopyPartRequest) -> ObjectVersion:
+        """The version that a part would be copied from. Refuses what can be refused before bytes
+        are read: raises InvalidRange, NoSuchUpload, and as `copy_object`."""
         source = await self._source(request.source)
-        start, end = 0, source.size
-        if request.first is not None and request.last is not None:
-            start, end = request.first, request.last + 1
-            if not start < end <= source.size:
-                raise InvalidRange(
-                    f"Range specified is not valid for source object of size: {source.size}",
-                    source.size,
-                )
-        if end - start > PUT_BYTES_MAX:
-            raise NotAllowedHere(_TOO_LARGE)
+        _range_of(request, source)
         await self._uploads.find(request.bucket.id, request.key, request.upload_id)
-        stream = await self._read(request.source, source, start, end)
-        async with aclosing(stream):
-            body = _StreamBody(stream, end - start, None)
-            wanted = PartRequest(
-                request.bucket,
-                request.key,
-                request.upload_id,
-                request.number,
-                body,
-                request.customer_key,
-            )
-            return await self._uploads.put_part(wanted), source
+        return source
+
+    async def copy_part(self, request: CopyPartRequest, source: ObjectVersion) -> Part:
+        """Store a stretch of what `source_of_part` gave as a part; takes as long as reading it.
+
+        Raises Unavailable (it was removed meanwhile), and as `Uploads.put_part`.
+        """
+
+        async def put(body: Body | SharedRange) -> Part:
+            where = request.bucket, request.key, request.upload_id, request.number
+            return await self._uploads.put_part(PartRequest(*where, body, request.customer_key))
+
+        start, end = _range_of(request, source)
+        encrypted = source.meta.encryption is not None or request.customer_key is not None
+        if start < end and source.kind is not Kind.INLINE and not encrypted:
+            return await put(SharedRange(self._storage, request.source.bucket, source, start, end))
+        async with aclosing(await self._read(request.source, source, start, end)) as stream:
+            return await put(_StreamBody(stream, end - start, None))
 
     async def _source(self, source: Source) -> ObjectVersion:
         version = await find(self._storage.tables, source.bucket, source.key, source.version_id)
@@ -276,7 +270,7 @@ class Copies:
         ):
             await attempt.begin()
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):
-                await self._refer_all(request.source.bucket, source, attempt, bucket)
+                await self._refer_all(request.source.bucket, source, attempt)
             return await publish(
                 tables,
                 request.bucket,
@@ -287,33 +281,32 @@ class Copies:
                 above=above,
             )
 
-    async def _refer_all(
-        self, from_bucket: BucketId, source: ObjectVersion, attempt: Attempt, bucket: BucketId
-    ) -> None:
+    async def _refer_all(self, bucket: BucketId, source: ObjectVersion, attempt: Attempt) -> None:
         """Full pages of the source's blocks, one data id for all its parts."""
         page: list[BlockEntry] = []
-        end = 0
-        async for block in _blocks_of(self._storage, from_bucket, source):
+        async for block in _blocks_of(self._storage, bucket, source):
             page.append(block)
-            end += block.size
             if len(page) == PAGE_BLOCKS:
-                await self._refer(attempt, bucket, page, end)
+                await attempt.share(page)
                 page = []
-        if page:
-            await self._refer(attempt, bucket, page, end)
-        if end != source.size:
+        await attempt.share(page)
+        if attempt.size != source.size:
             raise Unavailable("the source of the copy changed; try again")
 
-    async def _refer(
-        self, attempt: Attempt, bucket: BucketId, page: list[BlockEntry], end: int
-    ) -> None:
-        reference = BlockRef(bucket).encode()
-        rows: list[Change] = [Update(page_row(bucket, attempt.data, end=end), encode_page(page))]
-        rows += [Update(block_ref_row(block.hash, attempt.data), reference) for block in page]
-        blocks = self._storage.blocks
-        for block in await blocks.refer([block.hash for block in page], rows):
-            # Its file is on its way out, or elsewhere: get it before it can be gone.
-            await blocks.put(block, [await blocks.get(block)], [])
+
+def _range_of(request: CopyPartRequest, source: ObjectVersion) -> tuple[int, int]:
+    """Start and end (excluded). Raises InvalidRange, NotAllowedHere."""
+    start, end = 0, source.size
+    if request.first is not None and request.last is not None:
+        start, end = request.first, request.last + 1
+        if not start < end <= source.size:
+            raise InvalidRange(
+                f"Range specified is not valid for source object of size: {source.size}",
+                source.size,
+            )
+    if end - start > PUT_BYTES_MAX:
+        raise NotAllowedHere(_TOO_LARGE)
+    return start, end
 
 
 def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, str], ...]:

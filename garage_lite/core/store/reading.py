@@ -58,7 +58,7 @@ class Span(NamedTuple):
     last: int
 
 
-class _RowsGone(BlockMissing):
+class RowsGone(BlockMissing):
     """The version's pages or part lists are not there: it was removed, or they are damaged."""
 
 
@@ -167,17 +167,17 @@ async def _data_spans(
             for block in blocks:
                 last = offset + block.size - overhead
                 if offset > reached:
-                    raise _RowsGone("a page of the object's block list is missing")
+                    raise RowsGone("a page of the object's block list is missing")
                 if last > reached:
                     yield Span(data, block, offset, reached - offset, min(end, last) - offset)
                     reached = min(end, last)
                 if reached >= end:
                     return
                 offset = last
-    raise _RowsGone("the object's block list ends early")
+    raise RowsGone("the object's block list ends early")
 
 
-async def _spans(
+async def spans_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
 ) -> AsyncGenerator[Span, None]:
     """The stretches of blocks that make up the plain bytes [start, end) of a version."""
@@ -199,7 +199,7 @@ async def _spans(
             reached = last
         if reached >= end:
             return
-    raise _RowsGone("the object's part list ends early")
+    raise RowsGone("the object's part list ends early")
 
 
 class _Fetch:
@@ -306,7 +306,7 @@ class ObjectStream:
         self._key = key
         self._lease = ExitStack()
         self._lease.enter_context(storage.blocks.leases.hold(bucket, version.id))
-        self._spans = _spans(storage, bucket, version, start, end)
+        self._spans = spans_of(storage, bucket, version, start, end)
         self._fetches: deque[_Fetch] = deque()
         self._pieces: AsyncGenerator[bytes, None] | None = None
         self._next: bytes | None = None
@@ -320,7 +320,7 @@ class ObjectStream:
         """
         try:
             self._next = await self._advance()
-        except _RowsGone as error:
+        except RowsGone as error:
             await self.aclose()
             raise Unavailable("the object just changed; try again") from error
         except BaseException:

@@ -51,6 +51,7 @@ from garage_lite.core.store.encryption import (
     etag_of,
     new_encryption,
 )
+from garage_lite.core.store.sharing import SharedRange
 from garage_lite.core.store.upload_pages import (
     PartsPage,
     UploadMark,
@@ -88,7 +89,7 @@ class PartRequest:
     key: bytes
     upload_id: VersionId
     number: int
-    body: Body
+    body: Body | SharedRange
     customer_key: CustomerKey | None = None
 
 
@@ -236,15 +237,22 @@ class Uploads:
         encryption = upload.meta.encryption
         cipher = _part_cipher(encryption, request.customer_key, data)
         algorithm = upload.checksum_algorithm
-        digests = request.body.digests | ({algorithm} if algorithm else frozenset())
+        body, checksum = request.body, None
+        digests = {algorithm} if algorithm else set()
+        if not isinstance(body, SharedRange):
+            digests |= body.digests
         async with self._storage.attempt(bucket, data, digests, cipher) as attempt:
-            while chunk := await request.body.read():
-                await attempt.add(chunk)
-                if looking.done():
-                    looking.result()
-            results = await attempt.end()
-            await looking
-            checksum = request.body.finish(attempt.size, results)
+            if isinstance(body, SharedRange):
+                results = await body.fill(attempt, digests)
+                await looking
+            else:
+                while chunk := await body.read():
+                    await attempt.add(chunk)
+                    if looking.done():
+                        looking.result()
+                results = await attempt.end()
+                await looking
+                checksum = body.finish(attempt.size, results)
             if algorithm is not None:
                 if checksum is not None and checksum.algorithm != algorithm:
                     raise NotAllowedHere(

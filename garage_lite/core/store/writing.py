@@ -179,6 +179,22 @@ class Attempt:
             self._launch(parts)
         await self._wait_below(self._storage.options.blocks_in_flight)
 
+    async def share(self, page: Sequence[BlockEntry]) -> None:
+        """Take as the next bytes up to PAGE_BLOCKS blocks that are stored already, unencrypted. The
+        digests leave them out. Durable on return; raises BlockMissing, and as `add`."""
+        if not page:
+            return
+        self._begin_soon()
+        self._cut()
+        self._hold.trim()
+        await self.begin()
+        self._offset += sum(block.size for block in page)
+        blocks = self._storage.blocks
+        rows = self._rows_of(page, self._offset)
+        for block in await blocks.refer([block.hash for block in page], rows):
+            # Its file is on its way out, or elsewhere: get it before it can be gone.
+            await blocks.put(block, [await blocks.get(block)], [])
+
     async def end(self) -> dict[str, bytes]:
         """Gives the digests of the whole. Every block is durable on return, or on its way to far
         nodes: `commit` waits for those."""
@@ -327,7 +343,7 @@ class Attempt:
             del parts
             if not first:
                 await self.begin()
-            rows = self._rows_of(block, sum(len(part) for part in stored), offset + size)
+            rows = self._rows_of([BlockEntry(sum(map(len, stored)), block)], offset + size)
             self._travelling[offset] = rows
             self._unsent -= 1
             self._moved.set()
@@ -337,12 +353,10 @@ class Attempt:
         finally:
             self._storage.budget.give(borrowed)
 
-    def _rows_of(self, block: BlockHash, stored_size: int, end: int) -> list[Change]:
-        page = encode_page([BlockEntry(stored_size, block)])
-        rows: list[Change] = [
-            Update(page_row(self._bucket, self.data, end=end), page),
-            Update(block_ref_row(block, self.data), BlockRef(self._bucket).encode()),
-        ]
+    def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Change]:
+        reference = BlockRef(self._bucket).encode()
+        rows: list[Change] = [Update(page_row(self._bucket, self.data, end=end), encode_page(page))]
+        rows += [Update(block_ref_row(block.hash, self.data), reference) for block in page]
         if self._storage.tables.now_ms() > self._lease_until_ms - _RENEW_MS:
             rows.append(self._lease())
         return rows

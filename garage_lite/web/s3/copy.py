@@ -103,7 +103,8 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
         customer_key=secret,
     )
     with _naming(copy.source):
-        part, source = await context.copies.copy_part(copy)
+        source = await context.copies.source_of_part(copy)
+    part = await context.copies.copy_part(copy, source)
     return xml_reply(
         "CopyPartResult",
         f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"

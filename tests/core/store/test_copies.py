@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 
 import pytest
 
@@ -14,6 +15,7 @@ from garage_lite.core.errors import (
     NotAllowedHere,
     PreconditionFailed,
     QuotaExceeded,
+    Unavailable,
 )
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.objects import Checksum, Kind, ObjectVersion
@@ -22,6 +24,7 @@ from garage_lite.core.model.versions import PAGE_BLOCKS
 from garage_lite.core.store.completion import PartClaim
 from garage_lite.core.store.conditions import ReadCondition, WriteCondition
 from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
+from garage_lite.core.store.digests import digests_of
 from garage_lite.core.store.encryption import CustomerKey
 from tests.core.store.test_encryption import KEY, OTHER
 from tests.core.store.test_uploads import WHOLE, complete, create, put_all
@@ -50,7 +53,7 @@ async def copy_part(
     first, last = span or (None, None)
     wanted = Source(w.bucket.id, source)
     request = CopyPartRequest(wanted, w.bucket, b"key", upload_id, number, first, last)
-    part, _ = await w.copies.copy_part(request)
+    part = await w.copies.copy_part(request, await w.copies.source_of_part(request))
     return PartClaim(number, part.etag_text)
 
 
@@ -201,6 +204,70 @@ async def test_parts_from_copies(w: World) -> None:
     assert claims[0].etag == hashlib.md5(content[: 4 * BLOCK]).hexdigest()
     await complete(w, upload_id, claims)
     assert await w.get(b"key") == content[: 4 * BLOCK] + content[4 * BLOCK + 1 :] + b"tiny"
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "cut"),
+    [
+        (0, 3 * BLOCK, 0),
+        (1, 3 * BLOCK, 1),
+        (BLOCK, 3 * BLOCK + 1, 1),
+        (5, 6, 1),
+        (BLOCK - 1, BLOCK + 1, 1),
+        (1, 2 * BLOCK - 1, 2),
+        (1, (PAGE_BLOCKS + 1) * BLOCK + 1, 2),
+        (0, (PAGE_BLOCKS + 2) * BLOCK + 7, 0),
+    ],
+)
+async def test_a_part_shares_all_blocks_that_its_range_does_not_cut(
+    w: World, start: int, end: int, cut: int
+) -> None:
+    content = pattern((PAGE_BLOCKS + 2) * BLOCK + 7)
+    await w.put(b"a", content)
+    files, wanted = len(w.block_files()), content[start:end]
+    upload_id = await create(w, checksum_algorithm="CRC64NVME")
+    await copy_part(w, upload_id, 1, b"a")  # replaced by the next
+    claim = await copy_part(w, upload_id, 1, b"a", start, end - 1)
+    assert claim.etag == hashlib.md5(wanted).hexdigest()
+    assert len(w.block_files()) == files + cut
+    await complete(w, upload_id, [claim])
+    checksum = (await w.objects.head(w.bucket.id, b"key")).meta.checksum
+    assert checksum == Checksum("CRC64NVME", digests_of(wanted, ["CRC64NVME"])["CRC64NVME"])
+    await w.objects.delete(w.bucket, b"a")
+    assert (await w.left()).live_refs >= len(wanted) / BLOCK
+    assert await w.get(b"key") == wanted
+    assert await w.get(b"key", len(wanted) // 2) == wanted[len(wanted) // 2 :]
+    await w.objects.delete(w.bucket, b"key")
+    await w.nothing_left()
+
+
+async def test_a_part_from_across_the_parts_of_its_source(w: World) -> None:
+    first, second = await create(w), await create(w)
+    await complete(w, first, await put_all(w, first))
+    await complete(w, second, [await copy_part(w, second, 1, b"key", 7, len(WHOLE) - 8)])
+    await w.cascade()
+    assert await w.get(b"key") == WHOLE[7:-7]
+
+
+async def test_an_encrypted_part_shares_nothing(w: World) -> None:
+    source = await w.put(b"a", WHOLE)
+    files = len(w.block_files())
+    upload_id = await create(w, customer_key=KEY)
+    request = CopyPartRequest(Source(w.bucket.id, b"a"), w.bucket, b"key", upload_id, 1)
+    with pytest.raises(NotAllowedHere):
+        await w.copies.copy_part(request, source)
+    await w.copies.copy_part(replace(request, customer_key=KEY), source)
+    assert len(w.block_files()) == 2 * files
+
+
+async def test_a_part_whose_source_has_gone_leaves_nothing(w: World) -> None:
+    source = await w.put(b"a", WHOLE)
+    request = CopyPartRequest(Source(w.bucket.id, b"a"), w.bucket, b"key", await create(w), 1)
+    await w.objects.delete(w.bucket, b"a")
+    await w.cascade()
+    with pytest.raises(Unavailable):
+        await w.copies.copy_part(request, source)
+    await w.nothing_left()
 
 
 async def test_ranges_that_are_none(w: World) -> None:
