@@ -25,6 +25,7 @@ class Exchange:
 
     __slots__ = (
         "_task",
+        "begun",
         "continued",
         "headers",
         "message",
@@ -51,6 +52,8 @@ class Exchange:
         self.protocol = protocol
         self.continued = False
         """Whether the client was told to go on and send the body."""
+        self.begun = b""
+        """What has gone out of the answer's body, behind a head, before the answer was known."""
         self.request_id = NO_REQUEST_ID
         self.request: Any = None
         """What the service has made of it, for its refusals."""

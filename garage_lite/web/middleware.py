@@ -19,7 +19,7 @@ from garage_lite.core.limits import HEADER_BYTES_MAX
 from garage_lite.core.metrics import Labels, Requests
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.web.exchange import Answered, Exchange
-from garage_lite.web.reply import Reply, send
+from garage_lite.web.reply import Reply, send, send_rest
 
 log: Final = logging.getLogger(__name__)
 SERVER: Final = "garage-lite"
@@ -108,6 +108,9 @@ class Endpoint:
             status, note = reply.status, reply.error_code
             ready_us = self._clock.monotonic_us() - started_us
             self.service.counts.ended(self.service.labels(exchange), status, ready_us)
+            if exchange.begun:
+                sent = await send_rest(exchange.protocol, reply.body.removeprefix(exchange.begun))
+                return Answered(keep_alive=False)
             # Who has not sent all of his body may be about to send it for ever.
             unread = status >= 400 and not exchange.payload.is_eof()
             keep_alive = not self.draining and not unread and exchange.may_keep_alive()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -39,6 +40,8 @@ class Reply:
     """Content-Length where it is not that of `body`: of a stream, or of what HEAD leaves out."""
     error_code: str = ""
     """For the log."""
+    work: Callable[[], Awaitable[bytes]] | None = None
+    """Gives the body, and may take long (web/s3/long_answers.py)."""
 
 
 class Connection(Protocol):
@@ -62,7 +65,7 @@ def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
         headers = [(name, _UNSAFE.sub(" ", value)) for name, value in headers]
     lines = [_STATUS_LINES[reply.status], common]
     lines += [f"{name}: {value}\r\n" for name, value in headers]
-    if reply.status not in _NO_BODY:
+    if reply.status not in _NO_BODY and reply.work is None:
         length = len(reply.body) if reply.length is None else reply.length
         lines.append(f"Content-Length: {length}\r\n")
     lines.append("\r\n" if keep_alive else "Connection: close\r\n\r\n")
@@ -95,6 +98,15 @@ async def send(
             await drain(connection)
         return len(reply.body)
     return await _send_stream(connection, transport, head, reply)
+
+
+async def send_rest(connection: Connection, rest: bytes) -> int:
+    """End the body of an answer that has begun; the connection must end after it. As `send`."""
+    if connection.transport is None:
+        raise ConnectionResetError("the client has gone")
+    connection.transport.write(rest)
+    await drain(connection)
+    return len(rest)
 
 
 async def _send_stream(

@@ -31,6 +31,7 @@ from garage_lite.web.s3.replies import checksum_xml, xml_reply
 from garage_lite.web.s3.request import S3Request, check_key
 from garage_lite.web.s3.rights import check_owner, check_right
 from garage_lite.web.s3.tag_sets import of_header
+from garage_lite.web.s3.xml import document
 
 _SOURCE = "x-amz-copy-source-"
 
@@ -104,15 +105,20 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
     )
     with _naming(copy.source):
         source = await context.copies.source_of_part(copy)
-    part = await context.copies.copy_part(copy, source)
-    return xml_reply(
-        "CopyPartResult",
-        f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"
-        f"<ETag>&quot;{part.etag_text}&quot;</ETag>"
-        + checksum_xml(part.checksum, 0, with_type=False),
-        *_source_headers(source),
-        *(encryption_headers(secret.md5) if secret else []),
-    )
+
+    async def copied() -> bytes:
+        part = await context.copies.copy_part(copy, source)
+        return document(
+            "CopyPartResult",
+            f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"
+            f"<ETag>&quot;{part.etag_text}&quot;</ETag>"
+            + checksum_xml(part.checksum, 0, with_type=False),
+        )
+
+    headers = [("Content-Type", "application/xml"), *_source_headers(source)]
+    if secret:
+        headers += encryption_headers(secret.md5)
+    return Reply(headers=headers, work=copied)
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from garage_lite.web.s3.cors import answer_headers
 from garage_lite.web.s3.dispatch import answer
 from garage_lite.web.s3.errors import S3Error, as_s3_error, error_xml
 from garage_lite.web.s3.headers import http_date
+from garage_lite.web.s3.long_answers import worked_out
 from garage_lite.web.s3.operations import find_operation
 from garage_lite.web.s3.request import S3Request
 from garage_lite.web.s3.signature import Verifier
@@ -60,6 +61,8 @@ class S3Service:
                 self._context, self._verifier, request, exchange.payload, exchange.go_on
             )
             reply.headers += answer_headers(self._context, request)
+            if reply.work is not None:
+                return await worked_out(reply, exchange, self.common_headers(exchange.request_id))
             return reply
         finally:
             exchange.who = request.key_id
