@@ -12,13 +12,16 @@ import pytest
 
 from garage_lite.core.cluster.ballot_service import PREPARE
 from garage_lite.core.cluster.row_service import FIRST, WRITE
+from garage_lite.core.crdt import Lww
 from garage_lite.core.ids import VersionId
+from garage_lite.core.model.lifecycle import DAY_MS, Calendar
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
 from garage_lite.core.store.deletions import DeleteKey
 from garage_lite.core.table.schema import Update
+from garage_lite.core.workers.expiring import BucketWalk, Store
 from garage_lite.core.workers.sync import SyncWorker
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
@@ -26,7 +29,8 @@ from tests.sim.clients import content
 from tests.sim.cluster import Cluster
 from tests.sim.pairs import small_and_late
 from tests.sim.test_completions import KEY, begun, complete, part
-from tests.sim.test_conditional import BUCKET, ROUND_TRIP, at, put, run_on
+from tests.sim.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
+from tests.sim.test_many_removals import stored
 from tests.sim.trouble import block_paths
 
 T = TypeVar("T")
@@ -107,6 +111,22 @@ def test_a_copied_part_does_not_cross_the_lines_again() -> None:
         source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
         cluster.network.weather.bytes_per_second = 1e6
         await within(3, cluster, lambda node: node.copies.copy_part(request, source))
+
+    run_on(test)
+
+
+def test_old_versions_of_many_keys_expire_side_by_side() -> None:
+    async def expire(node: Node) -> int:
+        rules = {"rules": [{"id": "old", "enabled": True, "noncurrent_days": 1}]}
+        bucket = replace(VERSIONED, lifecycle=Lww(1, rules))
+        walk = BucketWalk(Store(node.tables, node.objects, node.uploads), bucket, Calendar())
+        return (await walk.step(None, node.tables.now_ms() + 3 * DAY_MS)).expired
+
+    async def test(cluster: Cluster) -> None:
+        for _ in range(2):
+            await stored(cluster, VERSIONED, 60)
+        await asyncio.sleep(2)
+        assert await within(4, cluster, expire) == 60
 
     run_on(test)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from garage_lite.core.cluster.side_by_side import side_by_side
 from garage_lite.core.cluster.tables import Tables
 from garage_lite.core.errors import NoSuchUpload
 from garage_lite.core.model.buckets import Bucket
@@ -192,10 +193,10 @@ class BucketWalk:
         count = 0
         if found.current:
             count += await expire_current(self._store.objects, bucket, found.current)
-        for key, versions in found.noncurrent.items():
-            count += await remove_noncurrent(tables, bucket.id, key, versions)
-        for key, stamp in found.markers:
-            count += await remove_lone_marker(tables, bucket.id, key, stamp)
+        noncurrent = [(tables, bucket.id, *one) for one in found.noncurrent.items()]
+        count += sum([gone async for gone in side_by_side(remove_noncurrent, noncurrent)])
+        markers = [(tables, bucket.id, *one) for one in found.markers]
+        count += sum([gone async for gone in side_by_side(remove_lone_marker, markers)])
         return count
 
     # --- uploads

@@ -30,6 +30,7 @@ from typing import Final
 from garage_lite.core.block.pace import Pace
 from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
+from garage_lite.core.cluster.side_by_side import side_by_side
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.rowkeys import (
@@ -68,10 +69,9 @@ class RefCheckWorker:
         due = self._due(clock.now_us())
         if not due:
             return IDLE
-        done: list[tuple[bytes, bytes]] = []
-        for key, page in due:
-            done += await self._check(key, page)
-            done.append((key, b""))
+        done = [(key, b"") for key, _ in due]
+        async for again in side_by_side(self._check, due):
+            done += again
         await self._store.write(done)
         self._checked += len(due)
         rest = self._pace.rest_us(clock.monotonic_us() - start_us, _TRANQUILITY)

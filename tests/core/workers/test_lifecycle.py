@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -234,9 +235,11 @@ async def test_what_lost_its_tags_since_it_was_judged_stays(
     await w.rules(rule(tags=[["go", "1"]], **period))
     name = "remove_noncurrent" if noncurrent else "expire_current"
     really = getattr(expiring, name)
+    connection = asyncio.Lock()
 
     async def late(*arguments: Any) -> Any:
-        await w.call("DELETE", "/bucket/k", f"tagging={version}")
+        async with connection:
+            await w.call("DELETE", "/bucket/k", f"tagging={version}")
         return await really(*arguments)
 
     monkeypatch.setattr(expiring, name, late)
