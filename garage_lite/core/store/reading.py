@@ -158,9 +158,10 @@ async def _pages_here(
         reached = end_of_page(key)
 
 
-async def _data_spans(
+async def data_spans(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int, start: int, end: int
 ) -> AsyncIterator[Span]:
+    """As `spans_of`, of one data id; `start` < `end`. Raises RowsGone."""
     reached = start
     for pages in (_pages_here, pages_of):
         async for offset, blocks in pages(storage, bucket, data, overhead, reached):
@@ -184,22 +185,55 @@ async def spans_of(
     overhead = OVERHEAD if version.meta.encryption else 0
     if version.kind is Kind.BLOCKS:
         data = DataId(version.id)
-        async for span in _data_spans(storage, bucket, data, overhead, start, end):
+        async for span in data_spans(storage, bucket, data, overhead, start, end):
             yield span
         return
-    reached = start
-    async for part, offset in parts_of(storage, bucket, version, start):
-        last = min(end, offset + part.size)
-        if last > reached:
-            begin = reached - offset
-            async for span in _data_spans(
-                storage, bucket, part.data, overhead, begin, last - offset
-            ):
+    parts = _parts_within(storage, bucket, version, start, end)
+    following = await anext(parts, None)
+    while following is not None:
+        (part, offset), following = following, await anext(parts, None)
+        ahead = _ask_ahead(storage, bucket, following.part.data) if following else None
+        first, last = max(start - offset, 0), min(end - offset, part.size)
+        try:
+            async for span in data_spans(storage, bucket, part.data, overhead, first, last):
                 yield span
-            reached = last
+            if ahead is not None:
+                await asyncio.wait([ahead])  # if it has failed, the part's own question says why
+        finally:
+            if ahead is not None:
+                ahead.cancel()
+
+
+async def _parts_within(
+    storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
+) -> AsyncIterator[PlacedPart]:
+    """Those that have some of the bytes [start, end), without a gap. Raises RowsGone."""
+    reached = start
+    async for placed in parts_of(storage, bucket, version, start):
+        if placed.offset > reached:
+            break
+        if placed.offset + placed.part.size > reached:
+            yield placed
+            reached = placed.offset + placed.part.size
         if reached >= end:
             return
     raise RowsGone("the object's part list ends early")
+
+
+def _ask_ahead(storage: Storage, bucket: BucketId, data: DataId) -> asyncio.Task[None] | None:
+    """Bring the first pages of a part to hand, unless they are: else the line would stand idle for
+    a round trip between any two parts."""
+    prefix = pages_prefix(bucket, data)
+    if storage.tables.alone or any(_rows_here(storage, prefix, prefix)):
+        return None
+
+    async def ask() -> None:
+        keys, values = await anext(storage.tables.scan(prefix, after_prefix(prefix)), ([], []))
+        storage.tables.carried.take(zip(keys, values, strict=True))
+
+    task = asyncio.create_task(ask())
+    task.add_done_callback(_noticed)
+    return task
 
 
 class _Fetch:
