@@ -32,6 +32,7 @@ from tests.core.store.world import Bytes
 from tests.sim.cluster import Cluster
 from tests.sim.loop import SimLoop
 from tests.sim.network import Weather
+from tests.sim.trouble import block_paths
 
 T = TypeVar("T")
 
@@ -110,6 +111,9 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
     page = await cost("list", lambda node: node.listing.objects(BUCKET.id))
     assert [entry.key for entry in page.entries] == [b"copied", b"middle", b"small"]
 
+    copy = CopyRequest(Source(BUCKET.id, b"middle"), BUCKET, b"copied")
+    await cost("copy 100 KB", lambda node: node.copies.copy_object(copy))
+
     create = CreateRequest(BUCKET, b"parts", "GK1")
     upload, _ = await cost("create", lambda node: node.uploads.create(create))
     part = PartRequest(BUCKET, b"parts", upload, 1, Bytes(bytes(50_000)))
@@ -169,6 +173,7 @@ EXPECTED = {
     "get 100 KB": 1.0,
     "head": 1.0,
     "copy 1 KB": 2.0,
+    "copy 100 KB": 3.0,
     "list": 1.0,
     "create": 1.0,
     "part": 2.0,
@@ -218,6 +223,36 @@ def test_a_node_that_holds_nothing_of_an_object_reads_it_in_few_round_trips() ->
         "first bytes of middle": 2.0,
         "first bytes of parts": 2.0,
     }
+
+
+async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
+    """The same blocks as twelve parts and as one run, read where the bucket's rows are not."""
+    far = Far(loop, copies=1)
+    await far.start()
+    holder = await far.holder()
+    content = b"y" * (5 << 20)
+
+    async def store(node: Node) -> None:
+        upload, _ = await node.uploads.create(CreateRequest(BUCKET, b"parts", "GK1"))
+        claims = []
+        for number in range(1, 13):
+            part = PartRequest(BUCKET, b"parts", upload, number, Bytes(content, 1 << 20))
+            claims.append(PartClaim(number, (await put_part(node, part)).etag_text))
+        await node.uploads.complete(CompleteRequest(BUCKET, b"parts", upload, claims))
+        await node.copies.copy_object(CopyRequest(Source(BUCKET.id, b"parts"), BUCKET, b"run"))
+
+    await far.cluster.nodes[holder].run(store)
+    other = next(n.number for n in far.cluster.nodes if n.number != holder and not block_paths(n))
+    for key in ("parts", "run"):
+        assert await far.cost(key, partial(get, key=key.encode()), by=other) == 12 * content
+    for node in far.cluster.nodes:
+        await node.stop()
+    return far.costs
+
+
+def test_no_round_trip_is_lost_between_parts() -> None:
+    costs = played(parts_from_afar)
+    assert costs["parts"] <= costs["run"] + 1
 
 
 def played(scene: Callable[[SimLoop], Awaitable[dict[str, float]]]) -> dict[str, float]:

@@ -8,12 +8,12 @@ come out equal are already there and are not written twice. Parts share by shari
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, Final
 
+from garage_lite.core.cluster.side_by_side import side_by_side
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import InvalidRange, NotAllowedHere, Unavailable
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
@@ -37,7 +37,7 @@ from garage_lite.core.store.conditions import (
 from garage_lite.core.store.encryption import CustomerKey, check_key
 from garage_lite.core.store.objects import Objects
 from garage_lite.core.store.placing import asking
-from garage_lite.core.store.reading import ByteStream, pages_of, parts_of, read_version
+from garage_lite.core.store.reading import ByteStream, RowsGone, data_spans, parts_of, read_version
 from garage_lite.core.store.sharing import SharedRange
 from garage_lite.core.store.uploads import PartRequest, Uploads
 from garage_lite.core.store.versions import find, newest, publish, unplaced
@@ -104,8 +104,6 @@ class _StreamBody:
         return Checksum(self._digest, digests[self._digest]) if self._digest else None
 
 
-_PARTS_AT_ONCE: Final = 32
-"""Whose block lists are asked for together: in a cluster each takes a round trip."""
 _TOO_LARGE: Final = (
     "The specified copy source is larger than the maximum allowable size for a copy source: "
     f"{PUT_BYTES_MAX}"
@@ -268,9 +266,9 @@ class Copies:
             asking(tables, object_prefix(bucket, request.key)) as above,
             self._storage.attempt(bucket, DataId(version_id)) as attempt,
         ):
-            await attempt.begin()
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):
                 await self._refer_all(request.source.bucket, source, attempt)
+            await attempt.begin()  # of an empty source nothing was shared
             return await publish(
                 tables,
                 request.bucket,
@@ -324,21 +322,15 @@ async def _blocks_of(
 ) -> AsyncIterator[BlockEntry]:
     """All blocks of a version that is not encrypted, in order."""
 
-    async def listed(data: DataId) -> list[BlockEntry]:
-        return [block async for _, blocks in pages_of(storage, bucket, data) for block in blocks]
+    async def listed(data: DataId, size: int) -> list[BlockEntry]:
+        try:
+            return [span.block async for span in data_spans(storage, bucket, data, 0, 0, size)]
+        except RowsGone as error:
+            raise Unavailable("the source of the copy changed; try again") from error
 
-    runs = [data async for data in _data_of(storage, bucket, version)]
-    for at in range(0, len(runs), _PARTS_AT_ONCE):
-        for blocks in await asyncio.gather(*map(listed, runs[at : at + _PARTS_AT_ONCE])):
-            for block in blocks:
-                yield block
-
-
-async def _data_of(
-    storage: Storage, bucket: BucketId, version: ObjectVersion
-) -> AsyncIterator[DataId]:
-    if version.kind is Kind.BLOCKS:
-        yield DataId(version.id)
-        return
-    async for part, _ in parts_of(storage, bucket, version):
-        yield part.data
+    runs = [(DataId(version.id), version.size)]
+    if version.kind is Kind.MULTIPART:
+        runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
+    async for blocks in side_by_side(listed, [(data, size) for data, size in runs if size]):
+        for block in blocks:
+            yield block

@@ -184,13 +184,20 @@ class Attempt:
         digests leave them out. Durable on return; raises BlockMissing, and as `add`."""
         if not page:
             return
-        self._begin_soon()
         self._cut()
         self._hold.trim()
-        await self.begin()
         self._offset += sum(block.size for block in page)
+        if self._begun is None:
+            self._begun = asyncio.create_task(self._refer(page, self._offset))
+            await self.begin()
+        else:
+            await self.begin()
+            await self._refer(page, self._offset)
+
+    async def _refer(self, page: Sequence[BlockEntry], end: int) -> None:
+        """The first of an attempt takes the pending row along, as a first block does."""
         blocks = self._storage.blocks
-        rows = self._rows_of(page, self._offset)
+        rows = self._rows_of(page, end)
         for block in await blocks.refer([block.hash for block in page], rows):
             # Its file is on its way out, or elsewhere: get it before it can be gone.
             await blocks.put(block, [await blocks.get(block)], [])
