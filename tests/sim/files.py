@@ -287,3 +287,6 @@ class SimFiles:
     def total_bytes(self, path: str) -> int:
         self.call("total_bytes", path)
         return self.capacity
+
+    def device(self, path: str) -> int:
+        return 0

@@ -73,6 +73,7 @@ class DirectoryStatus:
     path: str
     free_bytes: int
     total_bytes: int
+    device: int
     read_only: bool
     failed: str | None
     slices: int
@@ -393,6 +394,7 @@ class BlockFiles:
                     directory.path,
                     self._files.free_bytes(directory.path),
                     self._files.total_bytes(directory.path),
+                    self._files.device(directory.path),
                     directory.read_only,
                     directory.failed,
                     slices.get(directory.id, 0),

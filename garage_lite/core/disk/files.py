@@ -204,3 +204,6 @@ class LocalFiles:
     def total_bytes(self, path: str) -> int:
         figures = os.statvfs(path)
         return figures.f_blocks * figures.f_frsize
+
+    def device(self, path: str) -> int:
+        return os.stat(path).st_dev

@@ -115,13 +115,13 @@ class AdminContext:
         return self.clock.now_us() // 1000
 
     def data_space(self) -> Space | None:
-        """Of all data directories; None if a disk does not answer."""
+        """Of the disks of all data directories, each once; None if a disk does not answer."""
         try:
             directories, _ = self.blocks.files.status()
         except GarageLiteError:
             return None
-        available = sum(directory.free_bytes for directory in directories)
-        return Space(available, sum(directory.total_bytes for directory in directories))
+        disks = {directory.device: directory for directory in directories}.values()
+        return Space(sum(one.free_bytes for one in disks), sum(one.total_bytes for one in disks))
 
     def metadata_room(self) -> Space | None:
         """None if the disk does not answer."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -187,3 +189,15 @@ async def test_what_the_rpc_port_serves(lone: Lone) -> None:
     assert set(operations) == set(OPERATIONS)
     assert (await lone.refused("MakeCoffee")).code == "NoSuchEndpoint"
     assert await operations["GetClusterLayout"](None) == await lone.do("GetClusterLayout")
+
+
+@pytest.mark.parametrize("disks", [1, 2])
+async def test_each_disk_of_two_data_directories_counts_once(
+    lone: Lone, disks: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = lone.context.blocks.files
+    (first,), counts = files.status()
+    second = replace(first, path="/more", device=first.device + disks - 1)
+    monkeypatch.setattr(files, "status", lambda: ([first, second], counts))
+    space = (await lone.here("GetNodeInfo"))["dataPartition"]
+    assert space["total"] == disks * shutil.disk_usage(tmp_path).total
