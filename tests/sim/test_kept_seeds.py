@@ -3,10 +3,14 @@ so a test of its own holds each fault too."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from garage_lite.core.limits import PENDING_LEASE_MS
 from tests.sim.scenarios import EVERY_WORKLOAD
-from tests.sim.simulation import simulate
+from tests.sim.simulation import Run, simulate
+from tests.sim.workloads import look
 
 
 @pytest.mark.parametrize(
@@ -21,8 +25,20 @@ from tests.sim.simulation import simulate
         pytest.param("registers", 178, id="a slow write that readers had seen was done once more"),
         pytest.param("beside blind", 66, id="a write that a quorum had on time was done once more"),
         pytest.param("blocks come late", 1, id="a writer fenced what its peers had taken"),
+        pytest.param("registers, busy", 2004, id="an answer joined a read that had returned"),
         pytest.param("a disk is lost", 10, id="an emptied node answered before it was told so"),
     ],
 )
 def test_what_a_seed_found_is_mended(name: str, seed: int) -> None:
     simulate(EVERY_WORKLOAD[name], seed)
+
+
+def test_the_block_of_a_refused_write_is_missed_no_longer_than_its_lease() -> None:
+    """While the layout changed, a node took the reference, and none the block."""
+
+    async def a_lease_later(run: Run) -> None:
+        await look(run)
+        for node in run.cluster.nodes:
+            node.clock.skew_us += PENDING_LEASE_MS * 1000
+
+    simulate(replace(EVERY_WORKLOAD["from one copy to three"], rest=a_lease_later), 116)

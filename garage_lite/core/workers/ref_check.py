@@ -99,12 +99,11 @@ class RefCheckWorker:
         reference = checked_ref(key)
         block, data = BlockHash(reference[2:34]), DataId(reference[34:])
         bucket = BucketId(page_key[2:34])
-        row = tables.durable().get(reference)
-        if row is None or BlockRef.decode(row).deleted:
+        if _names(tables.durable().get(page_key), block):
             return []
-        if _names(tables.durable().get(page_key), block) or _names(
-            await tables.get(page_key), block
-        ):
+        # Its partition may have moved since, and the new owners have no note.
+        row = tables.durable().get(reference) or await tables.get(reference)
+        if row is None or BlockRef.decode(row).deleted or _names(await tables.get(page_key), block):
             return []
         owner = await tables.get(pending_row(bucket, data))
         under_way = owner is not None and Pending.decode(owner).state in _UNDER_WAY

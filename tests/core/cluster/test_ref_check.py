@@ -22,6 +22,7 @@ from tests.core.cluster.block_cluster import (
     rows_of,
 )
 from tests.sim.loop import run
+from tests.sim.rest import raw_rows
 
 A = noise(1)
 LEASE_SECONDS = 300
@@ -109,5 +110,26 @@ def test_a_page_that_only_others_have_counts() -> None:
             await w.cluster.nodes[1].run(lambda node: node.metadata.commit([(key, None)]))
             await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
             assert w.holders(block) == [0, 1, 2]
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("has_page", [False, True])
+def test_a_note_counts_where_its_reference_has_gone_to_other_nodes(has_page: bool) -> None:
+    async def scenario() -> None:
+        async with block_cluster(4) as w:
+            block = await put(w, rows_of(named(A), len(A), 1))
+            await w.quiet()
+            owners = w.holders(block)
+            (former,) = {0, 1, 2, 3} - set(owners)
+            table = bytes((Table.REF_CHECK,)), bytes((Table.REF_CHECK + 1,))
+            for owner in owners:
+                notes = raw_rows(w.node(owner), *table)
+                await w.node(former).metadata.commit([*notes.items()])
+                await w.node(owner).metadata.commit([(key, None) for key in notes])
+            if not has_page:
+                await lose_page(w)
+            await asyncio.sleep(LEASE_SECONDS + SETTLED_SECONDS)
+            assert w.holders(block) == (owners if has_page else [])
 
     run(scenario())
