@@ -13,7 +13,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, Final
 
-from garage_lite.core.cluster.side_by_side import side_by_side
+from garage_lite.core.cluster.together import side_by_side
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import InvalidRange, NotAllowedHere, Unavailable
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId

@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
 from garage_lite.core.cluster.tables import Tables
+from garage_lite.core.cluster.together import together
 from garage_lite.core.disk.block_locks import BlockLeases
 from garage_lite.core.errors import DamagedRow, Unavailable
 from garage_lite.core.ids import BucketId, DataId, VersionId
@@ -33,7 +34,6 @@ from garage_lite.core.workers.cascade_causes import (
     settle,
 )
 from garage_lite.core.workers.runner import BUSY, IDLE, Progress, Step
-from garage_lite.core.workers.together import together
 
 log = logging.getLogger(__name__)
 

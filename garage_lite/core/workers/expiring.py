@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.side_by_side import side_by_side
 from garage_lite.core.cluster.tables import Tables
+from garage_lite.core.cluster.together import side_by_side
 from garage_lite.core.errors import NoSuchUpload
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (

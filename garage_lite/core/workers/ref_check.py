@@ -30,7 +30,7 @@ from typing import Final
 from garage_lite.core.block.pace import Pace
 from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.side_by_side import side_by_side
+from garage_lite.core.cluster.together import side_by_side
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.rowkeys import (

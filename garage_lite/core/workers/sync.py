@@ -19,6 +19,7 @@ from garage_lite.core.cluster.holdings import Pushes, enough, holders, holds, no
 from garage_lite.core.cluster.place_rows import any_rows, drop_rows
 from garage_lite.core.cluster.row_exchange import Comparison
 from garage_lite.core.cluster.table_sync import TableSync
+from garage_lite.core.cluster.together import together
 from garage_lite.core.errors import DamagedRow, Unavailable
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import Lookup
@@ -26,7 +27,6 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.table.digest import Place, Realm
 from garage_lite.core.wire.messages import PeerFailed
 from garage_lite.core.workers.runner import BUSY, IDLE, Progress, Step
-from garage_lite.core.workers.together import together
 
 log = logging.getLogger(__name__)
 
