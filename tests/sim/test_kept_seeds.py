@@ -26,6 +26,7 @@ from tests.sim.workloads import look
         pytest.param("beside blind", 66, id="a write that a quorum had on time was done once more"),
         pytest.param("blocks come late", 1, id="a writer fenced what its peers had taken"),
         pytest.param("registers, busy", 2004, id="an answer joined a read that had returned"),
+        pytest.param("copies across layouts", 29, id="a bucket moved away from its cascades"),
         pytest.param("a disk is lost", 10, id="an emptied node answered before it was told so"),
     ],
 )

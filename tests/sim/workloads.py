@@ -461,5 +461,16 @@ WORKLOADS: Final[dict[str, Workload]] = {
         spare=2,
         seeds=5,
     ),
+    "copies across layouts": Workload(
+        copies,
+        (regular,),
+        (*trouble.LAYOUTS * 3, *trouble.ALL),
+        at_rest,
+        nodes=(3,),
+        copies=(2, 3),
+        spare=1,
+        calm=0,
+        seeds=4,
+    ),
     "sets at rest": Workload(sets, (regular, listed), trouble.ALL, at_rest, seeds=8),
 }

@@ -132,11 +132,22 @@ class CascadeWorker:
         await self._tables.write(changes, deletes_only=True)
 
     def _left(self, key: bytes) -> bool:
-        """Whether this node still holds something of what goes."""
+        """Whether something of what goes may still be there, for all that this node holds.
+
+        Only tombstones show that the work is done. Without any row it may have handed the bucket
+        over to nodes that never saw the cause, and so have no cascade.
+        """
         bucket, removed, kind = rowkeys.cascade_of(key)
-        start = _OWNED[kind](bucket, removed)
-        batches = self._tables.durable().scan(start, rowkeys.after_prefix(start))
-        return any(any(values) for _, values in batches) or bool(self._replaced(key))
+        start, here = _OWNED[kind](bucket, removed), self._tables.durable()
+        buried = False
+        for _, values in here.scan(start, rowkeys.after_prefix(start)):
+            if any(values):
+                return True
+            buried = buried or bool(values)
+        if (here.get(key) or SURE)[0] == Table.PART:
+            # Whether a part is replaced only its rows tell; the end of its upload finds it anyway.
+            return bool(self._replaced(key))
+        return not buried
 
     async def _eat(self, key: bytes) -> None:
         bucket, removed, kind = rowkeys.cascade_of(key)
