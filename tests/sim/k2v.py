@@ -207,14 +207,11 @@ class Items:
 
 
 async def _agree(run: Run, client: K2vClient, name: Name) -> None:
-    """Once every node was asked, so that what one knew alone is known, all say the same. One
-    that is getting its rows back answers by the others: its failed writes may show later."""
-    for asked_before in range(3):
+    """Once every node was asked, so that what one knew alone is known, all say the same."""
+    for _ in range(2):
         found = [await _answered(client, name, node) for node in run.cluster.nodes]
-        said = {(done.found, tuple(sorted(done.context.items()))) for done in found}
-        if asked_before and len(said) == 1:
-            return
-    run.wrong.append(f"nodes differ about {name}: {[done.found for done in found]}")
+    if len({(done.found, tuple(sorted(done.context.items()))) for done in found}) != 1:
+        run.wrong.append(f"nodes differ about {name}: {[done.found for done in found]}")
 
 
 async def _answered(client: K2vClient, name: Name, node: SimNode) -> Done:
