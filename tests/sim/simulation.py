@@ -87,11 +87,11 @@ class _Slips(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
-        self.found: list[str] = []
+        self.found: list[BaseException] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info:
-            self.found.append(f"{record.exc_info[1]!r}: {self.format(record)}")
+        if record.exc_info and record.exc_info[1] is not None:
+            self.found.append(record.exc_info[1])
 
 
 async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
@@ -164,9 +164,11 @@ def simulate(workload: Workload, seed: int) -> None:
         run(work(), seed)
     except (WrongContent, TimeoutError) as error:
         raise Violation(f"{error!r}\n{_story(runs)}") from error
+    if slips.found:
+        raise slips.found[0]
     made, _ = runs[0]
     cluster = made.cluster
-    wrong = [*made.wrong, *cluster.network.damaged, *cluster.loop.unforeseen, *slips.found]
+    wrong = [*made.wrong, *cluster.network.damaged, *cluster.loop.unforeseen]
     wrong += sorted(made.watch.over.values())
     wrong += [line for check in workload.checks for line in check(made)]
     wrong += [str(op) for op in made.journal.operations if "NotImplemented" in op.note]

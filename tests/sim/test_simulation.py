@@ -65,7 +65,7 @@ def test_what_a_node_logs_as_unforeseen_is_a_fault() -> None:
     async def drive(run: Run) -> None:
         logging.getLogger("garage_lite.core").error("failed", exc_info=KeyError("only logged"))
 
-    with pytest.raises(Violation, match="only logged"):
+    with pytest.raises(KeyError, match="only logged"):
         simulate(replace(WORKLOADS["calm"], drive=drive, rest=None), 1)
 
 
