@@ -20,14 +20,14 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.objects import Checksum, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.model.versions import PAGE_BLOCKS
+from garage_lite.core.model.versions import LIST_PARTS, PAGE_BLOCKS
 from garage_lite.core.store.completion import PartClaim
 from garage_lite.core.store.conditions import ReadCondition, WriteCondition
 from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
 from garage_lite.core.store.digests import digests_of
 from garage_lite.core.store.encryption import CustomerKey
 from tests.core.store.test_encryption import KEY, OTHER
-from tests.core.store.test_uploads import WHOLE, complete, create, put_all
+from tests.core.store.test_uploads import WHOLE, complete, create, put_all, put_part
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
 
@@ -282,3 +282,27 @@ async def test_ranges_that_are_none(w: World) -> None:
         await copy_part(w, upload_id, 1, b"absent")
     left = await w.left()
     assert (left.pending, left.parts) == (0, 0)
+
+
+async def test_a_copy_of_an_upload_of_one_empty_part(w: World) -> None:
+    upload_id = await create(w)
+    await w.put(b"empty", b"")
+    await complete(w, upload_id, [await copy_part(w, upload_id, 1, b"empty")])
+    await copy(w, b"key", b"b")
+    assert await w.get(b"b") == b""
+    assert (await w.left()).pending == 0
+
+
+async def test_a_gap_in_the_list_of_parts_is_neither_read_nor_copied_over(w: World) -> None:
+    upload_id = await create(w)
+    claims = [
+        PartClaim(number, (await put_part(w, upload_id, number, b"x")).etag_text)
+        for number in range(1, LIST_PARTS + 3)
+    ]
+    await complete(w, upload_id, claims)
+    first, _ = [key async for key, _ in w.rows(Table.PART_LIST)]
+    await w.metadata.commit([(first, None)])
+    with pytest.raises(Unavailable):
+        await w.get(b"key")
+    with pytest.raises(Unavailable):
+        await copy_part(w, await create(w), 1, b"key")
