@@ -1,7 +1,7 @@
 """Answers and how they reach the wire.
 
-A `Reply` is a status, headers, and a body that is bytes or a stream of known length. It is
-written straight to the transport: one write for a small answer. Must not know S3.
+A `Reply` is a status, headers, and a body that is bytes, a stream of known length, or yet to be
+worked out. It is written straight to the transport: one write for a small answer. Must not know S3.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 A node that holds none of a bucket's rows would ask once for the version and once more for what
 leads to its bytes. Such rows never change while their version lives, so whoever has them is right.
+The pages that a reader has asked for ahead are kept here too.
 Holds a bounded number of bytes; what was not used for longest goes first.
 """
 

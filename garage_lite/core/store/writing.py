@@ -3,8 +3,8 @@
     pending row -> for each block: page and block_ref rows, then the file -> one last write,
                                                               by which the pending row is done
 
-A run of one block takes its pending row along with that block. Over a long link the last write is
-offered behind the last blocks (core/cluster/offers.py).
+A run of one block takes its pending row along with that block, a copy with its first references.
+Over a long link the last write is offered behind the last blocks (core/cluster/offers.py).
 
 The block is hashed in a thread (all digests of the stream and the block's name in one job, one
 job of a stream after another); up to three blocks of a stream are on their way to the disk while
@@ -111,7 +111,7 @@ class Storage:
 
 
 class Attempt:
-    """One run of bytes being written: `add` chunks, `end`, then `commit`.
+    """One run of bytes being written: `add` chunks or `share` blocks, `end`, then `commit`.
 
     An async context: left without a commit, everything is taken back.
     """
