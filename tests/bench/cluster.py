@@ -3,6 +3,7 @@
     python -m tests.bench.cluster latency     round trips of each operation over slow links
     python -m tests.bench.cluster frozen      p99 while one of three nodes is stopped, cut or killed
     python -m tests.bench.cluster rebalance   memory of each node while a fourth takes its share
+    python -m tests.bench.cluster healing     until a lost disk or a replaced node is made up for
     python -m tests.bench.cluster cost        CPU-s/GB and memory of big PUTs, rf 3, no slow links
 
 Links are simulated by a proxy before each node's RPC port: --delay-ms one way, --mbps each way; a
@@ -25,6 +26,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.bench.cluster_trouble import frozen, rebalance
+from tests.bench.healing import healing
 from tests.bench.link_proxy import LinkProxy
 from tests.bench.report import Processes, Report
 from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
@@ -225,7 +227,7 @@ def cost(asked: argparse.Namespace, directory: Path) -> None:
 
 
 def main() -> None:
-    phases = {"latency": latency, "frozen": frozen, "rebalance": rebalance, "cost": cost}
+    phases = {phase.__name__: phase for phase in (latency, frozen, rebalance, healing, cost)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("phase", choices=phases)
     parser.add_argument("--delay-ms", type=float, default=100)
