@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.block.stride import BLOCKS_MAX
 from garage_lite.core.cluster import offers
 from garage_lite.core.cluster.block_fetching import TIDYING_MAX
 from garage_lite.core.cluster.block_flight import WINDOWS_BYTES_MAX
@@ -25,6 +26,7 @@ from garage_lite.core.limits import (
 )
 from garage_lite.core.wire.frames import BODY_BYTES_MAX
 from garage_lite.core.wire.messages import CALLS_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES
+from garage_lite.core.workers.resync import AHEAD_BLOCKS
 from garage_lite.core.workers.sync import SyncWorker
 from garage_lite.core.workers.variables import RESYNC_WORKERS_MAX
 from garage_lite.node import Node
@@ -96,7 +98,9 @@ def _of_blocks(node: Node) -> Iterator[Level]:
     for permits in (service.incoming, service.outgoing, service.background):
         yield Level("bytes of blocks beyond the permits", -permits.free, 0)
         yield Level("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
-    yield Level("blocks resynced at once", len(node.background.resync._busy), RESYNC_WORKERS_MAX)
+    resync = node.background.resync
+    yield Level("blocks resynced at once", len(resync._busy), BLOCKS_MAX + RESYNC_WORKERS_MAX - 1)
+    yield Level("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
     yield Level("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
 
 

@@ -25,7 +25,7 @@ async def eat(w: S3World) -> None:
     await w.cascade()
     w.clock.offset_s += BLOCK_DELETE_DELAY_MS // 1000 + 1
     blocks = w.blocks
-    queue = ResyncQueue(blocks.store, blocks.fetcher.fetch, blocks.offload.offer)
+    queue = ResyncQueue(blocks.store, blocks.fetcher.fetch, blocks.offload.offer, blocks.costs.of)
     while await queue.step():
         pass
     # Clients sign with the real time.

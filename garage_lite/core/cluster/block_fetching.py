@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterable
 from typing import Any, Final
@@ -86,11 +85,6 @@ class BlockFetcher:
         """The other nodes that may have a block, whether they can be asked or not."""
         readers = self._layout.lookup.block_readers(partition_of(block), lambda node: 0.0)
         return sorted({*readers, *self._cluster.peers.connected()} - {self._cluster.node})
-
-    def nearest_us(self) -> int:
-        """The shortest round trip to a peer; 0 where none is known."""
-        trips = map(self._cluster.round_trip, self._cluster.peers.connected())
-        return int(min(filter(math.isfinite, trips), default=0) * 1_000_000)
 
     async def get(self, block: BlockHash) -> bytes:
         """The verified content, for somebody who waits. Raises BlockMissing (nobody has it),

@@ -9,23 +9,29 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.frame import StoredBlock
 from garage_lite.core.block.resync import Standing
+from garage_lite.core.cluster.block_flight import window_for
 from garage_lite.core.cluster.block_sending import BlockSender
 from garage_lite.core.cluster.block_service import NEED
 from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.peers import Cluster
+from garage_lite.core.cluster.permits import Permits
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.metrics import Counter
+from garage_lite.core.wire.messages import WINDOW_BYTES
 from garage_lite.core.wire.outbox import BACKGROUND
 
 log = logging.getLogger(__name__)
 
 NEED_SECONDS: Final = 30.0
+WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
+"""Of the room that an owner has for streams; the rest is for the blocks of clients."""
 _KNOWN: Final = frozenset(Standing)
 
 
@@ -47,6 +53,7 @@ class BlockOffload:
         self._layout = layout
         self._store = store
         self._sender = sender
+        self._windows: dict[NodeId, Permits] = defaultdict(lambda: Permits(WINDOWS_BYTES_MAX))
         self.sent = Counter("to")
 
     async def offer(self, block: BlockHash) -> Owners:
@@ -66,11 +73,12 @@ class BlockOffload:
                 strict=True,
             )
         )
-        stored: StoredBlock | None = None
         for node, standing in said.items():
             if standing is Standing.NEEDED:
-                stored = stored or await self._store.files.get_stored(block)
-                said[node] = await self._push(node, block, stored)
+                size = self._store.files.stored_size(block) or 0
+                async with self._windows[node].hold(window_for(size)):
+                    stored = await self._store.files.get_stored(block)
+                    said[node] = await self._push(node, block, stored)
             elif standing is not Standing.HELD and len(lookup.versions) > 1:
                 said[node] = Standing.STRANGER
         read_quorum = len(owners.nodes) if readers is None else readers.needed

@@ -7,6 +7,7 @@
     block/get    [block, background?]             -> stored bytes, and a stream: one byte (1: it is
                                                   a zstd frame, 0: plain), then the block
     block/has    [block, ...]                     -> [whether a file is here, ...]
+    block/sizes  [block, ...]                     -> [stored bytes | nil, ...]
     block/need   [block, ...]                     -> [Standing, ...]
     block/check  block                            -> nil; the file here is read and verified
     a reference = [block ref's row key, its value, key of the page that names the block | nil]
@@ -68,6 +69,7 @@ PUT: Final = "block/put"
 REFER: Final = "block/refer"
 GET: Final = "block/get"
 HAS: Final = "block/has"
+SIZES: Final = "block/sizes"
 NEED: Final = "block/need"
 CHECK: Final = "block/check"
 
@@ -126,6 +128,7 @@ class BlockService:
         endpoints.serve(REFER, self._on_refer)
         endpoints.serve(GET, self._on_get)
         endpoints.serve(HAS, self._on_has)
+        endpoints.serve(SIZES, self._on_sizes)
         endpoints.serve(NEED, self._on_need)
         endpoints.serve(CHECK, self._on_check)
 
@@ -305,6 +308,13 @@ class BlockService:
 
     async def _on_has(self, request: Request) -> list[bool]:
         return [self._store.files.has(block) for block in _blocks(request.payload)]
+
+    async def _on_sizes(self, request: Request) -> list[int | None]:
+        sizes = []
+        for block in _blocks(request.payload):
+            sizes.append(self._store.files.stored_size(block))
+            await asyncio.sleep(0)  # each may be a seek
+        return sizes
 
     async def _on_need(self, request: Request) -> list[Standing]:
         return [await self._store.standing(block) for block in _blocks(request.payload)]

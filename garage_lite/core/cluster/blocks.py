@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.block.frame import StoredBlock
+from garage_lite.core.cluster.block_costs import BlockCosts
 from garage_lite.core.cluster.block_fetching import BlockFetcher
 from garage_lite.core.cluster.block_offload import BlockOffload
 from garage_lite.core.cluster.block_sending import BlockSender
@@ -50,6 +51,7 @@ class Blocks:
         self.service.serve(cluster.endpoints)
         self.sender = BlockSender(cluster, layout, self.service, self.throttle)
         self.fetcher = BlockFetcher(cluster, layout, store, self.throttle)
+        self.costs = BlockCosts(cluster, store, self.fetcher.sources)
         self.offload = BlockOffload(cluster, layout, store, self.sender)
         self.offers = Offers(store, cluster, layout, self.service.kept)
         self.leases = ReadLeases(store.leases, cluster, layout)

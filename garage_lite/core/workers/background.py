@@ -52,7 +52,9 @@ class Background:
         self.store = store
         self.runner = WorkerRunner(tables.clock)
         self.variables = LiveVariables(state)
-        self.resync = ResyncQueue(store, blocks.fetcher.fetch, blocks.offload.offer)
+        self.resync = ResyncQueue(
+            store, blocks.fetcher.fetch, blocks.offload.offer, blocks.costs.of
+        )
         self.scrub = ScrubWorker(store, state, self.variables, scrub)
         store.files.on_corrupt = self._corrupt
 
@@ -63,8 +65,7 @@ class Background:
         self.peer_rate = self.variables.rate(PEER_BANDWIDTH, minute)
         """Bytes per second that may go to other nodes now; 0: no limit."""
         for number in range(1, RESYNC_WORKERS_MAX + 1):
-            worker = ResyncWorker(self.resync, number, self.variables, blocks.fetcher.nearest_us)
-            self.runner.add(worker)
+            self.runner.add(ResyncWorker(self.resync, number, self.variables))
         self.runner.add(self.scrub)
         self.drain = DrainWatch(store, layout)
         self.runner.add(self.drain)

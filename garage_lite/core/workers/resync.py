@@ -11,8 +11,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
-from typing import Final
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple
 
 from garage_lite.core.block.frame import StoredBlock
 from garage_lite.core.block.pace import Pace
@@ -32,8 +33,10 @@ from garage_lite.core.block.resync import (
     settled_rows,
     stale_rows,
 )
+from garage_lite.core.block.stride import Cost, Stride, busy_us
 from garage_lite.core.cluster.block_offload import Owners
 from garage_lite.core.cluster.block_store import BlockStore
+from garage_lite.core.cluster.together import side_by_side
 from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
@@ -51,7 +54,11 @@ Fetch = Callable[[BlockHash], Awaitable[StoredBlock]]
 """Get a block, verified, from a peer. Raises BlockMissing if none has it."""
 Offer = Callable[[BlockHash], Awaitable[Owners]]
 """Send a block to those of its owners that need it; what they have then."""
+Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[Cost]]]
+"""What each of some blocks is expected to take."""
 
+AHEAD_BLOCKS: Final = 128
+"""Read from the queue and estimated at once."""
 POLL_SECONDS: Final = 5.0
 RESCAN_US: Final = 60_000_000
 """How often the head of the queue is read from its very start."""
@@ -65,6 +72,12 @@ _ENTRIES_START: Final = local_row(Table.RESYNC, b"")
 _ENTRIES_END: Final = after_prefix(_ENTRIES_START)
 
 
+class _Due(NamedTuple):
+    block: BlockHash
+    due_us: int
+    cost: Cost
+
+
 class Overtaken(Exception):
     """The block was queued again, or is no longer settled: its entry stays."""
 
@@ -72,7 +85,7 @@ class Overtaken(Exception):
 class ResyncQueue:
     """What several resync workers eat from, without meeting."""
 
-    def __init__(self, store: BlockStore, fetch: Fetch, offer: Offer) -> None:
+    def __init__(self, store: BlockStore, fetch: Fetch, offer: Offer, estimate: Estimate) -> None:
         self.store = store
         self.length = 0
         self.persistent_errors = 0
@@ -84,6 +97,10 @@ class ResyncQueue:
         """Blocks fetched from peers, since the start."""
         self._fetch = fetch
         self._offer = offer
+        self._estimate = estimate
+        self._stride = Stride()
+        self._ahead: deque[_Due] = deque()
+        self._reading = asyncio.Lock()
         self._done = 0
         """Blocks dealt with since the queue was measured."""
         self._due = 0
@@ -109,22 +126,26 @@ class ResyncQueue:
             return
         self._wake.clear()
 
-    async def step(self) -> bool:
-        """Take the first due block that nobody is at, and deal with it; False if there is none."""
+    async def step(self) -> int:
+        """Deal with the first due blocks that nobody is at, side by side. Returns for how many
+        microseconds that kept line or disk busy; 0 only if none is due."""
         await self._measure()
         taken = await self._take()
-        if taken is None:
-            return False
-        due_us, block = taken
+        if not taken:
+            return 0
         clock = self.store.tables.clock
-        begun = clock.monotonic_us()
+        begun, failed = clock.monotonic_us(), self.failed
         try:
-            await self._look_at(block, due_us)
+            async for _ in side_by_side(self._look_at, [(one.block, one.due_us) for one in taken]):
+                self._done += 1
         finally:
-            self._busy.discard(block)
-            self.looks.observe(clock.monotonic_us() - begun)
-        self._done += 1
-        return True
+            took_us = clock.monotonic_us() - begun
+            for one in taken:
+                self._busy.discard(one.block)
+                self.looks.observe(took_us)
+        costs = [one.cost for one in taken]
+        self._stride.learn(costs, took_us, failed=self.failed != failed)
+        return max(busy_us(costs, took_us), 1)
 
     def queued(self, count: int) -> None:
         """So many blocks were queued at once."""
@@ -142,8 +163,22 @@ class ResyncQueue:
         left = self._due - self._done
         return math.ceil(left / self._per_second) if self._per_second and left > 0 else None
 
-    async def _take(self) -> tuple[int, BlockHash] | None:
-        """Make the next due block busy.
+    async def _take(self) -> list[_Due]:
+        """Make the blocks of the next step busy."""
+        async with self._reading:
+            if not self._ahead:
+                found = await self._next_due()
+                if not found:
+                    return []
+                costs = await self._estimate(list(found))
+                self._ahead.extend(map(_Due, found, found.values(), costs))
+        count = self._stride.fitting((one.cost for one in self._ahead), len(self._busy))
+        taken = [self._ahead.popleft() for _ in range(count)]
+        self._busy.update(one.block for one in taken)
+        return taken
+
+    async def _next_due(self) -> dict[BlockHash, int]:
+        """Blocks that nobody is at, with when they fell due.
 
         The scan goes on where the last one was, so as not to meet again all that was removed;
         now and then, and before it gives up, it begins at the start.
@@ -152,24 +187,26 @@ class ResyncQueue:
         if clock.monotonic_us() >= self._rescan_us:
             self._from = _QUEUE_START
         found = await self._scan(clock.now_us())
-        if found is None and self._from != _QUEUE_START:
+        if not found and self._from != _QUEUE_START:
             self._from = _QUEUE_START
             found = await self._scan(clock.now_us())
         return found
 
-    async def _scan(self, now_us: int) -> tuple[int, BlockHash] | None:
+    async def _scan(self, now_us: int) -> dict[BlockHash, int]:
         if self._from == _QUEUE_START:
             self._rescan_us = self.store.tables.clock.monotonic_us() + RESCAN_US
         end = due_key(now_us + 1, BlockHash(b""))
+        found: dict[BlockHash, int] = {}
         for keys, _ in self.store.tables.latest().scan(self._from, end):
             for key in keys:
                 due_us, block = due_of(key)
                 if block not in self._busy:
                     self._from = key
-                    self._busy.add(block)
-                    return due_us, block
+                    found.setdefault(block, due_us)
+                    if len(found) == AHEAD_BLOCKS:
+                        return found
             await asyncio.sleep(0)
-        return None
+        return found
 
     async def _look_at(self, block: BlockHash, due_us: int) -> None:
         """One block whose turn has come, from facts to the replaced entry."""
@@ -315,15 +352,7 @@ async def failed_entries(
 class ResyncWorker:
     """One of up to eight; those above `resync-worker-count` stay idle."""
 
-    def __init__(
-        self,
-        queue: ResyncQueue,
-        number: int,
-        variables: LiveVariables,
-        round_trip_us: Callable[[], int] = lambda: 0,
-    ) -> None:
-        """`round_trip_us()`: to the nearest peer."""
-        self._round_trip_us = round_trip_us
+    def __init__(self, queue: ResyncQueue, number: int, variables: LiveVariables) -> None:
         self.name = f"Block resync worker #{number}"
         self._queue = queue
         self._number = number
@@ -333,13 +362,9 @@ class ResyncWorker:
     async def work(self) -> Step:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
             return IDLE
-        clock = self._queue.store.tables.clock
-        start, received = clock.monotonic_us(), self._queue.received
-        if not await self._queue.step():
+        took = await self._queue.step()
+        if not took:
             return IDLE
-        took = clock.monotonic_us() - start
-        if self._queue.received != received and took > (idle := self._round_trip_us()):
-            took -= idle  # neither line nor disk had anything to do: nothing to rest from
         rest = self._pace.rest_us(took, self._variables[RESYNC_TRANQUILITY])
         return Step(State.THROTTLED, rest)
 

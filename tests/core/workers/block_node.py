@@ -6,11 +6,13 @@ Everything runs in virtual time on simulated disks: `run(scenario(), seed)`.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from garage_lite.core.block.frame import StoredBlock
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.block.resync import deletion_rows
+from garage_lite.core.block.stride import Cost
 from garage_lite.core.cluster.block_offload import Owners
 from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.cluster.node_state import NodeState
@@ -87,7 +89,7 @@ class Node:
             owns=lambda block: node.owned,
             complete=lambda block: node.complete,
         )
-        node.queue = ResyncQueue(node.store, node.fetch, node.offer)
+        node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate)
         blocks.on_corrupt = node.store.look_again
         return node
 
@@ -95,6 +97,9 @@ class Node:
         await self.store.files.close()
         await self.tables.close()
         await self.metadata.close()
+
+    async def estimate(self, blocks: Sequence[BlockHash]) -> list[Cost]:
+        return [Cost(len(self.peer.get(block, b""))) for block in blocks]
 
     async def offer(self, block: BlockHash) -> Owners:
         await asyncio.sleep(0.01)

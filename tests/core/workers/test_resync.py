@@ -446,7 +446,7 @@ def test_it_tells_how_long_what_is_due_will_take() -> None:
             await asyncio.sleep(1)
             return StoredBlock(False, [node.peer[block]])
 
-        queue = ResyncQueue(node.store, slow, node.offer)
+        queue = ResyncQueue(node.store, slow, node.offer, node.estimate)
         for number in range(50):
             await node.forget(await node.put(noise(number + 1000), number), number)
         for number in range(300):

@@ -1,0 +1,84 @@
+"""Missing copies are made up for quickly over long links, and gently over thin ones."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from garage_lite.core.cluster.block_service import SIZES
+from garage_lite.core.limits import MIB
+from garage_lite.core.workers.resync import ResyncQueue
+from garage_lite.core.workers.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
+from tests.sim.cluster import Cluster, SimNode
+from tests.sim.test_conditional import at, run_on
+from tests.sim.test_long_links import put_many, within
+from tests.sim.trouble import block_paths
+
+
+def queue_of(node: SimNode) -> ResyncQueue:
+    assert node.running is not None
+    return node.running.background.resync
+
+
+async def missed(cluster: Cluster, count: int, size: int) -> ResyncQueue:
+    """The third node was away while so many objects of that size came. It knows of them by now,
+    and its workers have just been let go."""
+    behind = cluster.nodes[2]
+    await behind.stop()
+    await at(cluster, 0, lambda node: put_many(node, count, size))
+    await behind.start()
+    async with queue_of(behind)._reading:
+        await asyncio.sleep(90)
+    return queue_of(behind)
+
+
+def test_small_blocks_are_fetched_side_by_side() -> None:
+    async def test(cluster: Cluster) -> None:
+        queue = await missed(cluster, 200, 4000)
+        await within(25, cluster, lambda _: cluster.until(lambda: queue.looks.count() >= 200))
+        assert len(block_paths(cluster.nodes[2])) == 200
+
+    run_on(test)
+
+
+@pytest.mark.parametrize("older_peers", [False, True])
+def test_big_blocks_are_fetched_one_by_one(older_peers: bool) -> None:
+    async def test(cluster: Cluster) -> None:
+        for node in cluster.nodes if older_peers else ():
+            assert node.running is not None
+            del node.running.cluster.endpoints.handlers[SIZES]
+        queue = await missed(cluster, 8, MIB)
+        await cluster.until(lambda: len(queue._busy) > 1 or queue.received == 8)
+        assert (queue.received, queue.failed) == (8, 0)
+
+    run_on(test)
+
+
+@pytest.mark.parametrize("limited", [(0, 1), (2,)], ids=["senders", "receiver"])
+@pytest.mark.parametrize("workers", ["1", "8"])
+def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) -> None:
+    async def test(cluster: Cluster) -> None:
+        for number in limited:
+            await at(cluster, number, lambda n: n.background.variables.set(RESYNC_BANDWIDTH, "5K"))
+        await at(cluster, 2, lambda n: n.background.variables.set(RESYNC_WORKER_COUNT, workers))
+        queue = await missed(cluster, 40, 15_000)
+        await cluster.until(lambda: len(block_paths(cluster.nodes[2])) == 40, 600)
+        assert queue.received > 30 and not queue.failed
+
+    run_on(test)
+
+
+def test_a_node_is_emptied_side_by_side() -> None:
+    async def test(cluster: Cluster) -> None:
+        await at(cluster, 0, lambda node: put_many(node, 200, 4000))
+        old, new = cluster.nodes[2], cluster.add_node()
+        await new.start()
+        async with queue_of(new)._reading:  # all must be sent to it
+            async with queue_of(old)._reading:
+                await cluster.change_layout(0, [0, 1, 3])
+                await asyncio.sleep(120)
+            await within(120, cluster, lambda _: cluster.until(lambda: not block_paths(old), 600))
+        assert len(block_paths(new)) == 200
+
+    run_on(test)
