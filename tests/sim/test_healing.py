@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from garage_lite.core.cluster.block_service import SIZES
+from garage_lite.core.cluster.sync_service import HASHES
 from garage_lite.core.limits import MIB
 from garage_lite.core.workers.resync import ResyncQueue
 from garage_lite.core.workers.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
@@ -80,5 +81,24 @@ def test_a_node_is_emptied_side_by_side() -> None:
                 await asyncio.sleep(120)
             await within(120, cluster, lambda _: cluster.until(lambda: not block_paths(old), 600))
         assert len(block_paths(new)) == 200
+
+    run_on(test)
+
+
+def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> None:
+    """The layout settles without the new node, for the other two are a quorum."""
+
+    async def test(cluster: Cluster) -> None:
+        await at(cluster, 0, lambda node: put_many(node, 10, 4000))
+        await asyncio.sleep(5)
+        old, new = cluster.nodes[2], cluster.add_node()
+        await new.start()
+        rows = cluster.network.hold(lambda node, called, _: called == HASHES)
+        await cluster.change_layout(0, [0, 1, 3])
+        await cluster.until(lambda: queue_of(old).looks.count() >= 10, 600)
+        assert (len(block_paths(old)), len(block_paths(new))) == (10, 0)
+        rows.let_go()
+        await cluster.until(lambda: not block_paths(old), 900)
+        assert len(block_paths(new)) == 10
 
     run_on(test)

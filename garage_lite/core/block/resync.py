@@ -231,8 +231,13 @@ def after_asking(
     acknowledgement takes. Or once a read quorum says that nothing refers to it, as any
     acknowledged reference would be known to one of them, and that since a deletion delay. None:
     neither is so yet, it stays and they are asked again.
+
+    It waits for an owner that answers and has not heard of the block yet: a layout settles before
+    a new node has its rows, and a planned move should cost no copy. Sync ends that wait.
     """
     if sum(one is Standing.HELD for one in said) >= write_quorum:
+        if Standing.UNWANTED in said:
+            return Verdict(Action.WAIT, ResyncEntry(now_us + RETRY_FIRST_US))
         if leased:
             return Verdict(Action.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
         return Verdict(Action.DELETE)

@@ -106,6 +106,8 @@ def test_verdicts(entry: ResyncEntry, facts: Facts, verdict: Verdict) -> None:
     [
         ([H, H, X], False, Action.DELETE),
         ([H, H, N], False, Action.DELETE),
+        ([H, H, S], False, Action.DELETE),
+        ([H, H, U], False, Action.WAIT),
         ([H, H, H], True, Action.WAIT),
         ([H, N, X], False, None),
         ([H, U, U], False, None),
