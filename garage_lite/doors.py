@@ -92,7 +92,7 @@ async def open_doors(
         api = AdminEndpoint(context)
         _watch(api, "api_admin", measured, spans)
         history = History(node.world.clock, measured.doors.values)
-        node.background.runner.add(history)
+        node.background.runner.add(history, at_once=True)
         slow_hash = admin.access.tokens.slow_hash
         behind = RunningNode(api, context, _s3_context(node), slow_hash, history)
         stop.enter_context(entrance.console.running(behind))
@@ -311,7 +311,7 @@ def _watch(
 
 def _measured(node: Node, told: Told, spans: SpanExporter | None) -> Measured:
     lag = LoopLag()
-    node.background.runner.add(lag)
+    node.background.runner.add(lag, at_once=True)
     config = node.config
     return Measured(
         replication_factor=config.replication_factor or node.layout.history.current.copies,

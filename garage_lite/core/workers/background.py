@@ -50,6 +50,7 @@ class Background:
         """`minute_of_day(now_us)`: by the clocks of the place, for the hours of a bandwidth."""
         tables = store.tables
         self.store = store
+        self._layout = layout
         self.runner = WorkerRunner(tables.clock)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
@@ -80,7 +81,15 @@ class Background:
         self.runner.add(BallotWorker(tables))
 
     def start(self) -> None:
-        self.runner.start()
+        """As soon as there is a layout. A node without one takes itself for alone, though peers
+        may be sending it rows: its workers would remove for good what takes a quorum to decide."""
+
+        def with_a_layout() -> None:
+            if self._layout.lookup.ready:
+                self.runner.start()
+
+        self._layout.on_change(with_a_layout)
+        with_a_layout()
 
     async def stop(self) -> None:
         """Each worker ends the step it is in; late ones are cut off."""

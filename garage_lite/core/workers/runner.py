@@ -8,6 +8,7 @@ to the power of the errors in a row, up to about a minute); it never ends a work
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -110,25 +111,29 @@ class WorkerRunner:
         self._clock = clock
         self._entries: list[_Entry] = []
         self._added = 0
+        self._context = contextvars.copy_context()
         self._stopping = asyncio.Event()
         self._started = False
 
-    def add(self, worker: Worker) -> int:
-        """Take a worker in, and start it if the others run; returns its id (from 1 on)."""
+    def add(self, worker: Worker, *, at_once: bool = False) -> int:
+        """Take a worker in, and start it if the others run, or `at_once`; returns its id (from 1
+        on)."""
         self._added += 1
         entry = _Entry(self._added, worker)
         ended = [one for one in self._entries if one.state is State.DONE]
         for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
             self._entries.remove(one)
         self._entries.append(entry)
-        if self._started:
+        if self._started or at_once:
             self._launch(entry)
         return entry.id
 
     def start(self) -> None:
+        """Those that don't run yet; nobody after the stop."""
         self._started = True
         for entry in self._entries:
-            self._launch(entry)
+            if entry.task is None and not self._stopping.is_set():
+                self._launch(entry)
 
     def status(self) -> list[WorkerStatus]:
         return [
@@ -160,7 +165,9 @@ class WorkerRunner:
             await asyncio.wait(late)
 
     def _launch(self, entry: _Entry) -> None:
-        entry.task = asyncio.create_task(self._run(entry), name=entry.worker.name)
+        # Not in the context of the request that happens to cause it, or its trace would never end.
+        context = self._context.copy()
+        entry.task = asyncio.create_task(self._run(entry), name=entry.worker.name, context=context)
 
     async def _run(self, entry: _Entry) -> None:
         while not self._stopping.is_set():
