@@ -222,7 +222,7 @@ def _background(
     state: NodeState,
     layout: ClusterLayout,
 ) -> Background:
-    background = Background(
+    return Background(
         storage.blocks.store,
         storage.blocks,
         sync,
@@ -233,9 +233,6 @@ def _background(
         scrub=not config.disable_scrub,
         minute_of_day=world.minute_of_day,
     )
-    if any(each.is_replacement for each in storage.blocks.store.files.directories):
-        background.repair_blocks()
-    return background
 
 
 def _store_options(config: Config) -> StoreOptions:

@@ -6,9 +6,12 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.cluster.block_service import SIZES
 from garage_lite.core.cluster.sync_service import HASHES
 from garage_lite.core.limits import MIB
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.workers.background import Background
 from garage_lite.core.workers.resync import ResyncQueue
 from garage_lite.core.workers.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
 from tests.sim.cluster import Cluster, SimNode
@@ -100,5 +103,32 @@ def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> N
         rows.let_go()
         await cluster.until(lambda: not block_paths(old), 900)
         assert len(block_paths(new)) == 10
+
+    run_on(test)
+
+
+@pytest.mark.parametrize("interrupted", [False, True])
+def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
+    async def test(cluster: Cluster) -> None:
+        await at(cluster, 2, lambda node: put_many(node, 10, 4000))
+        await asyncio.sleep(120)
+        hurt = cluster.nodes[2]
+        await hurt.stop()
+        marker = f"/node/data/{MARKER_NAME}"
+        for path in (*block_paths(hurt).values(), marker):
+            hurt.files.remove(path)
+        hurt.files.open(marker, OpenMode.CREATE).close()
+        if interrupted:
+            with pytest.MonkeyPatch.context() as patching:
+                patching.setattr(Background, "start", lambda self: None)
+                await hurt.start()
+                await hurt.stop()
+        await hurt.start()
+        await cluster.until(lambda: len(block_paths(hurt)) == 10, 900)
+        await asyncio.sleep(10)
+        await hurt.stop()
+        await hurt.start()
+        await asyncio.sleep(30)
+        assert not queue_of(hurt).looks.count()
 
     run_on(test)

@@ -29,6 +29,7 @@ from garage_lite.core.disk.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.ports import File, Files, OpenMode
+from garage_lite.core.workers.rebalance import BlockRepairWorker
 from garage_lite.node import Node, World, running_node
 from garage_lite.system import SystemClock, SystemEntropy, pause
 from garage_lite.web.s3.context import S3Context, S3Settings
@@ -241,7 +242,7 @@ async def test_the_loop_never_waits_for_a_disk(tmp_path: Path) -> None:
         with WATCH.armed():
             await asyncio.to_thread(load, client, 1)
             await node.metadata.flush()
-            node.background.repair_blocks()
+            node.background.runner.add(BlockRepairWorker(node.background.store))
             await node.background.scrub.command("start")
             await asyncio.to_thread(load, client, 2)
             await node.metadata.snapshot("one")

@@ -81,6 +81,12 @@ def remember(
     return {id: Remembered("", True) for id in sorted(gone)[-FORGOTTEN_MAX:]} | now
 
 
+def any_given_up(decisions: Sequence[Decision], before: Mapping[bytes, Remembered]) -> bool:
+    """Whether a directory of the last run was replaced, or taken out of the configuration."""
+    used = {id for id, entry in before.items() if entry.path and entry.made}
+    return not used <= {decision.id for decision in decisions}
+
+
 def made(remembered: Mapping[bytes, Remembered]) -> dict[bytes, Remembered]:
     """The same once every marker is durable."""
     return {id: entry._replace(made=True) for id, entry in remembered.items()}

@@ -17,6 +17,7 @@ from garage_lite.core.block.markers import (
     DataDirectory,
     Decision,
     Found,
+    any_given_up,
     decode_remembered,
     encode_remembered,
     made,
@@ -34,6 +35,8 @@ TEMPORARY: Final = "tmp"
 RESERVE_BYTES_MAX: Final = GIB
 RESERVE_PART: Final = 100
 """One part in so many of the file system stays free, up to the above."""
+BLOCKS_LOST: Final = "blocks/lost"
+"""Set from when a directory is given up until all that it may have held is queued for resync."""
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
@@ -62,8 +65,6 @@ class BlockDirectory:
         self.reserve_bytes = reserve
         self.failed: str | None = None
         """Why it takes no more blocks until the node restarts."""
-        self.is_replacement = False
-        """Whether it has just taken the place of another one, whose blocks are missing."""
         self._files = files
         self._durable_leaves = bytearray(LEAVES)
 
@@ -131,6 +132,8 @@ async def open_directories(
     found = [_look(files, directory) for directory in wanted]
     decisions = recognise(wanted, found, before, lambda: entropy.token(ID_BYTES))
     now = remember(decisions, before)
+    if any_given_up(decisions, before):
+        await state.set(BLOCKS_LOST, b"\x01")
     if now != before:
         await state.set(_REMEMBERED, encode_remembered(now))
     for decision in decisions:
@@ -142,9 +145,6 @@ async def open_directories(
         BlockDirectory(files, d.id, d.directory, _reserve(files, d.directory.path, reserve_bytes))
         for d in decisions
     ]
-    known = {entry.path for entry in before.values() if entry.made}
-    for decision, directory in zip(decisions, directories, strict=True):
-        directory.is_replacement = decision.new and directory.path in known
     return directories, placement
 
 

@@ -9,6 +9,7 @@ from garage_lite.core.cluster.blocks import Blocks
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
 from garage_lite.core.cluster.node_state import NodeState
 from garage_lite.core.cluster.table_sync import TableSync
+from garage_lite.core.disk.block_directories import BLOCKS_LOST
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.ballots import BallotWorker
@@ -79,6 +80,8 @@ class Background:
         self.runner.add(TombstoneWorker(sync))
         self.runner.add(LostDataWorker(tables, node, boot))
         self.runner.add(BallotWorker(tables))
+        if state.get(BLOCKS_LOST):
+            self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 
     def start(self) -> None:
         """As soon as there is a layout. A node without one takes itself for alone, though peers
@@ -94,10 +97,6 @@ class Background:
     async def stop(self) -> None:
         """Each worker ends the step it is in; late ones are cut off."""
         await self.runner.stop()
-
-    def repair_blocks(self) -> None:
-        """Look at every block that is referenced or there."""
-        self.runner.add(BlockRepairWorker(self.store))
 
     def sync_tables(self) -> None:
         """Make the rows of all places the same as those of all peers, now."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.block.pace import Pace
@@ -107,8 +107,13 @@ class BlockRepairWorker:
 
     name = "Block repair worker"
 
-    def __init__(self, store: BlockStore) -> None:
+    def __init__(
+        self, store: BlockStore, done: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        """`done()`: called at the end, if every block with a reference is durably queued."""
         self._store = store
+        self._done = done
+        self._met_all_references = False
         self._blocks = self._all_blocks()
         self._rows: dict[BlockHash, list[Row]] = {}
         """Not written yet: a write that failed is tried again."""
@@ -124,6 +129,8 @@ class BlockRepairWorker:
             if len(rows) >= QUEUE_BLOCKS:
                 break
         if not rows:
+            if self._done is not None and self._met_all_references:
+                await self._done()
             log.info("repair queued %d blocks to be looked at", self.queued)
             return DONE
         await self._store.write([row for pair in rows.values() for row in pair])
@@ -139,6 +146,7 @@ class BlockRepairWorker:
                     last = key[_BLOCK_OF_REF]
                     yield BlockHash(last)
             await asyncio.sleep(0)
+        self._met_all_references = True
         async for copy in walk(self._store):
             yield copy.name.block
 

@@ -12,6 +12,7 @@ from garage_lite.core.block.markers import (
     Decision,
     Found,
     Remembered,
+    any_given_up,
     decode_remembered,
     encode_remembered,
     made,
@@ -126,3 +127,12 @@ def test_what_is_remembered() -> None:
 def test_directories_out_of_use_are_not_remembered_without_end() -> None:
     before = {bytes([number]) * 16: Remembered("", True) for number in range(FORGOTTEN_MAX + 20)}
     assert len(remember([Decision(A, DataDirectory("/a"), True)], before)) == FORGOTTEN_MAX + 1
+
+
+def test_a_directory_is_given_up_once_and_only_if_it_goes() -> None:
+    a, b = (Decision(bytes([n]) * 16, DataDirectory(f"/{n}"), new=False) for n in (1, 2))
+    both = remember([a, b], {})
+    assert any_given_up([a], both)
+    assert not any_given_up([a], remember([a], both))
+    assert not any_given_up([a, b._replace(directory=DataDirectory("/moved"))], both)
+    assert not any_given_up([a, b], remember([a], {}))
