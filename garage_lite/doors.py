@@ -371,6 +371,7 @@ def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
         drain=node.background.drain,
         sync_tables=node.background.sync_tables,
         is_recovering=node.background.is_recovering,
+        is_catching_up=node.background.is_catching_up,
         cluster=node.cluster,
         access=_access(node),
         mesh=mesh,

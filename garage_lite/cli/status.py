@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from garage_lite.cli.layout import print_drained, print_staged_changes, tags
@@ -53,6 +54,9 @@ async def status(context: Context, api: Api) -> None:
             )
     for line in _warnings(cluster["nodes"]):
         print_warning(line)
+    for node in up:
+        if node.get("catchingUp"):  # usual in a young cluster, whose scripts count lines with ids
+            print(f"Node {short(node['id'])} is still getting its copies.", file=sys.stderr)
     print_drained(cluster)
     if print_staged_changes(layout):
         print("\nPlease use `garage layout show` to check the proposed new layout and apply it.\n")

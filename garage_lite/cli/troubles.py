@@ -27,11 +27,13 @@ async def events(context: Context, api: Api) -> None:
 async def troubles(context: Context, api: Api) -> int:
     """The exit code is 1 if something is wrong."""
     found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
-    is_well = health["status"] == "healthy" or not health["partitions"]
+    safety = found["safety"]
+    nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
+    is_whole = not any(node.get("catchingUp") for node in nodes)
+    is_well = (health["status"] == "healthy" and is_whole) or not health["partitions"]
     if is_well and not found["troubles"]:
         print("Nothing is wrong.")
         return 0
-    safety = found["safety"]
     print(
         f"Living copies: at least {safety['leastCopies']} of {safety['copies']}. Reading"
         f" {'works' if safety['readable'] else 'fails'}, writing"

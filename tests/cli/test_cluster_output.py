@@ -466,3 +466,12 @@ def test_repair_and_snapshot(node: FakeNode, cli: Cli) -> None:
 def test_a_node_that_can_not(node: FakeNode, cli: Cli) -> None:
     node.answers["ListWorkers"] = {"success": {}, "error": {node.id: "Unavailable (503): busy"}}
     assert cli("worker", "list") == (1, "", "Error: Unavailable (503): busy\n")
+
+
+def test_status_names_who_is_catching_up_beside_what_scripts_read(
+    quiet: FakeNode, cli: Cli
+) -> None:
+    before = cli("status")[1]
+    quiet.answers["GetClusterStatus"]["nodes"][0]["catchingUp"] = True
+    _, out, warned = cli("status")
+    assert out == before and "915ea2a3ce71ff09 is still getting its copies" in warned

@@ -28,8 +28,12 @@ def test_events(node: FakeNode, cli: Cli) -> None:
 def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) -> None:
     safety = {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
     node.answers["ListClusterTroubles"] = {"safety": safety, "troubles": []}
+    node.answers["GetClusterStatus"] = {"nodes": [{}]}
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
     assert cli("troubles") == (0, "Nothing is wrong.\n", "")
+    node.answers["GetClusterStatus"] = {"nodes": [{"catchingUp": True}]}
+    code, out, _ = cli("troubles")
+    assert code == 1 and "gets its data back" in out
     actions = [
         {"name": "wait", "by": None, "refusal": None},
         {"name": "replace_node", "by": "cellar", "refusal": None},
@@ -45,6 +49,7 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
 def test_a_node_that_has_just_gone_is_not_nothing(node: FakeNode, cli: Cli) -> None:
     safety = {"copies": 3, "leastCopies": 1, "writable": False, "readable": False}
     node.answers["ListClusterTroubles"] = {"safety": safety, "troubles": []}
+    node.answers["GetClusterStatus"] = {"nodes": [{}]}
     node.answers["GetClusterHealth"] = {"status": "unavailable", "partitions": 256}
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 1 of 3. Reading fails, writing fails." in out

@@ -90,8 +90,8 @@ def test_a_node_is_off_for_good_and_another_takes_its_place(cluster: ProcessClus
     dead.kill()
     cluster.until(lambda: trouble(first, "node_off") is not None)
     assert action(first, "node_off", "remove_node")["refusal"] == "too_few_nodes"
-    safety = first.asked("ListClusterTroubles")["safety"]
-    assert safety == {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
+    safety = {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
+    cluster.until(lambda: first.asked("ListClusterTroubles")["safety"] == safety)
     assert holds_all(cluster, first), "while it is off"
 
     do(first, action(first, "node_off", "replace_node"))
@@ -100,7 +100,7 @@ def test_a_node_is_off_for_good_and_another_takes_its_place(cluster: ProcessClus
     cluster.until(lambda: is_settled(first), MOVED_SECONDS_MAX)
     cluster.until(lambda: first.asked("ListClusterTroubles")["troubles"] == [])
     assert gone not in json.dumps(first.asked("GetClusterLayout")["roles"])
-    assert first.asked("ListClusterTroubles")["safety"]["leastCopies"] == 3
+    cluster.until(lambda: first.asked("ListClusterTroubles")["safety"]["leastCopies"] == 3)
     assert holds_all(cluster, spare)
 
 

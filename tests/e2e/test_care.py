@@ -178,3 +178,15 @@ def test_it_says_how_long_data_will_be_on_the_move(
     moving = page.get_by_role("status").filter(has_text="Data is moving to layout 2")
     expect(moving).to_contain_text("5,000 blocks left. About 2 hours to go.")
     expect(page.get_by_text("On, copying: 2 hours to go")).to_be_visible()
+
+
+def test_no_copies_are_promised_that_are_still_being_made(
+    page: Page, node: ConsoleNode, client: Client
+) -> None:
+    status = client.ask("GET", "/v2/GetClusterStatus?details=true")
+    status["nodes"][0]["catchingUp"] = True
+    page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
+    page.goto(f"{node.url}/#/")
+    said = page.get_by_role("status").filter(has_text="Working, with fewer copies for now")
+    expect(said).to_contain_text("is still getting its copies. Wait for that", timeout=15_000)
+    assert said.inner_text().strip().endswith("another node or disk.")

@@ -10,11 +10,13 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.cluster.block_service import SIZES
 from garage_lite.core.cluster.sync_service import HASHES
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.background import Background
 from garage_lite.core.workers.resync import ResyncQueue
 from garage_lite.core.workers.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
 from tests.sim.cluster import Cluster, SimNode
+from tests.sim.rest import raw_rows
 from tests.sim.test_conditional import at, run_on
 from tests.sim.test_long_links import put_many, within
 from tests.sim.trouble import block_paths
@@ -130,5 +132,34 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
         await hurt.start()
         await asyncio.sleep(30)
         assert not queue_of(hurt).looks.count()
+
+    run_on(test)
+
+
+@pytest.mark.parametrize("size", [100, 4000], ids=["rows", "blocks"])
+def test_a_new_node_says_that_it_catches_up_until_it_has_all(size: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        def behind() -> list[int]:
+            running = [(one.number, one.running) for one in cluster.nodes]
+            return [number for number, node in running if node and node.background.is_catching_up()]
+
+        await asyncio.sleep(30)
+        await at(cluster, 0, lambda node: put_many(node, 40, size))
+        await asyncio.sleep(120)
+        await cluster.nodes[2].stop()
+        new = cluster.add_node()
+        await new.start()
+        await new.run(lambda node: node.background.variables.set(RESYNC_BANDWIDTH, "1K"))
+        assert not behind()
+        rows = cluster.network.hold(lambda node, called, _: called == HASHES)
+        await cluster.change_layout(0, [0, 1, 3])
+        await asyncio.sleep(90)
+        assert behind() == [3]
+        rows.let_go()
+        await cluster.until(lambda: not behind(), 900)
+        assert block_paths(new).keys() == block_paths(cluster.nodes[0]).keys()
+        assert new.running is not None
+        assert len(raw_rows(new.running, bytes([Table.OBJECT]), bytes([Table.OBJECT + 1]))) == 40
+        await cluster.nodes[2].start()
 
     run_on(test)

@@ -106,6 +106,11 @@ class Background:
         """Whether some reads are left to other nodes: rows may be missing here."""
         return bool(self._recovering.left())
 
+    def is_catching_up(self) -> bool:
+        """Whether rows or blocks that this node should hold are still coming: it counts in
+        quorums, and is no whole copy yet."""
+        return self.sync.is_behind or self.resync.is_fetching
+
     def rebalance(self) -> None:
         """Move every block to the directory where it belongs."""
         self.runner.add(RebalanceWorker(self.store, self.variables))

@@ -95,6 +95,8 @@ class ResyncQueue:
         """Looks that failed, since the start."""
         self.received = 0
         """Blocks fetched from peers, since the start."""
+        self.is_fetching = False
+        """From the first block that was fetched until nothing is due any more."""
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
@@ -132,6 +134,7 @@ class ResyncQueue:
         await self._measure()
         taken = await self._take()
         if not taken:
+            self.is_fetching = self.is_fetching and bool(self._busy)
             return 0
         clock = self.store.tables.clock
         begun, failed = clock.monotonic_us(), self.failed
@@ -240,6 +243,7 @@ class ResyncQueue:
         except StorageFailed:
             stored = await self._fetch(block)
         self.received += 1
+        self.is_fetching = True
         return stored
 
     async def _hand_over(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:

@@ -11,10 +11,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from garage_lite.core.block.resync import ARRIVAL_US
 from garage_lite.core.cluster.holdings import Pushes, enough, holders, holds, nodes_of, places_of
 from garage_lite.core.cluster.place_rows import any_rows, drop_rows
 from garage_lite.core.cluster.row_exchange import Comparison
@@ -78,6 +80,9 @@ class SyncWorker:
         not where an operator has said so for it."""
         self._asked: dict[Place, tuple[set[NodeId], set[NodeId]]] = {}
         """Of stale places: the peers that answered, whole ones and others."""
+        self._compared: set[Place] = set()
+        """Places that were synced with a peer since the start, and since they came here."""
+        self._behind_until_us = 0.0
         sync.layout.on_change(self._look_at_layout)
         sync.peers.on_met(self._met)
 
@@ -97,7 +102,17 @@ class SyncWorker:
         known = (lookup.versions, lookup.ack_floor)
         if known != self._layout_known:
             self._layout_known = known
+            self._compared.intersection_update(places_of(lookup, self._here))
             self.everything_now()
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether a place differed when it was first compared, and its rows are still coming, or
+        the blocks that they name are about to."""
+        return self._now_us() < self._behind_until_us
+
+    def _caught_up(self) -> None:
+        self._behind_until_us = min(self._behind_until_us, self._now_us() + 2 * ARRIVAL_US)
 
     @property
     def places_left(self) -> int:
@@ -120,6 +135,7 @@ class SyncWorker:
     async def work(self) -> Step:
         lookup = self._layout.lookup
         if not lookup.ready or lookup.nodes == (self._here,):
+            self._caught_up()
             self._next_round()
             self._pushes.begin(lookup.ack_floor)
             await self._conclude()
@@ -128,6 +144,7 @@ class SyncWorker:
             return IDLE
         self._plan()
         if not self._queue:
+            self._caught_up()
             await self._drop_strays()
             await self._conclude()
             return IDLE
@@ -201,10 +218,13 @@ class SyncWorker:
             if await self._recall(peer, shown):
                 found = await self._exchange.compare(peer, shown)
             joins = [(p, found.differing[p]) for p in shown if p in found.differing]
+            if any(p not in self._compared and p.realm is not Realm.EVERYWHERE for p, _ in joins):
+                self._behind_until_us = math.inf
             for at in range(0, len(joins), JOINED_AT_ONCE):
                 some = joins[at : at + JOINED_AT_ONCE]
                 await together(self._exchange.join(peer, place, theirs) for place, theirs in some)
             same = [place for place in shown if place not in found.unknown]
+            self._compared.update(same)
             for place in same:
                 self._pushes.pushed(number, place, peer)
             await self._recovering.merged(same, peer, begun, found.recovering)

@@ -15,7 +15,15 @@ from garage_lite.web.admin.layout import role_json
 
 _NAME_CHARS_MAX: Final = 253
 _DETAILS: Final = frozenset(
-    ["alarms", "clockSkewMsec", "drained", "relayed", "resyncSecsLeft", "roundTripMsec"]
+    [
+        "alarms",
+        "catchingUp",
+        "clockSkewMsec",
+        "drained",
+        "relayed",
+        "resyncSecsLeft",
+        "roundTripMsec",
+    ]
 )
 """What Garage does not tell of a node."""
 FACT: Final = "status"
@@ -74,6 +82,16 @@ def _is_recovering(context: AdminContext, node: NodeId) -> bool:
     return False
 
 
+def is_catching_up(context: AdminContext, node: NodeId) -> bool:
+    """Whether a node is up and says that it is still getting its copies."""
+    if node == context.facts.node:
+        return context.is_catching_up()
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
+        case {"catchingUp": True}:
+            return node in context.up
+    return False
+
+
 async def get_health(context: AdminContext, fields: Fields) -> Any:
     fields.end()
     found = health(context)
@@ -129,6 +147,7 @@ def _node_json(
         "lastSeenSecsAgo": None,
         "role": role_json(role) if role else None,
         "draining": draining(context, node),
+        "catchingUp": is_catching_up(context, node),
     }
     if node == context.facts.node:
         shown |= {
@@ -160,6 +179,7 @@ async def told_to_peers(context: AdminContext) -> dict[str, Any]:
         "resyncSecsLeft": context.resync.seconds_left,
         "empty": context.drain.empty,
         "recovering": context.is_recovering(),
+        "catchingUp": context.is_catching_up(),
         **partitions,
     }
 

@@ -86,6 +86,8 @@ class AdminContext:
     """Begins a sync of all rows with all peers."""
     is_recovering: Callable[[], bool]
     """Whether this node leaves some reads to others, until it has all rows again."""
+    is_catching_up: Callable[[], bool]
+    """Whether rows or blocks that it should hold are still coming."""
     cluster: Cluster
     access: Access
     """Who may call what over HTTP."""

@@ -66,6 +66,7 @@ OBJECTS: Final[dict[str, tuple[str, dict[str, str]]]] = {
             **_SPACE,
             "resyncQueueLen?": "integer|null; Blocks that wait to be synced",
             "resyncSecsLeft?": "integer|null; Garage Lite: how long that takes, where it is known",
+            "catchingUp?": "boolean; Garage Lite: whether it is still getting its copies",
             "drained?": "boolean|null; Garage Lite: whether a node without a role holds nothing",
             "alarms?": "string[]; Garage Lite: what is wrong with peers",
             "relayed?": "boolean; Garage Lite: whether a third node carries the connection",

@@ -13,7 +13,7 @@ from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.watch.conditions import AWAY_SECONDS, Disk, NodeSeen, Observed
 from garage_lite.core.watch.troubles import RoleOf, Safety, Situation
-from garage_lite.web.admin.cluster import FACT, whole_nodes
+from garage_lite.web.admin.cluster import FACT, is_catching_up, whole_nodes
 from garage_lite.web.admin.context import AdminContext
 
 ALERTS: Final = "alerts"
@@ -139,7 +139,10 @@ def safety(context: AdminContext) -> Safety:
         for data in (False, True):
             writers += lookup.write_sets(partition, data=data)
             readers.append(lookup.read_set(partition, data=data))
-    living = [sum(node in up for node in asked.nodes) for asked in writers]
+    behind = {node for node in up if is_catching_up(context, node)}
+    holders = [up.intersection(asked.nodes) for asked in writers]
+    # Where all of them catch up, each gets from another what it lacks.
+    living = [len(nodes - behind) or min(len(nodes), 1) for nodes in holders]
     able = up - {context.facts.node} if context.metadata.status().failed else up
     writable = all(sum(node in able for node in asked.nodes) >= asked.needed for asked in writers)
     readable = all(

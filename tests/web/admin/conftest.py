@@ -116,6 +116,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         drain=background.drain,
         sync_tables=background.sync_tables,
         is_recovering=background.is_recovering,
+        is_catching_up=background.is_catching_up,
         cluster=Cluster(HERE, Endpoints(), NoPeers()),
         access=Access(
             Tokens(tables, directory, SlowHash(storage.budget)), disk.clock, admin_token=TOKEN

@@ -9,12 +9,14 @@ import pytest
 
 from garage_lite.core.cluster.peers import Cluster, Endpoints
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.wire.join_string import decode
 from garage_lite.web.admin.cluster import FACT, peer_json, told_to_peers
 from garage_lite.web.admin.context import AdminContext
 from garage_lite.web.admin.errors import AdminError
 from garage_lite.web.admin.openapi import document
 from garage_lite.web.admin.operations import call
+from garage_lite.web.watch.observing import safety
 from tests.core.cluster.mesh_world import MeshNode, full_mesh, nodes
 
 from .conftest import Lone
@@ -78,6 +80,28 @@ async def test_a_peer_that_is_recovering_counts_for_no_quorum(
         await call(context, "ApplyClusterLayout", {"version": 1})
         found = await call(context, "GetClusterHealth", None)
         assert (found["storageNodesUp"], found["partitionsQuorum"]) == (1, quorums)
+
+
+@pytest.mark.parametrize(
+    ("here", "there", "copies"),
+    [(False, False, 2), (False, True, 1), (True, False, 1), (True, True, 1)],
+)
+async def test_who_catches_up_is_no_whole_copy(
+    lone: Lone, here: bool, there: bool, copies: int
+) -> None:
+    async with nodes(2) as (a, b):
+        context = replace(beside(lone, a), is_catching_up=lambda: here)
+        told = await told_to_peers(replace(context, is_catching_up=lambda: there))
+        b.running.tell(FACT, lambda: told)
+        await a.running.connect_to(b.peer)
+        said = {context.facts.node.hex(): here, b.id.hex(): there}
+        roles = [{"id": node, "zone": "z", "capacity": 10**9, "tags": []} for node in said]
+        context.layout._configured = Parameters(2)
+        await call(context, "UpdateClusterLayout", {"roles": roles})
+        await call(context, "ApplyClusterLayout", {"version": 1})
+        assert safety(context) == (2, copies, True, True)
+        status = await call(context, "GetClusterStatus", {"details": True})
+        assert {node["id"]: node["catchingUp"] for node in status["nodes"]} == said
 
 
 async def test_a_node_is_told_to_connect_to_itself(lone: Lone) -> None:

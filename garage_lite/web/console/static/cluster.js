@@ -25,14 +25,19 @@ export function survives({ copies, places }) {
   return t(copies === 2 ? `survives.two_${kind}` : `survives.more_${kind}`, { n: copies, places });
 }
 
-/** The overview's first sentence: {kind, title, text}. */
+/** The overview's first sentence: {kind, title, text}, and `whole` where all copies are there. */
 export function healthInWords(health, nodes, troubles) {
   const off = nodes.filter((node) => node.role && !node.isUp).map(nodeName);
   const names = off.join(", ");
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
+  const behind = nodes.filter((node) => node.catchingUp).map(nodeName);
+  if (behind.length && !off.length && health.status !== "unavailable") {
+    const text = t("health.behind", { n: behind.length, names: behind.join(", ") });
+    return { kind: "warn", title: t("health.copying"), text: `${text} ${t("health.copying_text")}` };
+  }
   if (health.status === "healthy") {
     const [kind, title] = troubles.length ? ["warn", t("health.troubled")] : ["good", t("health.good")];
-    return { kind, title, text: t("health.good_text") };
+    return { kind, title, text: t("health.good_text"), whole: true };
   }
   const text = off.length ? t("health.off", { n: off.length, names }) : t("health.look");
   if (health.status === "degraded") return { kind: "warn", title: t("health.degraded"), text: `${text} ${t("health.degraded_text")}` };

@@ -39,7 +39,7 @@ export function Panel() {
   return html`
     <${Title}>${t("shell.overview")}<//>
     <${Asked} asked=${asked}>${({ health, nodes, layout, statistics, workers, troubles, events }) => html`
-      <${Health} ...${healthInWords(health, nodes, troubles)} more=${health.status === "healthy" ? survives(spread(layout)) : ""} />
+      <${Health} ...${healthInWords(health, nodes, troubles)} more=${survives(spread(layout))} />
       <${Troubles} troubles=${troubles} again=${asked.again} />
       <${Reminder} />
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
@@ -49,9 +49,9 @@ export function Panel() {
     <${Traffic} />`;
 }
 
-const Health = ({ kind, title, text, more }) => html`
+const Health = ({ kind, title, text, whole, more }) => html`
   <section class="health ${kind}" role="status"><${Icon} name=${kind === "good" ? "good" : "warn"} />
-    <div><h2>${title}</h2><p>${text} ${more}</p></div></section>`;
+    <div><h2>${title}</h2><p>${text} ${whole && more}</p></div></section>`;
 
 /** Of the recovery kit, as long as there is no fresh one. */
 function Reminder() {
@@ -102,7 +102,7 @@ export function State({ node }) {
   if (node.alarms?.length) return html`<${Tag} kind="warn">${node.alarms[0]}<//>`;
   if (!node.role) return html`<${Tag}>${t(node.draining ? "nodes.draining" : "nodes.no_role")}<//>`;
   if (node.resyncSecsLeft) return html`<${Tag} kind="good">${t("nodes.syncing_for", { time: inMinutes(node.resyncSecsLeft) })}<//>`;
-  return html`<${Tag} kind="good">${t(node.resyncQueueLen > 0 ? "nodes.syncing" : "nodes.on")}<//>`;
+  return html`<${Tag} kind="good">${t(node.catchingUp || node.resyncQueueLen > 0 ? "nodes.syncing" : "nodes.on")}<//>`;
 }
 
 const Work = ({ workers }) => html`
