@@ -16,10 +16,11 @@ from garage_lite.core.crdt import Lww
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
+from garage_lite.core.model.rowkeys import Stamp, Table, inline_row, object_prefix, object_row
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.copies import CopyPartRequest, CopyRequest, Source
 from garage_lite.core.store.deletions import DeleteKey
+from garage_lite.core.table.plan import CASCADE_DELAY_MS
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.expiring import BucketWalk, Store
 from garage_lite.core.workers.sync import SyncWorker
@@ -28,6 +29,7 @@ from tests.core.store.world import Bytes
 from tests.sim.clients import content
 from tests.sim.cluster import Cluster
 from tests.sim.pairs import small_and_late
+from tests.sim.rest import raw_rows
 from tests.sim.test_completions import KEY, begun, complete, part
 from tests.sim.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
 from tests.sim.test_many_removals import stored
@@ -127,6 +129,25 @@ def test_old_versions_of_many_keys_expire_side_by_side() -> None:
             await stored(cluster, VERSIONED, 60)
         await asyncio.sleep(2)
         assert await within(4, cluster, expire) == 60
+
+    run_on(test)
+
+
+def test_the_blocks_of_deleted_objects_are_let_go_side_by_side() -> None:
+    async def test(cluster: Cluster) -> None:
+        def left() -> int:
+            running = cluster.nodes[2].running
+            assert running is not None
+            pages = raw_rows(running, bytes([Table.PAGE]), bytes([Table.PAGE + 1]))
+            return sum(map(bool, pages.values()))
+
+        await at(cluster, 0, lambda node: put_many(node, 128, 4000))
+        keys = [DeleteKey(b"%d" % number) for number in range(128)]
+        await at(cluster, 0, lambda node: node.objects.delete_many(BUCKET, keys))
+        await asyncio.sleep(CASCADE_DELAY_MS / 1000 - 5)
+        assert left() == 128
+        await cluster.until(lambda: left() < 128)
+        await within(20, cluster, lambda _: cluster.until(lambda: not left()))
 
     run_on(test)
 

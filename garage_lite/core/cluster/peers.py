@@ -160,3 +160,7 @@ class Cluster:
     def round_trip(self, node: NodeId) -> float:
         """Seconds; 0 for this node."""
         return 0.0 if node == self.node else self.peers.round_trip(node)
+
+    def shortest_round_trip(self) -> float:
+        """Seconds to the nearest peer; infinite where none is known."""
+        return min(map(self.peers.round_trip, self.peers.connected()), default=float("inf"))

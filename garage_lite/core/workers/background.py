@@ -76,7 +76,7 @@ class Background:
         self._recovering = sync.recovering
         self.sync = SyncWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
-        self.runner.add(CascadeWorker(tables, store.leases))
+        self.runner.add(CascadeWorker(tables, store.leases, sync.cluster.shortest_round_trip))
         self.runner.add(TombstoneWorker(sync))
         self.runner.add(LostDataWorker(tables, node, boot))
         self.runner.add(BallotWorker(tables))

@@ -41,8 +41,11 @@ BITE_CHANGES: Final = 96
 """Rows changed per record: what each brings along is worked out in one go, so this bounds how
 long the event loop stands still."""
 AT_ONCE: Final = 8
+AT_ONCE_MAX: Final = 32
 """In a cluster, where each waits for some round trips: so that over slow links it keeps up with
 clients that overwrite and delete many at once. Bites are some 20 KB."""
+EACH_SECONDS: Final = 0.005
+"""One for so much of a round trip: over short links more would only take clients' processor."""
 LEASE_SECONDS: Final = 5.0
 """How long to wait before asking again for data that is being read."""
 FOLLOW_US: Final = 30_000_000
@@ -58,8 +61,12 @@ class CascadeWorker:
 
     name = "Cascade worker"
 
-    def __init__(self, tables: Tables, leases: BlockLeases) -> None:
-        """`leases`: data that readers still hold is not eaten before they let go."""
+    def __init__(
+        self, tables: Tables, leases: BlockLeases, round_trip: Callable[[], float] = lambda: 0.0
+    ) -> None:
+        """`leases`: data that readers still hold is not eaten before they let go.
+        `round_trip()`: seconds to the nearest peer."""
+        self._round_trip = round_trip
         self._tables = tables
         self._leases = leases
         self._eaten = 0
@@ -77,7 +84,8 @@ class CascadeWorker:
             for key in waiting:
                 await self._try(key)
 
-        await together(eat_some() for _ in range(1 if self._tables.alone else AT_ONCE))
+        at_once = max(AT_ONCE, int(min(self._round_trip() / EACH_SECONDS, AT_ONCE_MAX)))
+        await together(eat_some() for _ in range(1 if self._tables.alone else at_once))
         return BUSY
 
     async def wait(self) -> None:
