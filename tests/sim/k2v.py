@@ -198,12 +198,18 @@ class Items:
         """Look at every node, then at all that was seen."""
         book = self._book
         last = K2vClient(run, "at rest", book)
+        await run.cluster.until(lambda: all(map(_has_its_rows, run.cluster.up())), PATIENCE_SECONDS)
         for partition_key in PARTITION_KEYS:
             for sort_key in SORT_KEYS:
                 await _agree(run, last, (partition_key, sort_key))
         for client in self._clients:
             await _caught_up(run, client, last)
         run.wrong += [*book.wrong, *lost(book), *gone_back(book), *stale(book), *invented(book)]
+
+
+def _has_its_rows(node: SimNode) -> bool:
+    """Until then it answers by the others, and its own failed writes may show at any moment."""
+    return node.running is not None and not node.running.background.is_recovering()
 
 
 async def _agree(run: Run, client: K2vClient, name: Name) -> None:
