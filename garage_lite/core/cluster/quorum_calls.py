@@ -21,6 +21,7 @@ from garage_lite.core.errors import (
     GarageLiteError,
     GivenUp,
     QuorumNotReached,
+    Recovering,
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import NodeSet
@@ -138,6 +139,8 @@ class QuorumCalls:
         self._cluster = cluster
         self._suspects: dict[NodeId, float] = {}
         """Node that was late -> until when it is asked last (time of the loop)."""
+        self._recovering: dict[NodeId, float] = {}
+        """The same of peers that get their rows back: that they take writes says nothing."""
         self._running: set[asyncio.Task[Any]] = set()
         self._lingering: Counter[NodeId] = Counter()
         """Bytes of writes that were not told to a node when their quorums were there."""
@@ -233,6 +236,8 @@ class QuorumCalls:
             self._suspects.pop(node, None)
             waiting.answered(node, task.result())
         elif isinstance(error, Exception):
+            if isinstance(error, PeerFailed) and error.code == Recovering.__name__:
+                self._recovering[node] = asyncio.get_running_loop().time() + SUSPECT_SECONDS
             waiting.failed(node, error)
         else:
             raise error
@@ -259,12 +264,13 @@ class QuorumCalls:
     def _by_promise(self, nodes: Sequence[NodeId]) -> list[NodeId]:
         now = asyncio.get_running_loop().time()
 
-        def rank(node: NodeId) -> tuple[bool, bool, float]:
+        def rank(node: NodeId) -> tuple[bool, bool, bool, float]:
             until = self._suspects.get(node)
             suspect = until is not None and until > now
             if until is not None and not suspect:
                 self._suspects[node] = now + SUSPECT_SECONDS
-            return not self._cluster.is_up(node), suspect, self._cluster.round_trip(node)
+            refuses = self._recovering.get(node, now) > now
+            return not self._cluster.is_up(node), suspect, refuses, self._cluster.round_trip(node)
 
         return sorted(nodes, key=rank)
 
