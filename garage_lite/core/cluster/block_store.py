@@ -5,8 +5,10 @@ Shared by those who answer peers and by the workers. Must not know what is done 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
+from typing import Final
 
 from garage_lite.core.block.refcount import live_count, references
 from garage_lite.core.block.resync import Facts, ResyncEntry, Row, Standing, entry_key, resync_rows
@@ -15,8 +17,10 @@ from garage_lite.core.disk.block_files import BlockFiles
 from garage_lite.core.disk.block_locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import block_refs_prefix
+from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix
 from garage_lite.core.table.schema import Update
+
+_BLOCK_OF_REF: Final = slice(2, 34)
 
 
 def _always(block: BlockHash) -> bool:
@@ -68,6 +72,18 @@ class BlockStore:
         if not facts.complete:
             return Standing.STRANGER
         return Standing.SPARE if facts.present else Standing.UNWANTED
+
+    async def referenced(self, after: BlockHash | None = None) -> AsyncGenerator[BlockHash, None]:
+        """Each block that has a durable reference here, live or not, ascending. Raises
+        StorageFailed."""
+        table = bytes((Table.BLOCK_REF,))
+        start = table if after is None else after_prefix(block_refs_prefix(after))
+        for keys, _ in self.tables.durable().scan(start, after_prefix(table)):
+            for key in keys:
+                if key[_BLOCK_OF_REF] != after:
+                    after = BlockHash(key[_BLOCK_OF_REF])
+                    yield after
+            await asyncio.sleep(0)
 
     def entry(self, block: BlockHash) -> ResyncEntry | None:
         stored = self.tables.latest().get(entry_key(block))

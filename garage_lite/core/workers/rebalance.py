@@ -6,7 +6,6 @@ background, and may be asked for again; a restart forgets them.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
@@ -17,7 +16,6 @@ from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.disk.block_shelf import Copy, UnreadableFolder
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.workers.runner import BUSY, DONE, Progress, State, Step
 from garage_lite.core.workers.variables import SCRUB_TRANQUILITY, LiveVariables
 
@@ -25,9 +23,6 @@ log = logging.getLogger(__name__)
 
 QUEUE_BLOCKS: Final = 512
 """Blocks queued in one record: two rows of about 100 bytes each."""
-_REFS_START: Final = bytes((Table.BLOCK_REF,))
-_REFS_END: Final = bytes((Table.BLOCK_REF + 1,))
-_BLOCK_OF_REF: Final = slice(2, 34)
 
 
 async def walk(store: BlockStore) -> AsyncIterator[Copy]:
@@ -139,13 +134,8 @@ class BlockRepairWorker:
         return BUSY
 
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
-        last = b""
-        for keys, _ in self._store.tables.durable().scan(_REFS_START, _REFS_END):
-            for key in keys:
-                if key[_BLOCK_OF_REF] != last:
-                    last = key[_BLOCK_OF_REF]
-                    yield BlockHash(last)
-            await asyncio.sleep(0)
+        async for block in self._store.referenced():
+            yield block
         self._met_all_references = True
         async for copy in walk(self._store):
             yield copy.name.block

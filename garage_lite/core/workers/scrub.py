@@ -4,13 +4,14 @@ The plan (when, where, what an operator may say) is `core/block/scrub.py`'s. Wha
 is the block store's: it is set aside there, and the block queued for healing. A file without a
 live reference, or that other nodes own, and without a resync entry is queued too: a crash between
 a deletion's steps leaves it, or a layout that changed twice in a row, and nothing else would ever
-find it.
+find it. Last, each block that is referred to is looked for: no walk meets a file that has vanished.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import aclosing
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
@@ -27,7 +28,7 @@ from garage_lite.core.cluster.block_store import BlockStore
 from garage_lite.core.disk.block_directories import SmallState
 from garage_lite.core.disk.block_files import Checked
 from garage_lite.core.disk.block_shelf import Copy, UnreadableFolder
-from garage_lite.core.errors import NodeError, NotAllowedHere
+from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.runner import BUSY, IDLE, Progress, State, Step
 from garage_lite.core.workers.variables import SCRUB_TRANQUILITY, LiveVariables
@@ -35,11 +36,12 @@ from garage_lite.core.workers.variables import SCRUB_TRANQUILITY, LiveVariables
 log = logging.getLogger(__name__)
 
 POLL_SECONDS: Final = 60.0
+SOUGHT_AT_ONCE: Final = 64
 _ROW: Final = "scrub"
 
 
 class ScrubWorker:
-    """One step is one file."""
+    """One step is one file, or a look whether some are there."""
 
     name = "Block scrub worker"
 
@@ -55,6 +57,8 @@ class ScrubWorker:
         self._batch: list[Copy] = []
         """What is left of the folder it is in."""
         self._unreadable = 0
+        self._sought: BlockHash | None = None
+        """The last block that was looked for, once all files are read."""
         self._checkpoint_us = 0
         stored = state.get(_ROW)
         self._kept = stored is not None
@@ -78,6 +82,7 @@ class ScrubWorker:
             return
         if command in ("start", "cancel"):
             self._batch = []
+            self._sought = None
             self._unreadable = 0
         await self._keep(state)
         self._wake.set()
@@ -95,6 +100,8 @@ class ScrubWorker:
             await self._keep(due)
         if due.phase is not Phase.RUNNING:
             return IDLE
+        if self._sought is not None:
+            return await self._seek_next()
         if not self._batch:
             return await self._next_folder()
         start = clock.monotonic_us()
@@ -127,7 +134,7 @@ class ScrubWorker:
         )
 
     async def _next_folder(self) -> Step:
-        """Go on to the next folder; or to the end of the run."""
+        """Go on to the next folder; or to what comes after the last."""
         state = self.state
         for directory in self._store.files.directories:
             if directory.id < state.directory:
@@ -151,12 +158,43 @@ class ScrubWorker:
                 self.state = replace(state, directory=directory.id, leaf=reached)
                 self._batch = batch
                 return BUSY
+        return await self._seek_next()
+
+    async def _seek_next(self) -> Step:
+        """Queue those of the next blocks that should be here and are not; or end the run."""
+        state, clock = self.state, self._store.tables.clock
+        start, count = clock.monotonic_us(), 0
+        try:
+            async with aclosing(self._store.referenced(self._sought)) as blocks:
+                async for block in blocks:
+                    if self.state is not state:
+                        break
+                    self._sought, count = block, count + 1
+                    await self._seek(block)
+                    if count == SOUGHT_AT_ONCE:
+                        took = clock.monotonic_us() - start
+                        rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
+                        return Step(State.THROTTLED, rest)
+        except DamagedRow as error:  # it may stay so, and must not keep later runs from starting
+            log.warning("scrub: not all blocks were looked for: %s", error.message)
+        if self.state is not state:
+            return BUSY  # a command came meanwhile
+        self._sought = None
         await self._keep(state.completed(*self._now_random()))
         log.info(
             "scrub ended: %d corrupted files found so far, %d could not be read",
             *(state.corruptions, self._unreadable),
         )
         return IDLE
+
+    async def _seek(self, block: BlockHash) -> None:
+        await asyncio.sleep(0)  # each may move a disk's head
+        try:
+            if not self._store.files.has(block):
+                async with self._store.locks.hold(block):
+                    await self._store.heal(block)
+        except StorageFailed as error:
+            log.warning("scrub: %s", error.message)
 
     async def _check_next(self) -> None:
         batch = self._batch

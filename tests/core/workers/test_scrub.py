@@ -347,3 +347,26 @@ def test_in_the_runner_a_command_starts_it_at_once() -> None:
         await node.close()
 
     run(scenario())
+
+
+@pytest.mark.parametrize("at_once", [1, 5, 64])
+def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As after fsck, or with a data disk from an older backup: nobody reads them, and no walk over
+    the files meets them."""
+
+    async def scenario() -> None:
+        node = await filled()
+        node.peer = {named(noise(n, 40)): noise(n, 40) for n in range(FILES)}
+        scrub = scrub_of(node)
+        for lost in (sorted(node.peer)[::2], sorted(node.peer)):
+            for block in lost:
+                await node.store.files.delete(block)
+            await scrub.command("start")
+            await steps(scrub)
+            assert scrub.state.phase is Phase.WAITING and node.entries() == 2 * len(lost)
+            await node.drain()
+            assert all(map(node.store.files.has, node.peer))
+        await node.close()
+
+    monkeypatch.setattr("garage_lite.core.workers.scrub.SOUGHT_AT_ONCE", at_once)
+    run(scenario())
