@@ -162,6 +162,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
     world = World(files, SimClock(seed % 7 * 1_000_000_000), SimEntropy(seed))
     key = load_or_create_node_key(files, "/node/meta", world.entropy)
     async with running_node(config(), key, world, LOG_FILE_BYTES) as node:
+        await node.layout.use_single_node(10**9)
         if not node.directory.buckets():
             await node.buckets.create(global_alias="photos")
         bucket = node.directory.resolve("photos")
