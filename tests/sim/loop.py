@@ -15,6 +15,7 @@ import asyncio
 import contextvars
 import gc
 import heapq
+import itertools
 import random
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
@@ -70,6 +71,18 @@ def _nothing() -> None:
     pass
 
 
+class _Task(asyncio.Task[T]):
+    """Has its place in a set by when it was made. By its address, as other tasks have, a set of
+    them would be cancelled or looked through in another order in each run."""
+
+    def __init__(self, number: int, coroutine: Coroutine[Any, Any, T], **settings: Any) -> None:
+        self._number = number
+        super().__init__(coroutine, **settings)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
 class SimLoop(asyncio.BaseEventLoop):
     """See the module. `time()` is virtual seconds from 0."""
 
@@ -81,6 +94,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self._free_at: dict[int, float] = {}
         self._jobs: dict[Executor, deque[Callable[[], None]]] = {}
         self._turns = 0
+        self._task_numbers = itertools.count()
         self.turn_seconds = 0.0
         """How long a turn takes, at most. Without that no message and no timer ever comes between
         a callback and those that it sets off, as they do on a busy machine."""
@@ -110,6 +124,11 @@ class SimLoop(asyncio.BaseEventLoop):
         handle = asyncio.Handle(callback, args, self, context)
         self._ready.append(handle)  # type: ignore[attr-defined]
         return handle
+
+    def create_task(  # type: ignore[override]
+        self, coro: Coroutine[Any, Any, T], **settings: Any
+    ) -> asyncio.Task[T]:
+        return _Task(next(self._task_numbers), coro, loop=self, **settings)
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., T], *args: Any

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.sim import loop
 from tests.sim.history import printed
 from tests.sim.simulation import Run, Violation, simulate
 from tests.sim.workloads import WORKLOADS
@@ -47,6 +48,18 @@ def test_another_process_gives_the_same_run() -> None:
         for salt in ("1", "2")
     }
     assert len(told) == 1 and b" ok " in told.pop()
+
+
+def test_a_set_of_tasks_has_the_same_order_in_every_run() -> None:
+    """Nodes cancel such sets as they stop."""
+    kept = []  # so that the second run's are elsewhere in memory
+
+    async def order() -> list[int]:
+        tasks = {asyncio.create_task(asyncio.sleep(0, number)) for number in range(50)}
+        kept.append(tasks)
+        return [await task for task in tasks]
+
+    assert loop.run(order()) == loop.run(order())
 
 
 def test_what_nobody_catches_is_a_fault() -> None:
