@@ -21,7 +21,11 @@ from tests.sim.k2v import Items
 from tests.sim.rest import at_rest
 from tests.sim.simulation import Run, Workload
 
-PROMPT_SECONDS: Final = 4.0
+PHASES_MAX: Final = 8
+"""Of a late write that is outbid once: write, ask, prepare, a pause of two, prepare, accept; and
+the lease of the settings before it."""
+PATIENCE_SECONDS: Final = 0.5
+"""For the silent node, in all of those phases together, where the links take no time."""
 K2V_ITEMS: Final = Items()
 OPERATIONS: Final = 10
 """Of each client in a run."""
@@ -306,8 +310,12 @@ async def one_silent(run: Run) -> None:
 
 
 def prompt(run: Run) -> Sequence[str]:
-    """Every operation ended well, and none took longer than a hedged phase or two may."""
-    slow = [op for op in run.journal.operations if op.end - op.begin > PROMPT_SECONDS]
+    """Every operation ended well, and took as long as its phases do over the links of this run:
+    nobody waited for a deadline."""
+    weather = run.cluster.network.weather
+    round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body waits for those before it, too
+    most = PATIENCE_SECONDS + PHASES_MAX * round_trip
+    slow = [op for op in run.journal.operations if op.end - op.begin > most]
     return [*unhurt(run), *(f"took too long: {op}" for op in slow)]
 
 
