@@ -290,7 +290,7 @@ LAYOUTS: Final = (
     Mutant(
         "a minority elects a layout",
         ("two layouts",),
-        named("garage_lite.core.cluster.layout_election.majority", lambda voters: 1),
+        named("garage_lite.core.layout.election.majority", lambda voters: 1),
     ),
     Mutant(
         "the choice of others is ignored",

@@ -38,7 +38,7 @@ SINGLE_NODE_TAG: Final = "default"
 
 T = TypeVar("T")
 
-Elect = Callable[[LayoutVersion, LayoutVersion], Awaitable[LayoutVersion]]
+Elect = Callable[[LayoutVersion, LayoutVersion, Collection[NodeId]], Awaitable[LayoutVersion]]
 """(current, planned) -> the version that gets the number, decided among nodes."""
 Edit = Callable[[LayoutHistory, int], LayoutHistory]
 """(history, now in microseconds) -> history."""
@@ -207,7 +207,7 @@ class ClusterLayout:
         planned = applied.current
         for node in planned.roles.keys() & self.rivals.keys():
             raise InvalidArgument(f"Node {node.hex()[:16]}: {self.rivals[node]}")
-        chosen = planned if self._elect is None else await self._elect(before, planned)
+        chosen = planned if self._elect is None else await self._elect(before, planned, self.rivals)
 
         def edit(history: LayoutHistory, now_us: int) -> LayoutHistory:
             if history.current.number >= number:

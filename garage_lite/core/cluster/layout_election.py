@@ -1,4 +1,4 @@
-"""Runs the election of a layout version among the nodes that will stay.
+"""Runs the election of a layout version among the nodes of the cluster.
 
 layout/promise: [number, ballot] -> [granted, vote]      refused: a higher ballot was here
 layout/accept:  [number, ballot, version] -> bool
@@ -7,7 +7,7 @@ layout/accept:  [number, ballot, version] -> bool
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from garage_lite.core.cluster.peers import Cluster
@@ -15,7 +15,14 @@ from garage_lite.core.cluster.rpc import Request
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.election import Ballot, Vote, electorate, majority, to_propose
+from garage_lite.core.layout.election import (
+    Ballot,
+    Vote,
+    electorate,
+    is_majority,
+    majority,
+    to_propose,
+)
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Clock
@@ -40,37 +47,46 @@ class LayoutElection:
         cluster.endpoints.serve(PROMISE, self._promise)
         cluster.endpoints.serve(ACCEPT, self._accept)
 
-    async def elect(self, current: LayoutVersion, planned: LayoutVersion) -> LayoutVersion:
+    async def elect(
+        self, current: LayoutVersion, planned: LayoutVersion, rivals: Collection[NodeId]
+    ) -> LayoutVersion:
         """The version that has the number of `planned`: chosen by a majority of those who decide
-        on return; not always `planned`. Raises Unavailable where no majority can be reached."""
-        voters = electorate(current, planned)
+        on return; not always `planned`. `rivals` follow another layout, and have no say. Raises
+        Unavailable where no majority can be reached."""
+        voters, present = electorate(current, planned), sorted(current.roles)
+        asked = [*voters, *(node for node in present if node not in voters and node not in rivals)]
         turn = 0
         for _ in range(ROUNDS_MAX):
             turn += 1
             ballot = (turn, self._cluster.node)
-            promises = await self._ask(voters, PROMISE, [planned.number, list(ballot)])
-            votes = [(granted, Vote.decode(vote)) for granted, vote in promises]
-            turn = max([turn, *(vote.promised[0] for _, vote in votes)])
-            granted = [vote for given, vote in votes if given is True]
-            if len(granted) < majority(voters):
+            promises = await self._ask(asked, voters, PROMISE, [planned.number, list(ballot)])
+            votes = {node: Vote.decode(vote) for node, (_, vote) in promises.items()}
+            turn = max([turn, *(vote.promised[0] for vote in votes.values())])
+            deciding = [voters, present] if is_majority(present, promises) else [voters]
+            granted = [node for node, (given, _) in promises.items() if given is True]
+            if not all(is_majority(each, granted) for each in deciding):
                 continue
-            choice = to_propose(granted, planned)
+            choice = to_propose([votes[node] for node in granted], planned)
             payload = [planned.number, list(ballot), choice.encode()]
-            accepted = await self._ask(voters, ACCEPT, payload)
-            if sum(answer is True for answer in accepted) >= majority(voters):
+            answers = await self._ask(list(promises), voters, ACCEPT, payload)
+            accepted = [node for node, answer in answers.items() if answer is True]
+            if all(is_majority(each, accepted) for each in deciding):
                 return choice
         raise Unavailable(
             f"layout version {planned.number} is being decided by another node: try again"
         )
 
-    async def _ask(self, voters: Sequence[NodeId], endpoint: str, payload: Any) -> list[Any]:
-        """The answers of a majority at least. Raises Unavailable."""
-        found = await asyncio.gather(*(self._one(node, endpoint, payload) for node in voters))
-        answers = [answer for answer in found if answer is not _SILENT]
-        if len(answers) < majority(voters):
+    async def _ask(
+        self, nodes: Sequence[NodeId], voters: Sequence[NodeId], endpoint: str, payload: Any
+    ) -> dict[NodeId, Any]:
+        """The answers of `nodes`, a majority of `voters` among them. Raises Unavailable."""
+        found = await asyncio.gather(*(self._one(node, endpoint, payload) for node in nodes))
+        answers = {node: one for node, one in zip(nodes, found, strict=True) if one is not _SILENT}
+        if not is_majority(voters, answers):
+            reached = len(answers.keys() & voters)
             raise Unavailable(
                 f"a new layout needs the agreement of {majority(voters)} of the"
-                f" {len(voters)} nodes that stay in it, and only {len(answers)} can be reached."
+                f" {len(voters)} nodes that stay in it, and only {reached} can be reached."
                 " Remove the nodes that are gone for good, or wait for them."
             )
         return answers

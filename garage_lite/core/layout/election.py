@@ -2,17 +2,18 @@
 
 Single-decree Paxos (Lamport, "Paxos Made Simple", 2001) for each version number among the nodes
 that are to stay: those of the current version that the staged changes keep, or for the first
-layout all that it names. Nodes that are being removed have no voice, for the usual reason to
-remove a node is that it is dead. Two halves of a cluster that each remove the other can still
-make two different versions with one number; that is met when they meet again, and refused.
-Must not know connections or time.
+layout all that it names. Two proposals that keep different nodes may have no voter in common, so
+most nodes of the current version must agree too, wherever so many answer. They need not, for the
+usual reason to remove a node is that it is dead: two halves of a cluster that each remove the
+other can still make two different versions with one number. That is met when they meet again, and
+refused. Must not know connections or time.
 
     vote = [1, number, promised ballot, accepted ballot | nil, accepted version | nil]
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -72,6 +73,11 @@ def electorate(current: LayoutVersion, planned: LayoutVersion) -> tuple[NodeId, 
 
 def majority(voters: Sequence[NodeId]) -> int:
     return len(voters) // 2 + 1
+
+
+def is_majority(voters: Sequence[NodeId], nodes: Collection[NodeId]) -> bool:
+    """Whether most of `voters` are among `nodes`."""
+    return sum(voter in nodes for voter in voters) >= majority(voters)
 
 
 def to_propose(answers: Iterable[Vote], own: LayoutVersion) -> LayoutVersion:

@@ -119,6 +119,41 @@ async def test_two_who_apply_at_once_get_one_layout(tmp_path: Path) -> None:
     await street.close()
 
 
+@pytest.mark.parametrize("at_once", [False, True])
+async def test_two_who_remove_each_other_get_one_layout(tmp_path: Path, at_once: bool) -> None:
+    """No node stays in both proposals, and neither proposer has heard of the other's."""
+    street = await Street.open(tmp_path)
+    await street.stage_all()
+    await street.members[0].layout.apply(1)
+    await street.exchange()
+    first, second, third = street.members
+    for member, other, new in ((first, second, 4), (second, first, 5)):
+        await member.layout.stage({other.node: None, third.node: None, node(new): Role("new", GB)})
+    if at_once:
+        applying = [member.layout.apply(2) for member in (first, second)]
+        await asyncio.gather(*applying, return_exceptions=True)
+    else:
+        await first.layout.apply(2)
+        with pytest.raises(InvalidArgument, match="was applied from another node"):
+            await second.layout.apply(2)
+    assert not first.layout.history.forks(second.layout.history)
+    await street.exchange()
+    assert {member.layout.history.current.number for member in street.members} == {2}
+    await street.close()
+
+
+async def test_the_last_node_can_go_on_alone(tmp_path: Path) -> None:
+    street = await Street.open(tmp_path)
+    await street.stage_all()
+    first, second, third = street.members
+    await first.layout.apply(1)
+    street.hood.cut = {second.node, third.node}
+    await first.layout.stage({second.node: None, third.node: None, node(4): Role("new", GB)})
+    await first.layout.apply(2)
+    assert set(first.layout.history.current.roles) == {first.node, node(4)}
+    await street.close()
+
+
 async def test_a_minority_applies_nothing(tmp_path: Path) -> None:
     street = await Street.open(tmp_path)
     await street.stage_all()
