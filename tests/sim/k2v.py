@@ -21,6 +21,7 @@ from tests.sim.clients import Client
 from tests.sim.cluster import SimNode
 from tests.sim.history import Kind as OperationKind
 from tests.sim.history import Outcome
+from tests.sim.rest import SETTLE_SECONDS, unsettled_layouts
 from tests.sim.simulation import Run
 
 PARTITION_KEYS: Final = (b"inbox", b"trash")
@@ -199,6 +200,8 @@ class Items:
         book = self._book
         last = K2vClient(run, "at rest", book)
         await run.cluster.until(lambda: all(map(_has_its_rows, run.cluster.up())), PATIENCE_SECONDS)
+        # A new owner is not read from before that, and may hold a failed write alone.
+        await run.cluster.until(lambda: not unsettled_layouts(run), SETTLE_SECONDS)
         for partition_key in PARTITION_KEYS:
             for sort_key in SORT_KEYS:
                 await _agree(run, last, (partition_key, sort_key))

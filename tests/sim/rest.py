@@ -40,10 +40,10 @@ _LOCAL: Final = 0x80
 
 
 async def alike(run: Run) -> None:
-    """All replicas come to hold the same, count the same and have the blocks they need: mostly at
-    once, and never later than that."""
+    """All nodes come to one layout, and all replicas to hold the same, count the same and have the
+    blocks they need: mostly at once, and never later than that."""
     until = run.cluster.loop.time() + SETTLE_SECONDS
-    while wrong := [*replicas_that_differ(run), *miscounted(run), *await without_blocks(run)]:
+    while wrong := await _differences(run):
         if run.cluster.loop.time() > until:
             run.wrong += wrong
             return
@@ -57,7 +57,7 @@ async def at_rest(run: Run) -> None:
             await node.run(_scrub)
     await asyncio.sleep(SETTLE_SECONDS)
     run.wrong += budgets_given_back(run)
-    run.wrong += [*replicas_that_differ(run), *miscounted(run), *await without_blocks(run)]
+    run.wrong += await _differences(run)
     rows: dict[bytes, bytes] = {}
     for node in run.cluster.up():
         run.wrong += await node.run(orphans)
@@ -65,6 +65,21 @@ async def at_rest(run: Run) -> None:
             rows |= raw_rows(node.running, bytes((Table.OBJECT,)), bytes((_LOCAL,)))
             rows |= raw_rows(node.running, *(bytes((Table.REF_CHECK + n,)) for n in (0, 1)))
     run.wrong += left_over(rows, int(run.cluster.nodes[0].clock.now_us() // 1000))
+
+
+async def _differences(run: Run) -> list[str]:
+    unsettled = unsettled_layouts(run)
+    return unsettled or [*replicas_that_differ(run), *miscounted(run), *await without_blocks(run)]
+
+
+def unsettled_layouts(run: Run) -> list[str]:
+    """Every change of the layout has ended, in the same version on all nodes."""
+    active = {n.number: n.running.layout.history.active for n in run.cluster.up() if n.running}
+    first = next(iter(active.values()))
+    if len(first) == 1 and all(versions == first for versions in active.values()):
+        return []
+    numbers = {node: [version.number for version in versions] for node, versions in active.items()}
+    return [f"the layout does not come to rest; versions by node: {numbers}"]
 
 
 async def _scrub(node: Node) -> None:
