@@ -299,6 +299,9 @@ SUB_RESOURCES: Final = frozenset(
     route[0] for place in ROUTES.values() for route in place if route[0]
 ) - {"list-type"}
 """Query parameters that ask for something other than the bucket or object itself."""
+_WITHOUT_QUERY: Final = {
+    place: [route for route in routes if not route[0]] for place, routes in ROUTES.items()
+}
 
 
 def find_operation(
@@ -309,7 +312,8 @@ def find_operation(
     Raises MethodNotAllowed where AWS has none: also for a sub-resource that does not go with
     the method, which must never be answered as if it had not been named.
     """
-    for first, second, header, operation in ROUTES.get((scope, method), ()):
+    routes = ROUTES if query else _WITHOUT_QUERY
+    for first, second, header, operation in routes.get((scope, method), ()):
         if (
             (not first or first in query)
             and (not second or second in query)
