@@ -15,7 +15,7 @@ from garage_lite.core.model.counters import counted_on
 from garage_lite.core.model.objects import Floor, Kind, plain_outline
 from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, counter_row, inline_row, stamp_of
 from garage_lite.core.table.plan import Plan
-from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Change, Update
 
 # Up to Python 3.11 a member costs as much to look up in its class as a call.
 _OBJECT: Final = Table.OBJECT
@@ -38,6 +38,9 @@ def plan_plainly(plan: Plan, changes: Sequence[Change]) -> bool:
         plan.rows[key] = value
         if key == its_bytes:
             its_bytes = None
+            continue
+        if key[0] >= FIRST_LOCAL_TABLE:  # the newest stamp rides along until it is durable
+            plan.rows[key] = value or None
             continue
         prefix = key[:-STAMP_BYTES]
         if key[0] != _OBJECT or key[2:34] != bucket or prefix in met:

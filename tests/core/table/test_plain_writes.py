@@ -11,7 +11,14 @@ import pytest
 
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
+from garage_lite.core.model.rowkeys import (
+    Stamp,
+    Table,
+    inline_row,
+    local_row,
+    object_prefix,
+    object_row,
+)
 from garage_lite.core.table.history import History
 from garage_lite.core.table.plain import plan_plainly
 from garage_lite.core.table.plan import Plan
@@ -78,3 +85,10 @@ def test_both_ways_agree_on_writes_of_several_keys_and_on_their_repetition(alone
             assert_alike(view, [write], alone)
             view.apply(write, alone=alone)
     assert 100 < plain < 500, "each way was taken often"
+
+
+@pytest.mark.parametrize("value", [b"stamp", b""])
+def test_a_row_of_this_node_leaves_a_write_plain(value: bytes) -> None:
+    write = [rows(OLD, OLD)[0], Update(local_row(Table.NODE, b"newest stamp"), value)]
+    assert plan_plainly(Plan(DictView(), 1, True), write)
+    assert_alike(DictView(), [write, write[1:], write[::-1]], alone=True)
