@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.blocks import Blocks
 from garage_lite.core.cluster.cluster_layout import ClusterLayout
+from garage_lite.core.cluster.layout_election import LayoutElection
 from garage_lite.core.cluster.offers import Offers
 from garage_lite.core.cluster.quorum_rows import QuorumRows
 from garage_lite.core.cluster.recovering import Recovering
@@ -51,6 +52,10 @@ def _smaller(read: int = 0, write: int = 0) -> Callable[[int, Consistency], Quor
         return replace(right, read=max(1, right.read - read), write=max(1, right.write - write))
 
     return smaller
+
+
+def _by_those_who_stay(original: Any) -> Any:
+    return lambda self, current, planned, rivals: original(self, current, planned, current.roles)
 
 
 def _newest_only(original: Any) -> Any:
@@ -291,6 +296,11 @@ LAYOUTS: Final = (
         "a minority elects a layout",
         ("two layouts",),
         named("garage_lite.core.layout.election.majority", lambda voters: 1),
+    ),
+    Mutant(
+        "nodes that leave are not asked",
+        ("two layouts",),
+        around(LayoutElection, "elect", _by_those_who_stay),
     ),
     Mutant(
         "the choice of others is ignored",

@@ -320,7 +320,8 @@ def prompt(run: Run) -> Sequence[str]:
 
 
 async def two_layouts(run: Run) -> None:
-    """Two operators apply different layouts at once: one of them becomes the next version."""
+    """Two operators apply different layouts at once: one of them becomes the next version. One may
+    be cut off; else, where there are enough nodes, no node stays in both."""
     spare = len(run.cluster.nodes) - 1
 
     async def apply(by: int, chosen: list[int]) -> None:
@@ -330,7 +331,12 @@ async def two_layouts(run: Run) -> None:
             run.seen.append(f"refused at {by}: {error}")
 
     numbers = list(range(spare))
-    await run.together(apply(0, [*numbers[1:], spare]), apply(1, [*numbers[:-1], spare]))
+    first, second = numbers[1:], numbers[:-1]
+    if run.random.random() < 0.4:
+        run.cluster.isolate([1])
+    elif len(numbers) >= 4:
+        first, second = numbers[2:], numbers[:2]
+    await run.together(apply(0, [*first, spare]), apply(1, [*second, spare]))
     await asyncio.sleep(30)
     histories = [node.running.layout.history for node in run.cluster.up() if node.running]
     for one in histories:
@@ -404,7 +410,7 @@ WORKLOADS: Final[dict[str, Workload]] = {
         seeds=50,
     ),
     "one silent": Workload(one_silent, (regular, prompt), (), nodes=(3,), seeds=140),
-    "two layouts": Workload(two_layouts, (), (), spare=1, seeds=10),
+    "two layouts": Workload(two_layouts, (), (), spare=1, seeds=20),
     "revocations": Workload(revocations, (), (*trouble.NETWORK, *trouble.MACHINES), seeds=60),
     "revocations across layouts": Workload(
         revocations, (), (*trouble.LAYOUTS * 3, *trouble.NETWORK), spare=2, seeds=6
