@@ -17,6 +17,7 @@ from tests.sim.clients import Client, Journal, WrongContent
 from tests.sim.cluster import Cluster
 from tests.sim.history import printed
 from tests.sim.loop import SimLoop, run
+from tests.sim.network import Weather
 from tests.sim.rest import alike
 from tests.sim.trouble import Trouble, Troublemaker
 
@@ -42,8 +43,11 @@ class Run:
     seen: list[str] = field(default_factory=list)
     """What is worth telling in the story of a run."""
     watch: Watch = field(init=False)
+    weather: Weather = field(init=False)
+    """While the clients work; the network's own is fair again before the checks."""
 
     def __post_init__(self) -> None:
+        self.weather = self.cluster.network.weather
         self.watch = Watch(self.cluster)
         self.cluster.loop.after_turn = self.watch.turn
 

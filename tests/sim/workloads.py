@@ -312,7 +312,7 @@ async def one_silent(run: Run) -> None:
 def prompt(run: Run) -> Sequence[str]:
     """Every operation ended well, and took as long as its phases do over the links of this run:
     nobody waited for a deadline."""
-    weather = run.cluster.network.weather
+    weather = run.weather
     round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body waits for those before it, too
     most = PATIENCE_SECONDS + PHASES_MAX * round_trip
     slow = [op for op in run.journal.operations if op.end - op.begin > most]
