@@ -50,3 +50,5 @@ class PutRequest(NamedTuple):
     guard: WriteCondition | None = None
     registers: LwwMap[Any] = LwwMap()
     """As `ObjectVersion.registers`."""
+    content: bytes | None = None
+    """All that `body` had to read, where the caller has taken that out of it."""

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
-from garage_lite.core.errors import CallerError, NoSuchKey, VersioningChanged
+from garage_lite.core.errors import CallerError, NoSuchKey
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import (
@@ -22,12 +22,7 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     survivors,
 )
-from garage_lite.core.model.rowkeys import (
-    Stamp,
-    inline_row,
-    object_prefix,
-    object_row,
-)
+from garage_lite.core.model.rowkeys import inline_row, object_prefix
 from garage_lite.core.store.body import Body, PutRequest
 from garage_lite.core.store.conditions import WriteCondition, check_write
 from garage_lite.core.store.deletions import DeleteKey, DeleteResult, delete_many
@@ -40,11 +35,11 @@ from garage_lite.core.store.encryption import (
     new_encryption,
 )
 from garage_lite.core.store.placing import asking
+from garage_lite.core.store.plain_puts import PlainPuts
 from garage_lite.core.store.reading import ByteStream, PlacedPart, parts_of, read_version
 from garage_lite.core.store.version_registers import set_register
 from garage_lite.core.store.versions import (
     FLOORS,
-    acting_on,
     check_quota,
     counted,
     decoded,
@@ -61,6 +56,8 @@ class Objects:
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
         self._tables = storage.tables
+        self._inline_bytes = storage.options.inline_bytes
+        self._plain = PlainPuts(storage.tables)
 
     # --- put
 
@@ -74,16 +71,24 @@ class Objects:
         is_judged = request.guard is not None or has_quotas(request.bucket)
         if is_judged:
             await self._check_early(request, body.size or 0)
-        version_id = VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
-        encryption = cipher = None
-        if request.customer_key is not None:
-            encryption = new_encryption(request.customer_key, self._tables.entropy)
-            cipher = Cipher(encryption, request.customer_key, DataId(version_id))
-        chunks, ended = await self._first_chunks(body)
-        if ended and not is_judged and cipher is None and self._tables.alone:
-            return await self._put_plainly(request, version_id, b"".join(chunks))
+        if request.content is None:
+            chunks, ended = await self._first_chunks(body)
+        else:
+            chunks, ended = [request.content], len(request.content) <= self._inline_bytes
         if ended:
-            return await self._put_inline(request, version_id, chunks, encryption, cipher)
+            content = b"".join(chunks)
+            digests = digests_of(content, body.digests)
+            small = request, content, digests[MD5], body.finish(len(content), digests)
+            version = None
+            if not is_judged and request.customer_key is None and self._tables.alone:
+                version = await self._plain.put(small)
+            return version or await self._put_inline(*small)
+        return await self._put_in_blocks(request, chunks)
+
+    async def _put_in_blocks(self, request: PutRequest, chunks: list[bytes]) -> ObjectVersion:
+        """`chunks`: what was read of the body already."""
+        body = request.body
+        version_id, encryption, cipher = self._begin(request)
         data = DataId(version_id)
         prefix = object_prefix(request.bucket.id, request.key)
         async with (
@@ -110,46 +115,19 @@ class Objects:
                 above=above,
             )
 
-    async def _put_plainly(
-        self, request: PutRequest, version_id: VersionId, content: bytes
-    ) -> ObjectVersion:
-        """`_put_inline` on a node alone, where nothing is to be decided: its stamp places it."""
-        tables, bucket = self._tables, request.bucket
-        results = digests_of(content, request.body.digests)
-        checksum = request.body.finish(len(content), results)
-        floor = FLOORS[bucket.versioning.value]
-        version = ObjectVersion(
-            Stamp(tables.stamp(), 0, version_id),
-            Kind.INLINE,
-            tables.now_ms(),
-            len(content),
-            results[MD5],
-            null=bool(floor),
-            floor=floor,
-            meta=ObjectMeta(request.headers, checksum),
-            registers=request.registers,
-        )
-        row = object_row(object_prefix(bucket.id, request.key), version.stamp)
-        inline = Update(inline_row(bucket.id, version_id), content)
-        try:
-            await tables.write([Update(row, version.encode()), inline], checks=acting_on(bucket))
-        except VersioningChanged:
-            return await publish(tables, bucket, request.key, version, lambda stamp: [inline])
-        return version
+    def _begin(self, request: PutRequest) -> tuple[VersionId, Encryption | None, Cipher | None]:
+        version_id = VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
+        if request.customer_key is None:
+            return version_id, None, None
+        encryption = new_encryption(request.customer_key, self._tables.entropy)
+        return version_id, encryption, Cipher(encryption, request.customer_key, DataId(version_id))
 
     async def _put_inline(
-        self,
-        request: PutRequest,
-        version_id: VersionId,
-        chunks: list[bytes],
-        encryption: Encryption | None,
-        cipher: Cipher | None,
+        self, request: PutRequest, content: bytes, md5: bytes, checksum: Checksum | None
     ) -> ObjectVersion:
-        content = chunks[0] if len(chunks) == 1 else b"".join(chunks)
-        results = digests_of(content, request.body.digests)
-        checksum = request.body.finish(len(content), results)
+        version_id, encryption, cipher = self._begin(request)
         version = self._version(
-            request, version_id, Kind.INLINE, len(content), results[MD5], checksum, encryption
+            request, version_id, Kind.INLINE, len(content), md5, checksum, encryption
         )
         stored = content if cipher is None else cipher.encrypt(content, 0)
         inline = Update(inline_row(request.bucket.id, version_id), stored)
@@ -186,7 +164,7 @@ class Objects:
         """Of a request with a condition or a quota: refuse what is sure to be refused before
         gigabytes are read. Decided again at the end."""
         limited = has_quotas(request.bucket)
-        short = request.body.size is not None and size <= self._storage.options.inline_bytes
+        short = request.body.size is not None and size <= self._inline_bytes
         if not limited and short and not self._tables.alone:
             return
         rows = await self._tables.versions(object_prefix(request.bucket.id, request.key), ())
@@ -205,7 +183,7 @@ class Objects:
 
     async def _first_chunks(self, body: Body) -> tuple[list[bytes], bool]:
         """Chunks up to the inline limit; whether the body ended there."""
-        limit = self._storage.options.inline_bytes
+        limit = self._inline_bytes
         chunks: list[bytes] = []
         size = 0
         if body.size is not None and body.size > limit:

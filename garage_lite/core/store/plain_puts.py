@@ -1,0 +1,126 @@
+"""Small objects on a node alone, where nothing is to be decided: their stamps place them.
+
+Most of what such a put costs is spent on its write, not on its rows: the bucket's check and
+counter, a record of the log, the counts. So those that come for one bucket in one turn of the
+event loop share a write. That takes time from nobody: the log is busy, and they would wait for the
+same sync anyway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from garage_lite.core.cluster.tables import Tables
+from garage_lite.core.errors import DamagedRow, VersioningChanged
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import Checksum, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
+from garage_lite.core.store.body import PutRequest
+from garage_lite.core.store.versions import FLOORS, acting_on
+from garage_lite.core.table.schema import Update
+
+GROUP_PUTS_MAX: Final = 32
+GROUPS_MAX: Final = 16
+"""A group outlives clients that go away, so behind a disk that stalls they could pile up. Beyond
+this each put writes by itself, and ends with its client."""
+
+Small = tuple[PutRequest, bytes, bytes, Checksum | None]
+"""A request, its verified content, the MD5 of that, and its additional checksum."""
+_Group = list[tuple[Small, "asyncio.Future[ObjectVersion | None]"]]
+_INLINE: Final = Kind.INLINE
+
+
+class PlainPuts:
+    """Writes the small objects of one node."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        self._single = 0
+        """Puts under way that write by themselves."""
+        self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
+        self._groups: set[asyncio.Task[None]] = set()
+
+    async def put(self, small: Small) -> ObjectVersion | None:
+        """The version, durable and current; None: nothing was written, and this put is not plain
+        after all or must be tried by itself. Raises as `Tables.write` and `Tables.stamp`."""
+        bucket = small[0].bucket
+        known, group = self._open.get(bucket.id, (None, []))
+        if known is not bucket or len(group) == GROUP_PUTS_MAX:
+            if not (self._single or self._groups) or len(self._groups) >= GROUPS_MAX:
+                return await self._put_single(bucket, small)
+            group = self._begin(bucket)
+        outcome = asyncio.get_running_loop().create_future()
+        group.append((small, outcome))
+        version: ObjectVersion | None = await outcome
+        return version
+
+    async def _put_single(self, bucket: Bucket, small: Small) -> ObjectVersion | None:
+        self._single += 1
+        try:
+            return (await self._write(bucket, [small]))[0]
+        finally:
+            self._single -= 1
+
+    def _begin(self, bucket: Bucket) -> _Group:
+        """A group that takes puts until its task has its first turn."""
+        group: _Group = []
+        self._open[bucket.id] = bucket, group
+        task = asyncio.create_task(self._put_group(bucket, group))
+        self._groups.add(task)
+        task.add_done_callback(self._groups.discard)
+        return group
+
+    async def _put_group(self, bucket: Bucket, group: _Group) -> None:
+        self._open.pop(bucket.id, None)
+        try:
+            versions = await self._write(bucket, [small for small, _ in group])
+        except Exception as error:
+            for _, outcome in group:
+                if not outcome.done():
+                    outcome.set_exception(error)
+        except BaseException:
+            for _, outcome in group:
+                outcome.cancel()
+            raise
+        else:
+            for (_, outcome), version in zip(group, versions, strict=True):
+                if not outcome.done():
+                    outcome.set_result(version)
+
+    async def _write(self, bucket: Bucket, puts: Sequence[Small]) -> Sequence[ObjectVersion | None]:
+        """Stamped only now: a conditional write that was decided while they waited, without
+        seeing them, must lie below them."""
+        tables = self._tables
+        if not tables.alone:
+            return [None] * len(puts)
+        floor, now_ms, bucket_id = FLOORS[bucket.versioning.value], tables.now_ms(), bucket.id
+        null = bool(floor)
+        ids = tables.entropy.token(VERSION_ID_BYTES * len(puts))
+        versions, rows, at = [], [], 0
+        for request, content, md5, checksum in puts:
+            version_id = VersionId(ids[at : (at := at + VERSION_ID_BYTES)])
+            stamp = Stamp(tables.stamp(), 0, version_id)
+            version = ObjectVersion(
+                stamp,
+                _INLINE,
+                now_ms,
+                len(content),
+                md5,
+                null=null,
+                floor=floor,
+                meta=ObjectMeta(request.headers, checksum),
+                registers=request.registers,
+            )
+            versions.append(version)
+            rows.append(
+                Update(object_row(object_prefix(bucket_id, request.key), stamp), version.encode())
+            )
+            rows.append(Update(inline_row(bucket_id, version_id), content))
+        try:
+            await tables.write(rows, checks=acting_on(bucket))
+        except (VersioningChanged, DamagedRow):  # damage is a matter of one key, not of them all
+            return [None] * len(puts)
+        return versions
