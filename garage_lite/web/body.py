@@ -12,7 +12,12 @@ from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from garage_lite.core.errors import BodyTooLarge, IncompleteBody, TooBusy
-from garage_lite.core.limits import DOCUMENT_FREE_BYTES, DOCUMENTS_BYTES_MAX, PUT_BYTES_MAX
+from garage_lite.core.limits import (
+    DOCUMENT_FREE_BYTES,
+    DOCUMENTS_BYTES_MAX,
+    INLINE_BYTES_MAX,
+    PUT_BYTES_MAX,
+)
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.store.digests import MD5, Digests
 from garage_lite.web.s3.aws_chunked import Decoder
@@ -80,6 +85,19 @@ class RequestBody:
                 return b""
             self._pieces.extend(self._decoder.feed(data))
         return self._pieces.popleft()
+
+    def take_whole(self) -> bytes | None:
+        """In place of `read`, of a small plain body that has wholly arrived: all of it. Of any
+        other None. Raises IncompleteBody."""
+        size, stream = self.size, self._stream
+        if size is None or size > INLINE_BYTES_MAX or self._decoder or not stream.is_eof():
+            return None
+        try:
+            content = stream.read_nowait()
+        except Exception as error:  # as in `_receive`
+            raise IncompleteBody from error
+        self._received += len(content)
+        return content
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         """Compares what came with what was announced; the additional checksum to store.

@@ -60,7 +60,8 @@ async def put_object(context: S3Context, request: S3Request) -> Reply:
         require_whole(request)
     require_length(request)
     if USUAL.issuperset(request.headers):
-        put = PutRequest(request.bucket, request.key, request.body, stored_headers(request.headers))
+        body, stored = request.body, stored_headers(request.headers)
+        put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
     else:
         check_promises(request.headers)
         put = PutRequest(
