@@ -18,13 +18,13 @@ class Overlay:
         self.drops: list[tuple[bytes, bytes]] = []
         self._suffix_bytes = suffix_bytes
         self._by_prefix: dict[bytes, list[bytes]] = {}
-        """May name keys that a drop took away."""
+        """Of the tables whose keys have a suffix. May name keys that a drop took away."""
 
     def add(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         suffixes, by_prefix = self._suffix_bytes, self._by_prefix
         for key, _ in rows:
-            prefix = key[: len(key) - suffixes.get(key[0], 0)]
-            by_prefix.setdefault(prefix, []).append(key)
+            if suffix := suffixes.get(key[0]):
+                by_prefix.setdefault(key[:-suffix], []).append(key)
         self.rows.update(rows)
 
     def drop(self, start: bytes, end: bytes) -> None:
@@ -34,11 +34,11 @@ class Overlay:
 
     def touches(self, prefix: bytes) -> bool:
         """Whether `lay_over` may change anything."""
-        return prefix in self._by_prefix or bool(self.drops)
+        return prefix in self._by_prefix or prefix in self.rows or bool(self.drops)
 
     def lay_over(self, prefix: bytes, rows: dict[bytes, bytes | None]) -> dict[bytes, bytes | None]:
         """`rows`, the older ones of a prefix, with this overlay's laid over them."""
-        own = self._by_prefix.get(prefix, ())
+        own = self._by_prefix.get(prefix) or ([prefix] if prefix in self.rows else [])
         if not (own or self.drops):
             return rows
         kept: Iterable[tuple[bytes, bytes | None]] = rows.items()
