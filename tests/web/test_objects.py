@@ -145,6 +145,23 @@ async def test_stored_headers_come_back_and_can_be_overridden(w: S3World) -> Non
     assert (await w.call("GET", "/bucket/plain")).headers["content-type"] == "binary/octet-stream"
 
 
+@pytest.mark.parametrize("size", [0, 3072, 3073, 70_000])
+@pytest.mark.parametrize("asked", [{}, {"x-amz-checksum-mode": "ENABLED"}])
+async def test_a_usual_read_is_answered_as_any_other(
+    w: S3World, size: int, asked: dict[str, str]
+) -> None:
+    content = pattern(size)
+    stored = {"x-amz-checksum-crc32": crc32(content), "x-amz-meta-mtime": "1"}
+    assert (await w.call("PUT", "/bucket/k", body=content, headers=stored)).status == 200
+    told = []
+    for unusual in ({}, {"if-none-match": '"other"'}):
+        got = await w.call("GET", "/bucket/k", headers=asked | unusual)
+        assert (got.status, got.body) == (200, content)
+        told.append({**got.headers, "date": "", "x-amz-request-id": ""})
+    assert told[0] == told[1]
+    assert ("x-amz-checksum-crc32" in told[0]) == bool(asked)
+
+
 async def test_ranges(w: S3World) -> None:
     content = pattern(5000)
     await w.call("PUT", "/bucket/k", body=content)

@@ -17,6 +17,7 @@ from garage_lite.web.s3.context import S3Context
 from garage_lite.web.s3.errors import S3Error
 from garage_lite.web.s3.headers import (
     NAMES,
+    USUAL,
     checksum_headers,
     customer_key,
     http_date,
@@ -41,6 +42,12 @@ ATTRIBUTES: Final = frozenset(["ETag", "Checksum", "ObjectParts", "StorageClass"
 
 
 async def get_object(context: S3Context, request: S3Request) -> Reply:
+    if not request.query and USUAL.issuperset(request.headers):
+        version = await _find(context, request, None)
+        reply = Reply(200, object_headers(version, checksum=_wants_checksum(request)))
+        reply.headers += expiration_headers(context, request.bucket, request.key, version)
+        await fill(reply, context.objects, request.bucket.id, version, 0, version.size)
+        return reply
     secret = customer_key(request.header)
     version = await _find(context, request, secret)
     reply, start, end = await _describe(context, request, version)
@@ -102,7 +109,7 @@ async def _describe(
     context: S3Context, request: S3Request, version: ObjectVersion
 ) -> tuple[Reply, int, int]:
     """The answer without its body, and which bytes [start, end) the body is."""
-    wants_checksum = (request.header("x-amz-checksum-mode") or "").upper() == "ENABLED"
+    wants_checksum = _wants_checksum(request)
     refusal = _condition_reply(request, version)
     if refusal is not None:
         return refusal, 0, 0
@@ -120,6 +127,10 @@ async def _describe(
     if bounds is not None:
         headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
     return Reply(200 if bounds is None else 206, headers), start, end
+
+
+def _wants_checksum(request: S3Request) -> bool:
+    return (request.header("x-amz-checksum-mode") or "").upper() == "ENABLED"
 
 
 def _condition_reply(request: S3Request, version: ObjectVersion) -> Reply | None:

@@ -44,9 +44,11 @@ USUAL: Final = STORED | {
     *("x-amz-checksum-crc32", "x-amz-checksum-crc64nvme", "x-amz-content-sha256", "x-amz-date"),
     *("x-amz-decoded-content-length", "x-amz-meta-mtime", "x-amz-sdk-checksum-algorithm"),
     *("x-amz-trailer", "x-amz-user-agent", "x-forwarded-for", "x-forwarded-proto"),
+    "x-amz-checksum-mode",
 }
-"""What clients send with any write. None of these asks for a condition, encryption, tags or another
-promise, so a request that has no others need not be searched for those."""
+"""What clients send with any read or write. None of these asks for a range, a condition,
+encryption, tags or another promise, so a request that has no others need not be searched for
+those."""
 NAMES: Final[Mapping[str, str]] = {
     "content-type": "Content-Type",
     "cache-control": "Cache-Control",
@@ -132,10 +134,8 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """
     kept: list[tuple[str, str]] = []
     size = 0
-    for name, value in headers.items():
-        user = name[:11] == "x-amz-meta-"
-        if not (user or name in STORED):
-            continue
+    for name in _stored_names(tuple(headers)):
+        value, user = headers[name], name not in STORED
         try:
             length = len(value.encode())
         except UnicodeEncodeError as error:
@@ -156,6 +156,12 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
             ("MaxSizeAllowed", str(METADATA_BYTES_MAX)),
         )
     return tuple(kept)
+
+
+@lru_cache(maxsize=16)
+def _stored_names(names: tuple[str, ...]) -> list[str]:
+    """A client sends the same names with request after request."""
+    return [name for name in names if name in STORED or name.startswith("x-amz-meta-")]
 
 
 def without_aws_chunked(encoding: str) -> str:

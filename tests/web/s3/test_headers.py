@@ -273,8 +273,9 @@ def test_wrong_digests_are_refused(headers: dict[str, str], payload: str, code: 
 
 
 def test_the_usual_headers_ask_for_nothing() -> None:
-    """A write that has no others is not searched."""
+    """A request that has no others is not searched."""
     headers = dict.fromkeys(USUAL, "*")
     check_promises(headers)
     assert customer_key(headers.get) is None and write_condition(headers.get) is None
-    assert "x-amz-tagging" not in headers
+    assert read_condition(headers.get) is None
+    assert not {"x-amz-tagging", "range"} & headers.keys()
