@@ -125,6 +125,7 @@ def _level(record: logging.LogRecord) -> str:
     return _NAMES.get(record.levelname, record.levelname)
 
 
+@lru_cache(maxsize=16)
 def _target(name: str) -> str:
     return name.removeprefix(PACKAGE + ".")
 
@@ -249,10 +250,11 @@ class LineFormat(PlainFormat):
         self._colour = colour
 
     def line(self, now_us: int, level: str, target: str, message: str) -> str:
-        shown = f"{level:>5}"
+        safe = message if message.isprintable() else message.translate(_ESCAPES)
+        shown = level.rjust(5)
         if self._colour:
             shown = f"{_COLOURS.get(level, '')}{shown}\x1b[0m"
-        return f"{_time(now_us)} {shown} {super().line(now_us, level, target, message)}"
+        return f"{_time(now_us)} {shown} {target}: {safe}"
 
 
 class JournaldFormat(PlainFormat):

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from operator import itemgetter
 from typing import Final, Protocol
 
 from garage_lite.core.errors import InvariantBroken
@@ -25,6 +26,7 @@ _NO_BODY: Final = frozenset([204, 304])
 _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n" for status in HTTPStatus
 }
+_VALUE: Final = itemgetter(1)
 _UNSAFE = re.compile("[\x00-\x08\x0a-\x1f\x7f]")
 
 
@@ -60,16 +62,14 @@ def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
     Control characters can't come in with a header, and would forge headers if they went out:
     they become spaces.
     """
-    headers = reply.headers
-    if not "".join([value for _, value in headers]).isprintable():
+    headers, status = reply.headers, reply.status
+    if not "".join(map(_VALUE, headers)).isprintable():
         headers = [(name, _UNSAFE.sub(" ", value)) for name, value in headers]
-    lines = [_STATUS_LINES[reply.status], common]
-    lines += [f"{name}: {value}\r\n" for name, value in headers]
-    if reply.status not in _NO_BODY and reply.work is None:
-        length = len(reply.body) if reply.length is None else reply.length
-        lines.append(f"Content-Length: {length}\r\n")
-    lines.append("\r\n" if keep_alive else "Connection: close\r\n\r\n")
-    return "".join(lines).encode("utf-8", "replace")
+    lines = "\r\n".join(map(": ".join, headers)) + "\r\n" if headers else ""
+    if status not in _NO_BODY and reply.work is None:
+        lines += f"Content-Length: {len(reply.body) if reply.length is None else reply.length}\r\n"
+    end = "\r\n" if keep_alive else "Connection: close\r\n\r\n"
+    return f"{_STATUS_LINES[status]}{common}{lines}{end}".encode("utf-8", "replace")
 
 
 async def send(

@@ -32,6 +32,12 @@ _NOT_BUILT: Final = frozenset(
 _SHA256 = re.compile(r"[0-9a-fA-F]{64}").fullmatch
 _LENGTH = re.compile(r"[0-9]{1,19}", re.ASCII).fullmatch
 _FORMS: Final = {form.value: form for form in Form}
+_WANTED: Final = {
+    (algorithm, is_signed): frozenset(filter(None, [algorithm, "SHA256" if is_signed else None]))
+    for algorithm in (None, *DIGEST_BYTES)
+    for is_signed in (False, True)
+}
+"""The digests to compute, by additional checksum and whether the payload's hash is signed."""
 
 
 class Announcement(NamedTuple):
@@ -96,7 +102,9 @@ def announcement(headers: Mapping[str, str], payload: str) -> Announcement:
     """
     form = _FORMS.get(payload)
     sha256 = _payload_hash(payload) if form is None else None
-    algorithm, value, trailer = _additional(headers, form)
+    algorithm = value = trailer = None
+    if "x-amz-trailer" in headers or "-checksum-" in " ".join(headers):
+        algorithm, value, trailer = _additional(headers, form)
     size = _size(headers.get, form)
     if size is not None and size > PUT_BYTES_MAX:
         raise S3Error(
@@ -105,11 +113,9 @@ def announcement(headers: Mapping[str, str], payload: str) -> Announcement:
             ("ProposedSize", str(size)),
             ("MaxSizeAllowed", str(PUT_BYTES_MAX)),
         )
-    wanted = {algorithm} if algorithm else set()
-    if sha256 is not None:
-        wanted.add("SHA256")
-    md5 = _content_md5(headers.get("content-md5"))
-    return Announcement(size, form, sha256, md5, algorithm, value, trailer, frozenset(wanted))
+    md5 = _content_md5(headers["content-md5"]) if "content-md5" in headers else None
+    wanted = _WANTED[algorithm, sha256 is not None]
+    return Announcement(size, form, sha256, md5, algorithm, value, trailer, wanted)
 
 
 def _payload_hash(payload: str) -> bytes | None:
@@ -140,9 +146,7 @@ def _size(header: Header, form: Form | None) -> int | None:
     return int(text) if text is not None and _LENGTH(text) else None
 
 
-def _content_md5(text: str | None) -> bytes | None:
-    if text is None:
-        return None
+def _content_md5(text: str) -> bytes:
     try:
         value = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -163,8 +167,6 @@ def _additional(
     checksums = [name for name in headers if name[:15] == _HEADER_PREFIX]
     sdk_algorithm = headers.get("x-amz-sdk-checksum-algorithm")
     trailer = headers.get("x-amz-trailer")
-    if not checksums and sdk_algorithm is None and trailer is None:
-        return None, None, None
     given = [name for name in checksums if name in CHECKSUM_HEADERS]
     if len(given) + sum(name in _ABOUT_CHECKSUMS for name in checksums) < len(checksums):
         raise _checksum_not_built()

@@ -186,11 +186,12 @@ def parse_query(query: str) -> dict[str, str]:
 def _name_of(path: str, host_bucket: str | None) -> tuple[str | None, bytes]:
     """Bucket and key; the key is b"" where none is named."""
     rest = path[1:]
+    is_plain = "%" not in rest and rest.isascii()
     if host_bucket is None:
         # An endpoint that is written with a slash at its end makes `//bucket/key` of it.
-        bucket_text, _, rest = rest.lstrip("/").partition("/")
-        host_bucket = decode_name(bucket_text).decode() or None
-    key = decode_name(rest)
+        text, _, rest = rest.lstrip("/").partition("/")
+        host_bucket = (text if is_plain else decode_name(text).decode()) or None
+    key = rest.encode() if is_plain else decode_name(rest)
     check_key(key)
     return host_bucket, key
 

@@ -115,6 +115,7 @@ class _Claim(NamedTuple):
     region: str
     signed_headers: str
     timestamp: str
+    scope: str
 
 
 def split_target(target: str) -> tuple[str, str]:
@@ -180,19 +181,22 @@ def canonical_request(
 
     Raises SignatureDoesNotMatch when a signed header did not arrive.
     """
-    lines = []
-    for name in signed_headers.split(";"):
-        value = headers.get(name)
-        if value is None:
-            value = headers.get(name.lower())
-        if value is None:
-            raise S3Error("SignatureDoesNotMatch", f"The signed header {name!r} is not there.")
-        if "  " in value or "\t" in value:
-            value = _BLANKS.sub(" ", value)
-        lines.append(f"{name}:{value}\n")
-    return (
-        f"{method}\n{canonical_path(path)}\n{query}\n{''.join(lines)}\n{signed_headers}\n{payload}"
-    )
+    names, form = _canonical_headers(signed_headers)
+    try:
+        lines = form % tuple(map(headers.__getitem__, names))
+    except KeyError as error:
+        told = f"The signed header {error.args[0]!r} is not there."
+        raise S3Error("SignatureDoesNotMatch", told) from None
+    if "  " in lines or "\t" in lines:
+        lines = _BLANKS.sub(" ", lines)
+    return f"{method}\n{canonical_path(path)}\n{query}\n{lines}\n{signed_headers}\n{payload}"
+
+
+@lru_cache(maxsize=16)
+def _canonical_headers(signed_headers: str) -> tuple[list[str], str]:
+    """The names in lower case, and their lines with a place for each value."""
+    lines = signed_headers.replace("%", "%%").replace(";", ":%s\n")
+    return signed_headers.lower().split(";"), f"{lines}:%s\n"
 
 
 def sign(signing_key: SigningKey, timestamp: str, scope: str, canonical: str) -> str:
@@ -236,7 +240,8 @@ class Verifier:
                 "InvalidRequest", "Missing required header for this request: x-amz-content-sha256"
             )
         path, _, query = target.partition("?")
-        return self._check(claim, signature, method, path, canonical_query(query), headers, payload)
+        query = query and canonical_query(query)
+        return self._check(claim, signature, method, path, query, headers, payload)
 
     def verify_query(
         self, method: str, target: str, query: Mapping[str, str], headers: Headers, now_s: int
@@ -265,16 +270,16 @@ class Verifier:
         headers: Headers,
         payload: str,
     ) -> Verified:
-        _check_all_signed(tuple(headers), claim.signed_headers)
-        key, secret = self.secret_of(claim.access_key_id)
-        signing_key = self.signing_keys.get(secret, claim.date, claim.region)
-        scope = f"{claim.date}/{claim.region}/{self.service}/aws4_request"
+        key_id, date, region, signed_headers, timestamp, scope = claim
+        _check_all_signed(tuple(headers), signed_headers)
+        key, secret = self.secret_of(key_id)
+        signing_key = self.signing_keys.get(secret, date, region)
         if self.service != S3:
             path = quote_from_bytes(path.encode("utf-8", "surrogateescape"), safe="/-_.~")
-        canonical = canonical_request(method, path, query, headers, claim.signed_headers, payload)
-        right = hmac.compare_digest(sign(signing_key, claim.timestamp, scope, canonical), signature)
-        signer = signer_if(right, key, claim.access_key_id)
-        return Verified(signer, payload, claim.timestamp, scope, signing_key, signature)
+        canonical = canonical_request(method, path, query, headers, signed_headers, payload)
+        right = hmac.compare_digest(sign(signing_key, timestamp, scope, canonical), signature)
+        signer = signer_if(right, key, key_id)
+        return Verified(signer, payload, timestamp, scope, signing_key, signature)
 
 
 def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
@@ -315,7 +320,13 @@ def _claim_of_header(
             f"The authorization header is malformed; {problem}",
             ("Region", region),
         )
-    return _Claim(fields[0], fields[1], fields[2], signed_headers, timestamp)
+    return _claim(fields, signed_headers, timestamp)
+
+
+def _claim(fields: tuple[str, str, str, str], signed_headers: str, timestamp: str) -> _Claim:
+    key_id, date, region, service = fields
+    scope = f"{date}/{region}/{service}/aws4_request"
+    return _Claim(key_id, date, region, signed_headers, timestamp, scope)
 
 
 def _unreadable_authorization(text: str) -> S3Error:
@@ -415,7 +426,7 @@ def _claim_of_query(query: Mapping[str, str], region: str, now_s: int, its_servi
             ("Region", region),
         )
     _check_lifetime(timestamp, expires, now_s)
-    return _Claim(fields[0], fields[1], fields[2], signed_headers, timestamp)
+    return _claim(fields, signed_headers, timestamp)
 
 
 def _query_error(message: str) -> S3Error:

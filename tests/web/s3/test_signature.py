@@ -228,6 +228,12 @@ def test_another_spelling_of_the_same_request_is_accepted(target: str) -> None:
     assert verify(signed_headers(), target=target).key is KEY
 
 
+def test_a_percent_sign_in_a_header_is_signed_as_it_stands() -> None:
+    headers = {"host": "h", "x-amz-meta-%s": "100%s", "x-amz-meta-%": "%%"}
+    canonical = canonical_request("GET", "/", "", headers, ";".join(headers), "payload")
+    assert canonical.split("\n")[3:6] == ["host:h", "x-amz-meta-%s:100%s", "x-amz-meta-%:%%"]
+
+
 def test_runs_of_spaces_count_as_one() -> None:
     headers = signed_headers()
     headers["x-amz-meta-a"] = "one two"
