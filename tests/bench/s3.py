@@ -133,6 +133,7 @@ def get_big(bench: Bench, options: argparse.Namespace) -> None:
 
 
 def multipart(bench: Bench, options: argparse.Namespace) -> None:
+    bench.client.close()  # The phases before may have left it idle for too long.
     begun = bench.client.call("POST", bench.bucket, "multipart", "uploads=")
     found = re.search(rb"<UploadId>([^<]+)<", begun.body)
     assert found is not None, begun
@@ -160,6 +161,7 @@ def listing(bench: Bench, options: argparse.Namespace) -> None:
     empty = hashlib.sha256(b"").hexdigest()
     while batch := [bench.make("PUT", key, payload=empty) for key in islice(keys, 20_000)]:
         bench.drive(f"fill {len(batch)} keys x64", 64, batch)
+    bench.client.close()  # On a slow machine it was idle for longer than a server keeps it.
     for _ in range(options.turns):
         list_pages(bench, "list 1,000 a page", options.keys)
     with bench.report.phase("list by delimiter") as result:
