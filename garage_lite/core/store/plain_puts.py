@@ -1,9 +1,8 @@
 """Small objects on a node alone, where nothing is to be decided: their stamps place them.
 
 Most of what such a put costs is spent on its write, not on its rows: the bucket's check and
-counter, a record of the log, the counts. So those that come for one bucket in one turn of the
-event loop share a write. That takes time from nobody: the log is busy, and they would wait for the
-same sync anyway.
+counter, a record of the log, the counts. So under load those that come for one bucket in one
+turn of the event loop share a write: they would wait for the same sync anyway.
 """
 
 from __future__ import annotations
@@ -22,6 +21,8 @@ from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.versions import FLOORS, acting_on
 from garage_lite.core.table.schema import Update
 
+FEW_PUTS: Final = 4
+"""While no more are under way each writes by itself: a group of one or two costs more."""
 GROUP_PUTS_MAX: Final = 32
 GROUPS_MAX: Final = 16
 """A group outlives clients that go away, so behind a disk that stalls they could pile up. Beyond
@@ -29,7 +30,8 @@ this each put writes by itself, and ends with its client."""
 
 Small = tuple[PutRequest, bytes, bytes, Checksum | None]
 """A request, its verified content, the MD5 of that, and its additional checksum."""
-_Group = list[tuple[Small, "asyncio.Future[ObjectVersion | None]"]]
+_Outcome = asyncio.Future[ObjectVersion | None]
+_Group = list[tuple[Small, _Outcome]]
 _INLINE: Final = Kind.INLINE
 
 
@@ -38,8 +40,7 @@ class PlainPuts:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
-        self._single = 0
-        """Puts under way that write by themselves."""
+        self._under_way = 0
         self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
         self._groups: set[asyncio.Task[None]] = set()
 
@@ -47,26 +48,25 @@ class PlainPuts:
         """The version, durable and current; None: nothing was written, and this put is not plain
         after all or must be tried by itself. Raises as `Tables.write` and `Tables.stamp`."""
         bucket = small[0].bucket
-        known, group = self._open.get(bucket.id, (None, []))
-        if known is not bucket or len(group) == GROUP_PUTS_MAX:
-            if not (self._single or self._groups) or len(self._groups) >= GROUPS_MAX:
-                return await self._put_single(bucket, small)
-            group = self._begin(bucket)
-        outcome = asyncio.get_running_loop().create_future()
-        group.append((small, outcome))
-        version: ObjectVersion | None = await outcome
-        return version
-
-    async def _put_single(self, bucket: Bucket, small: Small) -> ObjectVersion | None:
-        self._single += 1
+        self._under_way += 1
         try:
-            return (await self._write(bucket, [small]))[0]
+            group = self._group_for(bucket) if self._under_way > FEW_PUTS else None
+            if group is None:
+                return (await self._write(bucket, [small]))[0]
+            outcome: _Outcome = asyncio.get_running_loop().create_future()
+            group.append((small, outcome))
+            return await outcome
         finally:
-            self._single -= 1
+            self._under_way -= 1
 
-    def _begin(self, bucket: Bucket) -> _Group:
-        """A group that takes puts until its task has its first turn."""
-        group: _Group = []
+    def _group_for(self, bucket: Bucket) -> _Group | None:
+        """One takes puts until its task has its first turn. None: there are too many."""
+        known, group = self._open.get(bucket.id, (None, []))
+        if known is bucket and len(group) < GROUP_PUTS_MAX:
+            return group
+        if len(self._groups) >= GROUPS_MAX:
+            return None
+        group = []
         self._open[bucket.id] = bucket, group
         task = asyncio.create_task(self._put_group(bucket, group))
         self._groups.add(task)

@@ -19,13 +19,19 @@ from garage_lite.core.limits import HEADER_BYTES_MAX, INLINE_BYTES_MAX, KEY_BYTE
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.store import plain_puts
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.conditions import WriteCondition
 from garage_lite.core.store.digests import digests_of
-from garage_lite.core.store.plain_puts import GROUP_PUTS_MAX, GROUPS_MAX, PlainPuts, Small
+from garage_lite.core.store.plain_puts import FEW_PUTS, GROUP_PUTS_MAX, GROUPS_MAX, PlainPuts, Small
 from tests.core.store.world import Bytes, World
 
 KEYS = [b"key %d" % number for number in range(10)]
+
+
+@pytest.fixture(autouse=True)
+def from_the_second_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(plain_puts, "FEW_PUTS", 1)
 
 
 def begin(
@@ -58,11 +64,14 @@ def stalled(w: World) -> Iterator[None]:
             may_end.set()
 
 
-async def test_they_share_records_and_each_gets_its_own_version(w: World) -> None:
-    keys = [b"%d" % number for number in range(2 + 2 * GROUP_PUTS_MAX)]
+async def test_they_share_records_and_each_gets_its_own_version(
+    w: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(plain_puts, "FEW_PUTS", FEW_PUTS)
+    keys = [b"%d" % number for number in range(FEW_PUTS + 2 * GROUP_PUTS_MAX + 1)]
     _, before = w.metadata.position
     versions = await asyncio.gather(*begin_all(w, keys))
-    assert w.metadata.position[1] - before == 4
+    assert w.metadata.position[1] - before == FEW_PUTS + 3
     assert versions == [await w.objects.head(w.bucket.id, key) for key in keys]
     assert [await w.get(key) for key in keys] == keys
     assert (await w.counters())[:2] == (len(keys), len(b"".join(keys)))
