@@ -131,6 +131,7 @@ class RequestBody:
 
     def close(self) -> None:
         """Wait for nothing any more. To be called when the request is over."""
+        self._go_on = None  # it leads back to the request, which would wait for the collector
         if self._alarm is not None:
             self._alarm.cancel()
             self._alarm = None
