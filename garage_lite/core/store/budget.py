@@ -94,6 +94,11 @@ class Hold:
     def close(self) -> None:
         self.drop()
         self._budget.forget(self)
+        self.let_go = _holds_nothing  # else it and its stream would wait for the collector
+
+
+def _holds_nothing() -> None:
+    """A closed hold has nothing to give back."""
 
 
 class Budget:
