@@ -25,6 +25,7 @@ from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, block_refs_prefix
 from garage_lite.core.model.versions import BlockRef
+from garage_lite.core.store import plain_puts
 from garage_lite.core.store.body import PutRequest
 from garage_lite.core.store.completion import CompleteRequest, PartClaim
 from garage_lite.core.store.copies import CopyRequest, Source
@@ -192,7 +193,11 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_power_cuts_lose_nothing_that_was_acknowledged(seed: int) -> None:
+def test_power_cuts_lose_nothing_that_was_acknowledged(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if seed % 2:  # small puts go in groups, as under more load than these clients make
+        monkeypatch.setattr(plain_puts, "FEW_PUTS", 0)
     keys = {b"key %d" % number: Expected() for number in range(CLIENTS * KEYS_EACH)}
     files = SimFiles()
     for cut in range(CUTS):
