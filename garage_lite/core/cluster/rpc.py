@@ -32,6 +32,7 @@ from garage_lite.core.wire.handshake import SEED_BYTES
 from garage_lite.core.wire.messages import (
     BUSY,
     CALLS_MAX,
+    LAST,
     WINDOW_BYTES,
     WINDOWS,
     Budget,
@@ -67,7 +68,7 @@ class LinkLost(Unavailable):
     """The connection to the node was lost before it answered."""
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Reply:
     """An answer that goes on as a stream of bytes."""
 
@@ -75,7 +76,7 @@ class Reply:
     stream: AsyncIterator[Buffer] | None = None
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Request:
     """What a handler is given."""
 
@@ -109,7 +110,7 @@ class Session:
         self._room.set()
         self._turn = asyncio.Lock()
         self._patience = Patience(self._calls.values())
-        self._time = asyncio.get_running_loop().time
+        self._loop = asyncio.get_running_loop()
         self.uplink = Uplink()
         """Without a limit until it is told of the node's."""
 
@@ -134,7 +135,7 @@ class Session:
         request is too big for a message. Cancelling this cancels the peer's work too. An answer's
         stream must be read to its end. `window`: one of WINDOWS, for the streams of both."""
         message = pack_request(endpoint, priority, payload, current_place())
-        deadline = self._time() + timeout
+        deadline = self._loop.time() + timeout
         if self._is_crowded():
             try:
                 async with asyncio.timeout_at(deadline):
@@ -142,7 +143,7 @@ class Session:
                         await self._wait_for_change()
             except TimeoutError as error:
                 raise CallTimedOut(f"no room for {endpoint} within {timeout:g} s") from error
-        answer: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[Reply] = self._loop.create_future()
         call_id = self._open_call(Call(window, answer, deadline))
         try:
             self._outbox.message(call_id, priority, message, 0 if stream is None else window)
@@ -180,7 +181,7 @@ class Session:
     def _flush_soon(self) -> None:
         if not self._flushing:
             self._flushing = True
-            asyncio.get_running_loop().call_soon(self._flush)
+            self._loop.call_soon(self._flush)
 
     def _flush(self) -> None:
         self._flushing = False
@@ -262,8 +263,8 @@ class Session:
         call = self._calls.get(event.call)
         if call is None or call.answer is None:
             return
-        if event.kind is Kind.LAST or event.kind in WINDOWS:
-            if event.kind is not Kind.LAST:
+        if event.kind is LAST or event.kind in WINDOWS:
+            if event.kind is not LAST:
                 call.stream = self._stream(event.call, call.window)
             if not call.answer.done():
                 call.answer.set_result(Reply(unpack_payload(event.payload), call.stream))
@@ -284,12 +285,12 @@ class Session:
 
     def _on_request(self, event: Event) -> None:
         call = self._calls.get(event.call)
-        if event.kind is Kind.LAST or event.kind in WINDOWS:
+        if event.kind is LAST or event.kind in WINDOWS:
             window = WINDOWS.get(event.kind, WINDOW_BYTES)
             call = self._calls[event.call] = Call(window)
-            if event.kind is not Kind.LAST:
+            if event.kind is not LAST:
                 call.stream = self._stream(event.call, window)
-            call.task = asyncio.create_task(self._answer(event.call, call, event.payload))
+            call.task = self._loop.create_task(self._answer(event.call, call, event.payload))
         elif event.kind is Kind.PART:
             self._outbox.error(event.call, pack_error(BUSY, "this node has too much to do", 503))
             self._flush_soon()
@@ -329,15 +330,14 @@ class Session:
             if handler is None:
                 raise PeerFailed("NoSuchEndpoint", f"this node does not know {endpoint[:80]}", 404)
             result = await handler(Request(self._link.peer, payload, call.stream, trace))
-            reply = result if isinstance(result, Reply) else Reply(result)
-            packed = pack_payload(reply.payload)
+            stream = result.stream if isinstance(result, Reply) else None
+            packed = pack_payload(result.payload if isinstance(result, Reply) else result)
             if self._outbox.waiting >= SEND_BYTES_MAX:
                 await self._wait_for_room(SEND_BYTES_MAX)
-            window = 0 if reply.stream is None else call.window
-            self._outbox.message(call_id, priority, packed, window)
+            self._outbox.message(call_id, priority, packed, 0 if stream is None else call.window)
             self._flush_soon()
-            if reply.stream is not None:
-                await self._send_stream(call_id, reply.stream)
+            if stream is not None:
+                await self._send_stream(call_id, stream)
         except Exception as error:
             self._outbox.error(call_id, _describe(error))
             self._flush_soon()

@@ -28,8 +28,9 @@ the connection.
 from __future__ import annotations
 
 import struct
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgpack
 
@@ -70,9 +71,12 @@ class Kind(IntEnum):
     NARROW = 9
 
 
+PART, LAST, DATA = Kind.PART, Kind.LAST, Kind.DATA
+"""For the way of every call: Python 3.11 takes long to find the member of an enum."""
 WINDOWS: Final = {Kind.OPEN: WINDOW_BYTES, Kind.NARROW: NARROW_WINDOW_BYTES}
 """What a message is followed by: a stream of that window."""
 _MESSAGE: Final = (Kind.PART, Kind.LAST, *WINDOWS)
+STREAM: Final = (Kind.DATA, Kind.END)
 _KINDS: Final = {kind.value: kind for kind in Kind}
 
 
@@ -85,6 +89,7 @@ class Half(IntEnum):
     """All of it is here; the call itself is not over."""
 
 
+_BEGUN: Final = Half.MESSAGE
 NEXT: Final = {
     (Half.MESSAGE, Kind.PART): Half.MESSAGE,
     (Half.MESSAGE, Kind.LAST): Half.WAITING,
@@ -96,7 +101,8 @@ NEXT: Final = {
 """The state table. CREDIT, CANCEL and ERROR may come at any time; all else is WireDamaged."""
 
 
-class Event(NamedTuple):
+@dataclass(slots=True)
+class Event:
     """What a chunk meant: `kind` LAST, OPEN or NARROW (the whole message is in `payload`), DATA,
     END, CREDIT (`amount`), CANCEL, ERROR, or PART for a call that must be refused for lack of
     room."""
@@ -144,7 +150,7 @@ class _Incoming:
     __slots__ = ("dropped", "half", "parts", "reserved", "size", "window")
 
     def __init__(self, window: int = WINDOW_BYTES) -> None:
-        self.half = Half.MESSAGE
+        self.half = _BEGUN
         self.parts: list[Buffer] = []
         self.size = 0
         self.reserved = 0
@@ -190,23 +196,22 @@ class Inbox:
         """The events of one frame body. WireDamaged if it breaks a rule."""
         events: list[Event] = []
         view = memoryview(body)
-        at = 0
-        while at < len(view):
-            if len(view) - at < CHUNK.size:
+        at, end = 0, len(view)
+        while at < end:
+            if end - at < CHUNK.size:
                 raise WireDamaged
             call, kind, length = CHUNK.unpack_from(view, at)
             at += CHUNK.size
             meant = _KINDS.get(kind)
-            if length == _THE_REST and len(view) > BODY_BYTES_MAX:
-                length = len(view) - at
-            elif length > CHUNK_BYTES_MAX or len(view) - at < length:
+            if length == _THE_REST and end > BODY_BYTES_MAX:
+                length = end - at
+            elif length > CHUNK_BYTES_MAX or end - at < length:
                 raise WireDamaged
             if call == 0 or meant is None:
                 raise WireDamaged
-            payload: Buffer = view[at : at + length]
-            if meant is not Kind.DATA or 2 * length < len(view):
-                # What may wait keeps its frame; so no frame is kept for a splinter.
-                payload = bytes(payload)
+            piece = view[at : at + length]
+            # What may wait keeps its frame; so no frame is kept for a splinter.
+            payload = piece if meant is DATA and 2 * length >= end else piece.tobytes()
             event = self._take(call, meant, payload)
             at += length
             if event is not None:
@@ -219,29 +224,32 @@ class Inbox:
             if self.is_own(call) or kind not in _MESSAGE:
                 return None
             incoming = self._admit(call)
-        if kind is Kind.CREDIT:
-            if len(payload) != 4:
-                raise WireDamaged
-            return Event(call, kind, amount=int.from_bytes(payload, "big"))
-        if kind is Kind.CANCEL or kind is Kind.ERROR:
-            dropped = incoming.dropped
-            self.close(call)
-            return None if dropped else Event(call, kind, payload)
         half = NEXT.get((incoming.half, kind))
         if half is None:
-            raise WireDamaged
+            return self._take_control(call, incoming, kind, payload)
         incoming.half = half
         if incoming.dropped:
             if half is not Half.MESSAGE:
                 self.close(call)
             return None
-        if kind is Kind.DATA:
+        if kind is DATA:
             incoming.window -= len(payload)
             if incoming.window < 0:
                 raise WireDamaged
-        if kind in (Kind.DATA, Kind.END):
+        if kind in STREAM:
             return Event(call, kind, payload)
         return self._take_message(call, incoming, kind, payload)
+
+    def _take_control(
+        self, call: int, incoming: _Incoming, kind: Kind, payload: Buffer
+    ) -> Event | None:
+        """What the state table does not allow: it must be what may come at any time."""
+        if kind is Kind.CREDIT and len(payload) == 4:
+            return Event(call, kind, amount=int.from_bytes(payload, "big"))
+        if kind is Kind.CANCEL or kind is Kind.ERROR:
+            self.close(call)
+            return None if incoming.dropped else Event(call, kind, payload)
+        raise WireDamaged
 
     def _admit(self, call: int) -> _Incoming:
         if self._theirs >= 2 * CALLS_MAX:
@@ -263,10 +271,10 @@ class Inbox:
         incoming.size += len(payload)
         incoming.reserved = window
         incoming.window = window or incoming.window
-        if kind is not Kind.PART and not incoming.parts:
+        if kind is not PART and not incoming.parts:
             return Event(call, kind, payload)
         incoming.parts.append(payload)
-        if kind is Kind.PART:
+        if kind is PART:
             return None
         message = b"".join(incoming.parts)
         incoming.parts.clear()
@@ -277,9 +285,9 @@ class Inbox:
         incoming.size = 0
         incoming.parts.clear()
         incoming.dropped = True
-        if kind is not Kind.PART:
+        if kind is not PART:
             self.close(call)
-        return Event(call, Kind.PART)
+        return Event(call, PART)
 
 
 def chunk(call: int, kind: Kind, payload: Buffer = b"") -> bytes:
@@ -293,14 +301,18 @@ def chunk_head(call: int, kind: Kind, size: int) -> bytes:
 
 def pack_request(endpoint: str, priority: int, payload: Any, trace: bytes = b"") -> bytes:
     """`trace`: for which span it is made, see core/tracing.py."""
-    return _pack([endpoint, priority, payload, trace])
+    return pack_payload([endpoint, priority, payload, trace])
 
 
 def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
     """Endpoint, priority, payload, trace. WireDamaged if it is none."""
-    match _unpack(message):
-        case [str() as endpoint, int() as priority, payload, bytes() as trace, *_] if (
-            0 <= priority <= 255
+    match unpack_payload(message):
+        # A pattern for each type would cost more than the unpacking.
+        case [endpoint, priority, payload, trace, *_] if (
+            isinstance(endpoint, str)
+            and isinstance(priority, int)
+            and isinstance(trace, bytes)
+            and 0 <= priority <= 255
         ):
             return endpoint, priority, payload, trace
     raise WireDamaged
@@ -308,32 +320,25 @@ def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
 
 def pack_payload(payload: Any) -> bytes:
     """An answer. ValueError, TypeError or OverflowError if it can't be put in bytes."""
-    return _pack(payload)
-
-
-def unpack_payload(message: Buffer) -> Any:
-    return _unpack(message)
-
-
-def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """An error, cut to fit one chunk."""
-    return _pack([code[:64], message[:1000], status])
-
-
-def unpack_error(payload: Buffer) -> PeerFailed:
-    match _unpack(payload):
-        case [str() as code, str() as message, int() as status, *_]:
-            return PeerFailed(code, message, status)
-    raise WireDamaged
-
-
-def _pack(value: Any) -> bytes:
-    packed: bytes = msgpack.packb(value, use_bin_type=True)
+    packed: bytes = msgpack.packb(payload, use_bin_type=True)
     return packed
 
 
-def _unpack(message: Buffer) -> Any:
+def unpack_payload(message: Buffer) -> Any:
+    """An answer. WireDamaged if it is none."""
     try:
         return msgpack.unpackb(message, raw=False, strict_map_key=False)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise WireDamaged from error
+
+
+def pack_error(code: str, message: str, status: int = 0) -> bytes:
+    """An error, cut to fit one chunk."""
+    return pack_payload([code[:64], message[:1000], status])
+
+
+def unpack_error(payload: Buffer) -> PeerFailed:
+    match unpack_payload(payload):
+        case [str() as code, str() as message, int() as status, *_]:
+            return PeerFailed(code, message, status)
+    raise WireDamaged

@@ -7,7 +7,7 @@ chunks before it is its turn, so that what becomes urgent meanwhile still goes f
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from typing import Final
 
 from garage_lite.core.limits import KIB
@@ -16,7 +16,9 @@ from garage_lite.core.wire.frames import BODY_BYTES_MAX
 from garage_lite.core.wire.messages import (
     CHUNK,
     CHUNK_BYTES_MAX,
+    LAST,
     MESSAGE_BYTES_MAX,
+    STREAM,
     WINDOWS,
     Kind,
     chunk,
@@ -36,7 +38,6 @@ TURN_BYTES: Final = 16 * KIB
 """Of what one call may have when others of its level wait, so that a short message need not wait
 for a long one's frame. Blocks, of which none is short, have a frame each; where a frame has less
 room than this it goes as it is."""
-_STREAM: Final = (Kind.DATA, Kind.END)
 _FOLLOWED_BY: Final = {0: Kind.LAST} | {window: kind for kind, window in WINDOWS.items()}
 
 
@@ -71,7 +72,7 @@ class _Lane:
             self.pieces.appendleft((kind, piece[fits:]))
             parts[-1] = piece[:fits]
             size = most
-            kind = kind if kind in _STREAM else Kind.PART
+            kind = kind if kind in STREAM else Kind.PART
         self.started = True
         parts[place] = chunk_head(self.call, kind, size)
         return size
@@ -82,7 +83,10 @@ class Outbox:
 
     def __init__(self) -> None:
         self._lanes: dict[int, _Lane] = {}
-        self._turns: dict[int, deque[_Lane]] = {}
+        self._short: dict[int, Buffer] = {}
+        """Messages that go in one turn and that no stream follows, as most: they need no lane,
+        and their call's id waits for the turn."""
+        self._turns: defaultdict[int, deque[_Lane | int]] = defaultdict(deque)
         self._control: deque[bytes] = deque()
         self.waiting = 0
         """Bytes of messages and streams not yet taken."""
@@ -92,6 +96,11 @@ class Outbox:
     def message(self, call: int, priority: int, payload: Buffer, window: int = 0) -> None:
         """A request or an answer, whole; a stream of that `window` follows (0: none). ValueError if
         it is too big."""
+        if len(payload) <= TURN_BYTES and not window:
+            self._short[call] = payload
+            self.waiting += len(payload)
+            self._turns[priority].append(call)
+            return
         if len(payload) > MESSAGE_BYTES_MAX:
             raise ValueError(f"a message of {len(payload)} bytes; at most {MESSAGE_BYTES_MAX} fit")
         lane = self._lanes[call] = _Lane(call, priority, window)
@@ -124,8 +133,10 @@ class Outbox:
 
     def cancel(self, call: int) -> None:
         """Give a call up: what waits is dropped, and the peer told if it knows of the call."""
-        lane = self.forget(call)
-        if lane is None or lane.started:
+        lane = self._lanes.get(call)
+        is_known = call not in self._short if lane is None else lane.started
+        self.forget(call)
+        if is_known:
             self._put_control(chunk(call, Kind.CANCEL))
 
     def error(self, call: int, payload: bytes) -> None:
@@ -135,15 +146,15 @@ class Outbox:
 
     def unsent(self, call: int) -> bool:
         """Whether something of the call still waits or is still to come."""
-        return call in self._lanes
+        return call in self._short or call in self._lanes
 
-    def forget(self, call: int) -> _Lane | None:
+    def forget(self, call: int) -> None:
         """The call is over: drop what waits of it."""
+        self.waiting -= len(self._short.pop(call, b""))
         lane = self._lanes.pop(call, None)
         if lane is not None:
             self.waiting -= sum(len(piece) for _, piece in lane.pieces)
             lane.pieces.clear()
-        return lane
 
     @property
     def is_empty(self) -> bool:
@@ -170,6 +181,12 @@ class Outbox:
             lanes = self._turns[priority]
             while lanes and room >= CHUNK.size + TURN_BYTES:
                 lane = lanes.popleft()
+                if isinstance(lane, int):
+                    if (message := self._short.pop(lane, None)) is not None:
+                        parts += (CHUNK.pack(lane, LAST, len(message)), message)
+                        room -= CHUNK.size + len(message)
+                        self.waiting -= len(message)
+                    continue
                 if not lane.pieces:
                     lane.queued = False
                     continue
@@ -193,7 +210,7 @@ class Outbox:
         lane.complete = kind in (Kind.LAST, Kind.END)
         if not lane.queued:
             lane.queued = True
-            self._turns.setdefault(lane.priority, deque()).append(lane)
+            self._turns[lane.priority].append(lane)
 
     def _put_control(self, piece: bytes) -> None:
         self.control_waiting += len(piece)
