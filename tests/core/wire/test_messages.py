@@ -29,7 +29,7 @@ from garage_lite.core.wire.messages import (
     unpack_payload,
     unpack_request,
 )
-from garage_lite.core.wire.outbox import BACKGROUND, BULK, NORMAL, URGENT, Outbox
+from garage_lite.core.wire.outbox import BACKGROUND, BULK, NORMAL, TURN_BYTES, URGENT, Outbox
 
 
 def acceptor(limit: int = 64 << 20) -> Inbox:
@@ -178,6 +178,21 @@ def test_cancelling() -> None:
     outbox.cancel(3)
     assert carry(outbox, inbox) == [Event(3, Kind.CANCEL)]
     assert outbox.waiting == 0
+
+
+def test_short_messages_keep_their_turn_among_long_ones_and_beside_cancelled_ones() -> None:
+    outbox, inbox = Outbox(), acceptor()
+    for call, size in ((1, 0), (3, TURN_BYTES + 1), (5, TURN_BYTES), (7, 0), (9, 10), (11, 10)):
+        outbox.message(call, NORMAL, bytes(size))
+        assert outbox.unsent(call)
+    outbox.cancel(7)
+    outbox.cancel(9)
+    assert outbox.waiting == 2 * TURN_BYTES + 11
+    assert [event.call for event in carry(outbox, inbox)] == [1, 5, 11, 3]
+    assert outbox.is_empty
+    assert outbox.waiting == 0
+    outbox.cancel(11)
+    assert carry(outbox, inbox) == [Event(11, Kind.CANCEL)]
 
 
 def test_an_error_replaces_the_answer() -> None:
