@@ -117,13 +117,14 @@ async def main() -> None:
         await measure(listing, unit, "a big prefix folded, then two more", b"", b"/")
         await measure(listing, unit, "folders of 10", b"small/", b"/")
         await measure(listing, unit, "folders of 1,000", b"year/", b"/")
-        gone = (b"big/IMG_%08d.jpg" % number for number in range(DELETED))
+        deleted = min(DELETED, (arguments.objects - 1) // 3)  # one key of `big/` stays
+        gone = (b"big/IMG_%08d.jpg" % number for number in range(deleted))
         await put(store, gone, clock.now_us(), marker=True)
         begun, cpu = time.perf_counter(), time.thread_time()
         page = await listing.objects(BUCKET, prefix=b"big/", limit=1)
         wall, cpu = (time.perf_counter() - begun) * 1000, (time.thread_time() - cpu) * 1000
         first = page.entries[0].key.decode()
-        print(f"first key {first} past {DELETED} fresh deletions: {cpu:.0f} ms, {wall:.0f} ms wall")
+        print(f"first key {first} past {deleted} fresh deletions: {cpu:.0f} ms, {wall:.0f} ms wall")
     finally:
         await store.close()
         shutil.rmtree(directory, ignore_errors=True)
