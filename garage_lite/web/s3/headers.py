@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
+from string import digits
 from typing import Final
 
 from garage_lite.core.limits import METADATA_BYTES_MAX
@@ -374,15 +375,22 @@ def http_date(seconds: int) -> str:
     )
 
 
-@lru_cache(maxsize=64)
+_TWO_DIGITS: Final = tuple(f"{number:02}" for number in range(100))
+"""Formatting them anew was a fifth of a listing's time."""
+
+
+@lru_cache(maxsize=1024)
 def _day(days: int) -> str:
-    return (_EPOCH + timedelta(days=days)).strftime("%Y-%m-%dT")
+    return (_EPOCH + timedelta(days=days)).date().isoformat()
 
 
 def iso_date(milliseconds: int) -> str:
     """`2015-10-21T07:28:00.000Z`."""
-    seconds, fraction = divmod(max(0, min(milliseconds, MTIME_MS_MAX)), 1000)
-    days, second = divmod(seconds, 86_400)
-    minute, second = divmod(second, 60)
-    hour, minute = divmod(minute, 60)
-    return f"{_day(days)}{hour:02}:{minute:02}:{second:02}.{fraction:03}Z"
+    if not 0 <= milliseconds <= MTIME_MS_MAX:
+        milliseconds = 0 if milliseconds < 0 else MTIME_MS_MAX
+    days, rest = divmod(milliseconds, 86_400_000)
+    two = _TWO_DIGITS
+    return (
+        f"{_day(days)}T{two[rest // 3_600_000]}:{two[rest // 60_000 % 60]}:{two[rest // 1000 % 60]}"
+        f".{two[rest // 10 % 100]}{digits[rest % 10]}Z"
+    )

@@ -20,7 +20,7 @@ from garage_lite.web.s3.errors import S3Error
 from garage_lite.web.s3.headers import iso_date
 from garage_lite.web.s3.replies import owner_xml, word, xml_reply
 from garage_lite.web.s3.request import S3Request
-from garage_lite.web.s3.xml import escape, name_text
+from garage_lite.web.s3.xml import escape, name_text, name_texts
 
 _NOT_XML: Final = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]")
 
@@ -78,13 +78,13 @@ def decode_token(token: str) -> Mark:
 
 
 def _contents(entries: Sequence[ListEntry], encoded: bool, owner: str) -> str:
+    names = name_texts([entry.key for entry in entries], encoded)
     return "".join(
         [
-            f"<Contents><Key>{name_text(key, encoded)}</Key>"
-            f"<LastModified>{iso_date(mtime_ms)}</LastModified>"
+            f"<Contents><Key>{name}</Key><LastModified>{iso_date(mtime_ms)}</LastModified>"
             f"<ETag>&quot;{etag_text(etag, parts)}&quot;</ETag><Size>{size}</Size>{owner}"
             "<StorageClass>STANDARD</StorageClass></Contents>"
-            for key, size, etag, parts, mtime_ms in entries
+            for name, (_, size, etag, parts, mtime_ms) in zip(names, entries, strict=True)
         ]
     )
 

@@ -8,7 +8,8 @@ beyond is MalformedXML before it costs anything. Must not know operations.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from string import ascii_letters, digits
 from typing import Final
 from urllib.parse import quote_from_bytes
 from xml.parsers import expat
@@ -20,6 +21,7 @@ DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 
 _SPECIAL = re.compile('[\x00-\x1f&<>"\x7f\ufffe\uffff]')
 _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
+_UNRESERVED: Final = f"{ascii_letters}{digits}/-_.~".encode()
 
 
 class MalformedXml(Exception):
@@ -41,6 +43,13 @@ def name_text(name: bytes, url_encoded: bool) -> str:
     if url_encoded:
         return quote_from_bytes(name, safe="/-_.~")
     return escape(name.decode("utf-8", "replace"))
+
+
+def name_texts(names: Sequence[bytes], url_encoded: bool) -> list[str]:
+    """`name_text` of each. On most pages of a listing none needs it, which one look tells."""
+    if b"".join(names).translate(None, _UNRESERVED):
+        return [name_text(name, url_encoded) for name in names]
+    return [name.decode() for name in names]
 
 
 def document(root: str, content: str) -> bytes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import zlib
 from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
 from hashlib import md5, sha256
 
 import pytest
@@ -160,6 +161,14 @@ def test_dates_are_clamped() -> None:
     assert http_date(-1) == "Thu, 01 Jan 1970 00:00:00 GMT"
     assert " 2220 " in http_date(1 << 60)
     assert iso_date(1 << 60).startswith("2220-")
+    assert iso_date(-1) == "1970-01-01T00:00:00.000Z"
+
+
+@given(st.integers(0, 90_000), st.integers(0, 86_399_999))
+def test_dates_of_listings_are_those_of_the_calendar(days: int, milliseconds: int) -> None:
+    moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(days, milliseconds=milliseconds)
+    expected = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    assert iso_date(days * 86_400_000 + milliseconds) == expected
 
 
 def test_composite_checksums_say_how_many_parts() -> None:

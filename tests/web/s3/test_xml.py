@@ -15,7 +15,7 @@ from garage_lite.core.limits import (
     XML_DEPTH_MAX,
     XML_ELEMENTS_MAX,
 )
-from garage_lite.web.s3.xml import MalformedXml, document, escape, name_text, parse
+from garage_lite.web.s3.xml import MalformedXml, document, escape, name_text, name_texts, parse
 
 BOMB = b"""<!DOCTYPE a [<!ENTITY x "ha"><!ENTITY y "&x;&x;&x;&x;">]><a>&y;</a>"""
 
@@ -91,6 +91,13 @@ def test_escaped_text_comes_back(text: str) -> None:
             parse(body, "a")
         return
     assert parse(body, "a").text == text
+
+
+@pytest.mark.parametrize("url_encoded", [False, True])
+def test_a_name_is_written_the_same_on_any_page(url_encoded: bool) -> None:
+    for byte in range(256):
+        page = [b"plain/a.jpg", b"b" + bytes([byte]), b"plain/c.jpg"]
+        assert name_texts(page, url_encoded) == [name_text(name, url_encoded) for name in page]
 
 
 def test_control_characters_are_written_as_references() -> None:
