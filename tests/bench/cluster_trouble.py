@@ -9,6 +9,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from tests.bench.callers import ECHO, Callers, Request
@@ -44,9 +45,11 @@ def frozen(asked: argparse.Namespace, directory: Path) -> None:
         began = time.perf_counter()
         time.sleep(CALM_SECONDS)
         spans = [("normal", began, time.perf_counter())]
+        harmed = []
         for name, harm, heal in troubles(cluster.nodes[2]):
-            harm()
             began = time.perf_counter()
+            harmed.append(began)
+            harm()
             time.sleep(TROUBLE_SECONDS)
             spans.append((f"{name}, first second", began, began + 1))
             spans.append((name, began + 1, time.perf_counter()))
@@ -54,7 +57,14 @@ def frozen(asked: argparse.Namespace, directory: Path) -> None:
             began = time.perf_counter()
             time.sleep(HEALING_SECONDS)
             spans.append((f"{name}, healing", began, time.perf_counter()))
-        tell(spans, callers.stop())
+        tell(spans, [caught(request, harmed) for request in callers.stop()])
+
+
+def caught(request: Request, harmed: Sequence[float]) -> Request:
+    """One that was under way when the harm came belongs to its first second. Counted as normal it
+    would make all later ones look fast."""
+    met = [at for at in harmed if request.began < at < request.began + request.seconds]
+    return replace(request, began=met[0]) if met else request
 
 
 def troubles(
