@@ -9,6 +9,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,6 +28,7 @@ HEALING_SECONDS = 12.0
 """Until a node that was silent is linked and in step again."""
 COPIES = 3
 DATA_BYTES = 512 * MIB
+SMALL_OBJECTS = 4000
 LOADERS = 4
 LOAD_BYTES = 3 * MIB
 MOVED_SECONDS = 600.0
@@ -162,9 +164,15 @@ def fill(cluster: ProcessCluster) -> None:
     for number in range(DATA_BYTES // (8 * MIB)):
         reply = client.call("PUT", BUCKET, f"there/{number}", body=source.randbytes(8 * MIB))
         assert reply.status == 200, reply
-    for number in range(4000):
-        reply = client.call("PUT", BUCKET, f"small/{number}", body=b"x" * 1000)
-        assert reply.status == 200, reply
+
+    def put_small(first: int) -> None:
+        client = client_of(cluster.nodes[0], cluster.key, 120)
+        for number in range(first, SMALL_OBJECTS, CALLERS):
+            reply = client.call("PUT", BUCKET, f"small/{number}", body=b"x" * 1000)
+            assert reply.status == 200, reply
+
+    with ThreadPoolExecutor(CALLERS) as threads:  # each takes a round trip
+        list(threads.map(put_small, range(CALLERS)))
 
 
 def memory_of(node: ClusterNode) -> Processes:
