@@ -267,6 +267,14 @@ def test_too_many_calls_are_refused_one_by_one_then_all() -> None:
     assert inbox.feed(chunk(calls[-2], Kind.LAST))[0].kind in (Kind.LAST, Kind.PART)
 
 
+@pytest.mark.parametrize("kind", [Kind.CANCEL, Kind.ERROR])
+def test_the_end_of_a_refused_call_means_nothing(kind: Kind) -> None:
+    inbox = acceptor(limit=3)
+    assert inbox.feed(chunk(1, Kind.PART, b"long")) == [Event(1, Kind.PART)]
+    assert inbox.feed(chunk(1, kind)) == []
+    assert inbox.feed(chunk(1, Kind.LAST, b"new")) == [Event(1, Kind.LAST, b"new")]
+
+
 def test_the_budget_is_shared_and_given_back() -> None:
     budget = Budget(3 * CHUNK_BYTES_MAX, 2 * WINDOW_BYTES)
     one, two = Inbox(False, budget), Inbox(False, budget)
@@ -323,6 +331,22 @@ def test_requests_and_answers_in_bytes() -> None:
         assert unpack_request(pack_request(*request)) == request
     assert unpack_payload(pack_payload(value)) == value
     assert len(pack_error("C", "x" * 100_000)) < CHUNK_BYTES_MAX
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        [b"ping", NORMAL, None, b""],
+        ["ping", 1.5, None, b""],
+        ["ping", -1, None, b""],
+        ["ping", 256, None, b""],
+        ["ping", NORMAL, None, "a span"],
+        ["ping", NORMAL, None],
+    ],
+)
+def test_a_request_with_one_wrong_member_is_none(members: list[object]) -> None:
+    with pytest.raises(WireDamaged):
+        unpack_request(pack_payload(members))
 
 
 @given(st.binary(max_size=60))
