@@ -76,7 +76,7 @@ PART, LAST, DATA = Kind.PART, Kind.LAST, Kind.DATA
 WINDOWS: Final = {Kind.OPEN: WINDOW_BYTES, Kind.NARROW: NARROW_WINDOW_BYTES}
 """What a message is followed by: a stream of that window."""
 _MESSAGE: Final = (Kind.PART, Kind.LAST, *WINDOWS)
-STREAM: Final = (Kind.DATA, Kind.END)
+STREAM_KINDS: Final = (Kind.DATA, Kind.END)
 _KINDS: Final = {kind.value: kind for kind in Kind}
 
 
@@ -89,7 +89,6 @@ class Half(IntEnum):
     """All of it is here; the call itself is not over."""
 
 
-_BEGUN: Final = Half.MESSAGE
 NEXT: Final = {
     (Half.MESSAGE, Kind.PART): Half.MESSAGE,
     (Half.MESSAGE, Kind.LAST): Half.WAITING,
@@ -150,7 +149,7 @@ class _Incoming:
     __slots__ = ("dropped", "half", "parts", "reserved", "size", "window")
 
     def __init__(self, window: int = WINDOW_BYTES) -> None:
-        self.half = _BEGUN
+        self.half = Half.MESSAGE
         self.parts: list[Buffer] = []
         self.size = 0
         self.reserved = 0
@@ -236,7 +235,7 @@ class Inbox:
             incoming.window -= len(payload)
             if incoming.window < 0:
                 raise WireDamaged
-        if kind in STREAM:
+        if kind in STREAM_KINDS:
             return Event(call, kind, payload)
         return self._take_message(call, incoming, kind, payload)
 
@@ -307,7 +306,7 @@ def pack_request(endpoint: str, priority: int, payload: Any, trace: bytes = b"")
 def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
     """Endpoint, priority, payload, trace. WireDamaged if it is none."""
     match unpack_payload(message):
-        # A pattern for each type would cost more than the unpacking.
+        # On the way of every call, and class patterns are slower than isinstance.
         case [endpoint, priority, payload, trace, *_] if (
             isinstance(endpoint, str)
             and isinstance(priority, int)
@@ -319,13 +318,13 @@ def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
 
 
 def pack_payload(payload: Any) -> bytes:
-    """An answer. ValueError, TypeError or OverflowError if it can't be put in bytes."""
+    """Any message. ValueError, TypeError or OverflowError if it can't be put in bytes."""
     packed: bytes = msgpack.packb(payload, use_bin_type=True)
     return packed
 
 
 def unpack_payload(message: Buffer) -> Any:
-    """An answer. WireDamaged if it is none."""
+    """The value of any message. WireDamaged if the bytes are none."""
     try:
         return msgpack.unpackb(message, raw=False, strict_map_key=False)
     except (ValueError, TypeError, msgpack.UnpackException) as error:

@@ -18,7 +18,7 @@ from garage_lite.core.wire.messages import (
     CHUNK_BYTES_MAX,
     LAST,
     MESSAGE_BYTES_MAX,
-    STREAM,
+    STREAM_KINDS,
     WINDOWS,
     Kind,
     chunk,
@@ -72,7 +72,7 @@ class _Lane:
             self.pieces.appendleft((kind, piece[fits:]))
             parts[-1] = piece[:fits]
             size = most
-            kind = kind if kind in STREAM else Kind.PART
+            kind = kind if kind in STREAM_KINDS else Kind.PART
         self.started = True
         parts[place] = chunk_head(self.call, kind, size)
         return size
@@ -134,9 +134,9 @@ class Outbox:
     def cancel(self, call: int) -> None:
         """Give a call up: what waits is dropped, and the peer told if it knows of the call."""
         lane = self._lanes.get(call)
-        is_known = call not in self._short if lane is None else lane.started
+        never_left = call in self._short or (lane is not None and not lane.started)
         self.forget(call)
-        if is_known:
+        if not never_left:
             self._put_control(chunk(call, Kind.CANCEL))
 
     def error(self, call: int, payload: bytes) -> None:
