@@ -1,0 +1,30 @@
+"""Every name that a pinned release offered still exists. Additions pass, removals fail."""
+
+import pytest
+
+from tests.release import interface
+from tests.release.archives import PINNED, RELEASES
+
+pytestmark = pytest.mark.parametrize("release", RELEASES)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with interface.running_node(tmp_path_factory.mktemp("interface")) as running:
+        yield running
+
+
+def removed(release, name, current):
+    recorded = (PINNED / release / f"{name}.txt").read_text().splitlines()
+    assert recorded
+    return sorted(set(recorded) - set(current))
+
+
+@pytest.mark.parametrize("name", interface.FROM_SOURCE)
+def test_the_code_keeps_released_names(release, name):
+    assert removed(release, name, interface.FROM_SOURCE[name]()) == []
+
+
+@pytest.mark.parametrize("name", interface.FROM_NODE)
+def test_a_running_node_keeps_released_names(release, name, node):
+    assert removed(release, name, interface.FROM_NODE[name](node)) == []
