@@ -1,0 +1,155 @@
+"""Pins a release: records its interface, and keeps data directories that it wrote.
+
+    python -m tests.release.pin COMMIT
+
+Run this in a checkout whose `garage_lite/` is that of COMMIT. It writes `pinned/COMMIT/`, which
+the tests pick up. Never edit or regenerate the files of a published release.
+
+    *.txt                            the interface, one name per line (see interface.py)
+    single.tar.xz, cluster.tar.xz    the directories of a wizard-made node and of three nodes
+    single.json, cluster.json        their test credentials, recovery kit and recorded answers
+
+Nodes store their paths, addresses and host name. The script therefore runs in private mount,
+network and UTS namespaces (see unshare(1)), where none of these come from the real machine.
+"""
+
+import json
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from tests.cluster.processes import ProcessCluster, is_settled
+from tests.e2e.browser import PASSWORD
+from tests.release import interface
+from tests.release.answers import changed_answers
+from tests.release.archives import PINNED, pack
+from tests.release.dataset import AFTER_SNAPSHOT, Dataset
+from tests.release.nodes import ROOT, TreeNode, WizardNode, post_form
+
+SCRATCH = Path("/srv")
+HOST_NAME = "pinned"
+RPC_PORT = 11_901
+"""Below the ports that tests use, because a pinned node dials its peers' old addresses."""
+_SETTLE_SECONDS = 3
+
+
+def write_interface(target):
+    lists = {name: set(names()) for name, names in interface.FROM_SOURCE.items()}
+    lists["log-filters"] = set(interface.log_filters())
+    with interface.running_node(SCRATCH / "interface") as node:
+        lists |= {name: set(names(node)) for name, names in interface.FROM_NODE.items()}
+    for name, entries in lists.items():
+        (target / f"{name}.txt").write_text("".join(f"{entry}\n" for entry in sorted(entries)))
+
+
+def fill(node, metadata_dirs):
+    """Write the data set, with rows in both SSTables and the WAL, and return its manifest."""
+    data = Dataset(node)
+    data.write_catalog()
+    data.write_objects("sstable")
+    for number in range(40):
+        data.write_filler(number)
+        time.sleep(0.2)
+        if all(any(path.glob("metalog/segment-*")) for path in metadata_dirs):
+            break
+    else:
+        raise AssertionError("the memtable was never flushed")
+    data.change_catalog()
+    data.change_objects("sstable")
+    data.write_site()
+    data.write_objects("wal")
+    data.change_objects("wal")
+    kit = data.admin("CreateRecoveryKit")
+    data.expect("/v2/ListRecoveryKits", api="admin")
+    time.sleep(_SETTLE_SECONDS)  # for the last replica and the counters to catch up
+    assert not data.admin("CreateMetadataSnapshot", node="*")["error"]
+    data.call("PUT", AFTER_SNAPSHOT["path"], b"later")
+    return {
+        "password": PASSWORD,
+        "credentials": data.credentials,
+        "kit": {**kit, "node": node.cli("node", "id", "-q").strip().partition("@")[0]},
+        "unfinished": data.unfinished,
+        "answers": data.record(),
+    }
+
+
+def write_single(target):
+    directory = SCRATCH / "single"
+    directory.mkdir()
+    node = WizardNode(directory)
+    try:
+        node.start()
+        node.set_up(finish=True)
+        node.stop()
+        with node.config.open("a") as config:  # the wizard does not offer K2V
+            config.write(f'\n[k2v_api]\napi_bind_addr = "127.0.0.1:{node.k2v_port}"\n')
+        node.start()
+        manifest = fill(node, [node.storage / "meta"])
+        node.stop()
+    finally:
+        node.kill()
+    ports = {name: port for name, port in vars(node).items() if name.endswith("_port")}
+    pack(directory, ["state", "disk"], target / "single.tar.xz")
+    write_manifest(target / "single.json", directory=str(directory), ports=ports, **manifest)
+
+
+def write_cluster(target):
+    directory = SCRATCH / "cluster"
+    directory.mkdir()
+    nodes = [TreeNode(directory / f"node{number}") for number in range(3)]
+    addresses = [(f"127.21.0.{number + 1}", RPC_PORT) for number in range(3)]
+    for node, (host, port) in zip(nodes, addresses, strict=True):
+        node.extra_settings = "rpc_bind_outgoing = true\n"
+        node.configure(bind=host, rpc=port, public=f"{host}:{port}")
+    cluster, first = ProcessCluster(nodes), nodes[0]
+    try:
+        cluster.start()
+        cluster.until(lambda: all(map(is_settled, nodes)))
+        code = first.cli("setup-code", "--directory", str(first.directory / "meta")).strip()
+        assert post_form(first, "/setup/claim", code=code, password=PASSWORD).status == 303
+        manifest = fill(first, [node.directory / "meta" for node in nodes])
+        for node in nodes:
+            assert not (changed := changed_answers(node, manifest)), changed
+        ids = [node.id() for node in nodes]
+        for node in nodes:
+            node.stop()
+    finally:
+        cluster.stop()
+    names = [f"{node.directory.name}/{name}" for node in nodes for name in ("meta", "data")]
+    pack(directory, names, target / "cluster.tar.xz")
+    write_manifest(target / "cluster.json", nodes=ids, addresses=addresses, **manifest)
+
+
+def write_manifest(path, answers, **fields):
+    """Write JSON with one line per answer."""
+    head = "".join(f"{json.dumps(name)}: {json.dumps(value)},\n" for name, value in fields.items())
+    lines = ",\n".join(json.dumps(answer) for answer in answers)
+    path.write_text(f'{{\n{head}"answers": [\n{lines}\n]\n}}\n')
+
+
+def write_release(commit):
+    """Write all files of a release. This must run in the namespaces that `main` creates."""
+    socket.sethostname(HOST_NAME)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8g", "tmpfs", SCRATCH], check=True)
+    target = PINNED / commit
+    target.mkdir(parents=True)
+    write_interface(target)
+    write_single(target)
+    write_cluster(target)
+
+
+def main(commit):
+    if subprocess.call(["git", "diff", "--quiet", commit, "--", "garage_lite"], cwd=ROOT):
+        sys.exit(f"garage_lite/ differs from {commit}: check that commit out first")
+    if (PINNED / commit).exists():
+        sys.exit(f"{commit} is already pinned")
+    unshare = ["unshare", "--map-root-user", "--mount", "--net", "--uts"]
+    script = f"from {__spec__.name} import write_release; write_release({commit!r})"
+    sys.exit(subprocess.call([*unshare, sys.executable, "-c", script], cwd=ROOT))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
