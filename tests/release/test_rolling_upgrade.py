@@ -1,0 +1,216 @@
+"""A cluster of a pinned release is upgraded to this tree, one node at a time, under load.
+
+As behind a load balancer, a node gets no requests from just before it stops until the cluster
+is healthy again. Every other request must succeed on its first attempt.
+"""
+
+import collections
+import contextlib
+import io
+import os
+import shutil
+import subprocess
+import tarfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.cluster.clients import Client as ClientThread
+from tests.cluster.load import BUCKET, ask, client_of
+from tests.cluster.owner import Owner
+from tests.cluster.processes import ProcessCluster, is_settled
+from tests.release.answers import completion_xml, parse_xml
+from tests.release.archives import RELEASES, extract
+from tests.release.dataset import MIB, noise
+from tests.release.nodes import ROOT, TreeNode, wait_until_healthy
+from tests.sigv4 import Client
+
+WORKERS = 3
+REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
+
+
+@pytest.fixture(params=RELEASES)
+def released_tree(request, tmp_path):
+    """A directory with the package of a release, taken from the git history."""
+    commit = request.param
+    git = ["git", "-C", str(ROOT)]
+    give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
+    if shutil.which("git") is None:
+        give_up(f"git is needed to get the code of {commit}, and is not installed")
+    found = subprocess.run([*git, "cat-file", "-e", f"{commit}^{{commit}}"], capture_output=True)
+    if found.returncode:
+        give_up(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
+    data = subprocess.check_output([*git, "archive", commit, "garage_lite"])
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        extract(archive, tmp_path / commit)
+    return tmp_path / commit
+
+
+@pytest.fixture
+def cluster(released_tree, tmp_path):
+    nodes = [TreeNode(tmp_path / f"node{number}") for number in range(3)]
+    for node in nodes:
+        node.tree = released_tree
+    cluster = ProcessCluster(nodes)
+    try:
+        cluster.start()
+        cluster.until(lambda: all(map(is_settled, nodes)))
+        assert ask(nodes[0], cluster.key, "PUT").status == 200
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+class CountingClient(Client):
+    """Counts the successful requests of each kind."""
+
+    def __init__(self, node, key, counts):
+        super().__init__(node.endpoint, client_of(node, key).signer)
+        self._counts = counts
+
+    def call(self, method, bucket, key="", query="", body=b"", extra=None):
+        reply = super().call(method, bucket, key, query, body, extra)
+        kind = method if key else "list"
+        if "if-none-match" in (extra or {}):
+            kind = "conditional PUT"
+        elif "upload" in query:
+            kind = "multipart" if method == "POST" and body else "other"
+        elif method == "PUT" and body:
+            kind = "large PUT" if len(body) > MIB else "small PUT"
+        self._counts[kind] += reply.status < 300
+        return reply
+
+
+class Worker(ClientThread):
+    """Runs an `Owner`, which knows what its keys must hold and checks every reply."""
+
+    def __init__(self, name, key):
+        super().__init__(name)
+        self._key = key
+        self._clients = []
+        self._owner = Owner(name, self._clients)
+        self._lock = threading.Lock()
+        self._resumed = threading.Event()
+
+    def step(self):
+        self._resumed.wait()  # locks are not fair: let `route` have its turn
+        with self._lock:
+            self._owner.step()
+
+    def route(self, counts):
+        """Send later requests to the nodes in `counts`, and count them there."""
+        self._resumed.clear()
+        with self._lock:
+            self.close()
+            self._clients[:] = [CountingClient(node, self._key, counts[node]) for node in counts]
+        self._resumed.set()
+
+    def check(self, node):
+        """Read and list every key through one node. The thread must have ended."""
+        self.route({node: collections.Counter()})
+        self._owner.check()
+
+    def close(self):
+        for client in self._clients:
+            client.close()
+
+
+class Load:
+    """Background workers, and writes that are never overwritten and so can be checked last."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.workers = [Worker(f"worker{number}", cluster.key) for number in range(WORKERS)]
+        self.written = {}
+        self._parts = {}
+        reply = self.call(cluster.nodes[0], "POST", "spanning", "uploads=")
+        (upload,) = parse_xml(reply.body)["InitiateMultipartUploadResult"][0]["UploadId"]
+        self._upload = f"uploadId={upload}"
+
+    def call(self, node, method, name, query="", body=b"", headers=None, statuses=(200,)):
+        with contextlib.closing(client_of(node, self.cluster.key)) as client:
+            reply = client.call(method, BUCKET, name, query, body, headers)
+        assert reply.status in statuses, (method, name, reply, node.log_tail())
+        return reply
+
+    def route(self, nodes):
+        """Send the load to `nodes` only. Return the requests that each serves from now on."""
+        counts = {node: collections.Counter() for node in nodes}
+        for worker in self.workers:
+            worker.route(counts)
+        return counts
+
+    def exercise(self, nodes):
+        """Run the load until each of `nodes` has served every kind of request."""
+        counts = self.route(nodes)
+        self._race(nodes)
+        for node in nodes:
+            for size in (100, 70_000):
+                name = f"kept/{len(self.written)}"
+                self.written[name] = noise(name, size)
+                self.call(node, "PUT", name, body=self.written[name])
+
+        def is_covered():
+            for worker in self.workers:
+                if not worker.is_alive():
+                    worker.end()  # raises the worker's failure
+            return all(count[kind] for count in counts.values() for kind in REQUEST_KINDS)
+
+        self.cluster.until(is_covered)
+
+    def _race(self, nodes):
+        """Create one key through all nodes at once. Exactly one request may win."""
+        name, headers = f"kept/{len(self.written)}", {"if-none-match": "*"}
+
+        def create(node):
+            body = node.host.encode()
+            return self.call(node, "PUT", name, "", body, headers, (200, 409, 412)).status
+
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            statuses = list(pool.map(create, nodes))
+        assert statuses.count(200) == 1, statuses
+        self.written[name] = nodes[statuses.index(200)].host.encode()
+
+    def upload_part(self, node):
+        """Add a part to an upload that stays open during the whole upgrade."""
+        number = len(self._parts) + 1
+        part = noise(f"part {number}", 5 * MIB)
+        reply = self.call(node, "PUT", "spanning", f"partNumber={number}&{self._upload}", part)
+        self._parts[reply.headers["etag"]] = part
+
+    def complete_upload(self, node):
+        self.call(node, "POST", "spanning", self._upload, completion_xml(self._parts))
+        self.written["spanning"] = b"".join(self._parts.values())
+
+
+def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
+    nodes, load = cluster.nodes, Load(cluster)
+    assert [node.running_tree() for node in nodes] == [released_tree] * 3
+    load.route(nodes)
+    with contextlib.ExitStack() as stack:
+        for worker in load.workers:
+            worker.start()
+            stack.callback(worker.close)
+            stack.callback(worker.end)
+        load.exercise(nodes)
+        for upgraded, node in enumerate(nodes, 1):
+            load.upload_part(node)
+            others = [other for other in nodes if other is not node]
+            load.route(others)
+            node.stop()
+            load.exercise(others)
+            node.tree = ROOT
+            node.start()
+            wait_until_healthy(cluster)
+            expected = [ROOT] * upgraded + [released_tree] * (3 - upgraded)
+            assert [each.running_tree() for each in nodes] == expected
+            load.exercise(nodes)
+            load.upload_part(node)
+    load.complete_upload(nodes[0])
+    for node in nodes:
+        for worker in load.workers:
+            with contextlib.closing(worker):
+                worker.check(node)
+        lost = [k for k, body in load.written.items() if load.call(node, "GET", k).body != body]
+        assert lost == []
