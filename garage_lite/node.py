@@ -14,44 +14,43 @@ from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.config import Config
-from garage_lite.core.cluster.block_store import BlockStore
-from garage_lite.core.cluster.blocks import Blocks
-from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.counted_tables import CountedTables
-from garage_lite.core.cluster.identity import NodeKey
-from garage_lite.core.cluster.layout_election import LayoutElection
-from garage_lite.core.cluster.layout_exchange import LayoutExchange
-from garage_lite.core.cluster.mesh import Mesh
-from garage_lite.core.cluster.node_state import NodeState
-from garage_lite.core.cluster.peers import Cluster, Endpoints, NoPeers, Peers
-from garage_lite.core.cluster.recovering import Recovering
-from garage_lite.core.cluster.table_sync import TableSync
-from garage_lite.core.cluster.tables import Tables
-from garage_lite.core.disk.block_files import BlockFiles, BlockOptions
-from garage_lite.core.disk.block_locks import BlockLeases, BlockLocks
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.layout.election import LayoutElection
+from garage_lite.core.cluster.layout.gossip import LayoutExchange
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.anti_entropy import TableSync
+from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.table.coordinator import CountedTables, Tables
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
+from garage_lite.core.executor import Threads
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc.identity import NodeKey
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers, Peers
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.store.access_keys import Keys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.budget import Budget
-from garage_lite.core.store.copies import Copies
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.store.k2v import K2v
-from garage_lite.core.store.keys import Keys
-from garage_lite.core.store.listing import Listing
-from garage_lite.core.store.objects import Objects
-from garage_lite.core.store.uploads import Uploads
-from garage_lite.core.store.writing import Storage, StoreOptions
-from garage_lite.core.threads import Threads
-from garage_lite.core.workers.background import Background
-from garage_lite.core.workers.expiring import Store as Expiring
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.k2v.service import K2v
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.workers.lifecycle import LifecycleWorker
+from garage_lite.core.workers.lifecycle_scan import Store as Expiring
+from garage_lite.core.workers.registry import Background
 from garage_lite.core.workers.snapshots import SnapshotWorker
 from garage_lite.system import minute_of_day, offset_ms
 

@@ -11,7 +11,7 @@ import time
 from typing import TYPE_CHECKING, Final, NoReturn
 
 if TYPE_CHECKING:
-    from garage_lite.supervisor import Supervisor
+    from garage_lite.systemd import Supervisor
 
 _STATM: Final = "/proc/self/statm"
 """proc(5): pages; the second field is what is resident, the third what of it are files'."""
@@ -66,7 +66,7 @@ def allow_open_files() -> None:
 
 def started_by() -> Supervisor:
     """Whoever started this process and wants to hear of it, if anybody."""
-    from garage_lite.supervisor import Supervisor  # commands of the CLI need none
+    from garage_lite.systemd import Supervisor  # commands of the CLI need none
 
     return Supervisor(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
 

@@ -30,14 +30,10 @@ from pathlib import Path
 from typing import Final
 
 import environment
-import freezing
-import images
-import inventory
-import packages
-import repository
-from architectures import ARCHITECTURES, Architecture
-from freezing import Frozen
-from image import imager
+from builders import freezing, inventory, packages, repository
+from builders.architectures import ARCHITECTURES, Architecture
+from builders.freezing import Frozen
+from image import imager, images
 
 DIST: Final = environment.ROOT / "dist"
 

@@ -1,6 +1,6 @@
 # The one PyInstaller spec: a program that needs no Python on the machine it runs on, as one file for
 # those who download it and as a folder for packages and images.
-# PyInstaller runs it with Analysis, PYZ, EXE, COLLECT and SPECPATH in scope; packaging/freezing.py
+# PyInstaller runs it with Analysis, PYZ, EXE, COLLECT and SPECPATH in scope; packaging/builders/freezing.py
 # calls it.
 
 from pathlib import Path

@@ -54,7 +54,7 @@ def main() -> None:
         print(f"{arguments.file}.pub")
         return
     import build
-    import freezing
+    from builders import freezing
 
     made = sign_files(arguments.files, arguments.key, freezing.version(), since=arguments.since)
     build.write_checksums(made[0].parent)
@@ -87,7 +87,7 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
     files must be built from, for it tells what data they read and write."""
     from nacl.signing import SigningKey
 
-    from garage_lite.core.metalog.manifest import FORMAT, FORMAT_MIN
+    from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
     from garage_lite.updates.manifest import MANIFEST_NAME, Manifest, Product, signed
 
     if key_file.stat().st_mode & 0o077:

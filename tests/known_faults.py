@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.invariants import CLUSTER, DISK, FAULTS, QUORUM, SEEDS, STORE, TABLE, Promise
+from tests.invariants import CLUSTER, CORE, DISK, FAULTS, QUORUM, SEEDS, STORE, TABLE, Promise
 
 CONFIG: Final = "tests/test_config.py::test_a_minimal_file_and_our_defaults"
 
@@ -17,7 +17,7 @@ KNOWN_FAULTS: Final = (
         "An overwrite that fails leaves the old object or the whole new one.",
         (
             f"{FAULTS}::test_i37_a_failed_overwrite_leaves_what_was_there",
-            f"{STORE}/test_objects.py::test_a_failed_put_leaves_the_old_version_and_nothing_else",
+            f"{STORE}/objects/test_service.py::test_a_failed_put_leaves_the_old_version_and_nothing_else",
         ),
     ),
     Promise(
@@ -32,16 +32,16 @@ KNOWN_FAULTS: Final = (
         "conditional headers silently ignored",
         "A condition is kept or refused, and of many racers one wins.",
         (
-            "tests/web/test_objects.py::test_write_conditions",
-            "tests/web/s3/test_headers.py::test_promises_that_cannot_be_kept_are_refused",
-            "tests/sim/test_conditional.py::test_of_many_racers_one_wins_and_is_read_everywhere",
+            "tests/web/s3/handlers/test_objects.py::test_write_conditions",
+            "tests/web/s3/protocol/test_headers.py::test_promises_that_cannot_be_kept_are_refused",
+            "tests/sim/cases/test_conditional.py::test_of_many_racers_one_wins_and_is_read_everywhere",
         ),
     ),
     Promise(
         "big uploads cost the square of their blocks",
         "Each block of an upload costs the same metadata.",
         (
-            f"{STORE}/test_metadata_cost.py::"
+            f"{STORE}/objects/test_metadata_cost.py::"
             "test_metadata_grow_with_the_blocks_and_not_with_their_square",
         ),
     ),
@@ -49,16 +49,16 @@ KNOWN_FAULTS: Final = (
         "collapse near 10 million objects",
         "A read decodes as few blocks among many rows as among few (tests/bench/scale.py: 10 M).",
         (
-            f"{DISK}/test_many_rows.py::"
+            f"{DISK}/lsm/test_many_rows.py::"
             "test_a_read_decodes_as_few_blocks_among_many_rows_as_among_few",
-            f"{STORE}/test_many_versions.py::test_no_verb_reads_the_versions_below",
+            f"{STORE}/objects/test_many_versions.py::test_no_verb_reads_the_versions_below",
         ),
     ),
     Promise(
         "metadata corrupted by power loss",
         "The log is whole after every power cut, and fsync is on unless turned off.",
         (
-            f"{DISK}/test_metadata_crash.py::test_every_crash_keeps_what_was_acknowledged",
+            f"{DISK}/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged",
             CONFIG,
         ),
     ),
@@ -66,7 +66,7 @@ KNOWN_FAULTS: Final = (
         "one dead node stops garbage collection",
         "Tombstones are forgotten without an owner that is dead, which then brings nothing back.",
         (
-            f"{CLUSTER}/test_tombstones.py::"
+            f"{CLUSTER}/sync/test_tombstone_gc.py::"
             "test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back",
         ),
     ),
@@ -83,7 +83,9 @@ KNOWN_FAULTS: Final = (
     Promise(
         "racing creations of one bucket both succeed",
         "Of many creations of one name exactly one succeeds.",
-        ("tests/sim/test_conditional.py::test_of_many_creations_of_one_bucket_name_one_succeeds",),
+        (
+            "tests/sim/cases/test_conditional.py::test_of_many_creations_of_one_bucket_name_one_succeeds",
+        ),
     ),
     Promise(
         "a copy loses to a clock that is ahead",
@@ -104,15 +106,15 @@ KNOWN_FAULTS: Final = (
         "received blocks are not verified",
         "Who receives a block checks its name before it is stored.",
         (
-            f"{CLUSTER}/test_block_replication.py::test_a_lying_sender_stores_nothing",
-            f"{DISK}/test_block_files.py::test_content_that_is_not_the_blocks_is_not_stored",
+            f"{CLUSTER}/block/test_replication.py::test_a_lying_sender_stores_nothing",
+            f"{DISK}/block/test_files.py::test_content_that_is_not_the_blocks_is_not_stored",
         ),
     ),
     Promise(
         "state files written over themselves",
         "A power cut shows the old content or the new.",
         (
-            f"{CLUSTER}/test_identity_crash.py::"
+            f"{CORE}/net/rpc/test_identity_crash.py::"
             "test_i9_a_key_is_there_whole_or_not_at_all_and_the_same_once_it_was_told",
         ),
     ),
@@ -120,23 +122,26 @@ KNOWN_FAULTS: Final = (
         "any holder of the secret is a full peer",
         "Keys are admitted by name where that is asked for, and removed ones stay out.",
         (
-            f"{CLUSTER}/test_admission.py::test_explicit_admits_by_name_alone",
-            f"{CLUSTER}/test_admission.py::test_a_removed_node_is_shut_out_everywhere",
+            f"{CORE}/net/mesh/test_admission.py::test_explicit_admits_by_name_alone",
+            f"{CORE}/net/mesh/test_admission.py::test_a_removed_node_is_shut_out_everywhere",
         ),
     ),
     Promise(
         "DeleteObjects goes key by key",
         "A thousand keys are deleted in one round trip.",
-        ("tests/sim/test_round_trips.py::test_verbs_cost_few_round_trips",),
+        ("tests/sim/cases/test_round_trips.py::test_verbs_cost_few_round_trips",),
     ),
     Promise(
         "CORS rules match AllowedHeader by case and never send Max-Age",
         "Headers match in any case, and MaxAgeSeconds reaches the browser.",
-        ("tests/web/test_cors.py::test_a_preflight_needs_no_credentials",),
+        ("tests/web/s3/handlers/test_cors.py::test_a_preflight_needs_no_credentials",),
     ),
     Promise(
         "a default buffer of 256 MiB on small boards",
         "Request bodies share a small budget unless the configuration says otherwise.",
-        (CONFIG, f"{STORE}/test_budget.py::test_a_hundred_slow_uploads_share_four_blocks"),
+        (
+            CONFIG,
+            f"{STORE}/objects/test_memory_budget.py::test_a_hundred_slow_uploads_share_four_blocks",
+        ),
     ),
 )

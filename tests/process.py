@@ -24,7 +24,7 @@ from pathlib import Path
 
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
 """Another one is tested where the variable names it: a frozen file, or one on a small board, as
-"python3 packaging/smallboard.py dist/garage-lite-0.1.0-amd64"."""
+"python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64"."""
 REGION = "garage"
 CLIENT_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """Where clients are looked for: those of this environment first."""

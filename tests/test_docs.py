@@ -11,10 +11,10 @@ from garage_lite.cli.grammar import COMMANDS
 from garage_lite.config.schema import MEANINGLESS_KEYS, ROOT_KEYS, SECTIONS
 from garage_lite.core import limits
 from garage_lite.core.limits import GIB, KIB, MIB, TIB
-from garage_lite.core.workers.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
+from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
 from garage_lite.web.admin.operations import OPERATIONS as ADMIN_OPERATIONS
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
-from garage_lite.web.s3.operations import OPERATIONS
+from garage_lite.web.s3.protocol.operations import OPERATIONS
 from tests.web.admin.garage_series import SERIES
 
 ROOT = Path(__file__).parent.parent

@@ -7,10 +7,10 @@ from typing import Any
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import Flags
-from garage_lite.core.cluster.identity import load_or_create_node_key
-from garage_lite.core.cluster.mesh import Mesh, MeshSettings
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
+from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import World, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 

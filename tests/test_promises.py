@@ -31,7 +31,10 @@ def names_in(path: str) -> frozenset[str]:
 
 @cache
 def workloads() -> frozenset[str]:
-    places = (("tests/sim/workloads.py", "WORKLOADS"), ("tests/sim/scenarios.py", "SCENARIOS"))
+    places = (
+        ("tests/sim/workloads/general.py", "WORKLOADS"),
+        ("tests/sim/workloads/scenarios.py", "SCENARIOS"),
+    )
     return frozenset(
         name
         for path, table in places

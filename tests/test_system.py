@@ -8,8 +8,8 @@ import resource
 
 import pytest
 
-from garage_lite import server
 from garage_lite.core.limits import MEMORY_KEPT
+from garage_lite.server import main as server_main
 from garage_lite.system import allow_open_files, anonymous_bytes, give_back_free_memory
 
 MIB = 1 << 20
@@ -33,12 +33,12 @@ async def test_a_node_gives_back_once_there_is_much(monkeypatch: pytest.MonkeyPa
     given = asyncio.Event()
     loop = asyncio.get_running_loop()
     used = MEMORY_KEPT
-    monkeypatch.setattr(server, "HEAP_SECONDS", 0.001)
-    monkeypatch.setattr(server, "anonymous_bytes", lambda: used)
+    monkeypatch.setattr(server_main, "HEAP_SECONDS", 0.001)
+    monkeypatch.setattr(server_main, "anonymous_bytes", lambda: used)
     monkeypatch.setattr(
-        server, "give_back_free_memory", lambda: loop.call_soon_threadsafe(given.set)
+        server_main, "give_back_free_memory", lambda: loop.call_soon_threadsafe(given.set)
     )
-    async with server._bounded_heap():
+    async with server_main._bounded_heap():
         await asyncio.sleep(0.05)
         assert not given.is_set()
         used += 1

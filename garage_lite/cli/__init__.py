@@ -34,8 +34,8 @@ def main(arguments: Sequence[str]) -> int:
 
 def _main(arguments: Sequence[str]) -> int:
     from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-    from garage_lite.cli.parse import HelpWanted, UsageError, VersionWanted, parse
-    from garage_lite.cli.terminal import print_error
+    from garage_lite.cli.shell.parse import HelpWanted, UsageError, VersionWanted, parse
+    from garage_lite.cli.shell.terminal import print_error
 
     try:
         command, values = parse(arguments, COMMANDS, GLOBAL_OPTIONS)
@@ -51,11 +51,11 @@ def _main(arguments: Sequence[str]) -> int:
         print_error(str(error))
         return 1
     if command.path in NODES:
-        from garage_lite.updates.launching import launched
+        from garage_lite.updates.launcher import launched
 
         status = launched(arguments, os.environ)
         if status is not None:
             return status
-    from garage_lite.cli.run import run
+    from garage_lite.cli.shell.run import run
 
     return run(command.run, values, os.environ)

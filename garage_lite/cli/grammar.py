@@ -1,14 +1,187 @@
 """Every command of Garage 2.5, as a table: its words, arguments, options, and what runs it.
 
 Help, completions and the manual's test read it. Buckets, keys and tokens are in grammar_buckets.py.
+
+The commands on buckets, access keys and tokens: a part of the table in grammar.py.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.cli.command import Commands, Option, Positional, command, flag, valued
-from garage_lite.cli.grammar_buckets import BUCKETS, KEYS, TOKENS
+from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, valued
+
+_YES: Final = flag("--yes", "Really do it")
+_LOCAL: Final = valued("--local", "KEY", "In the name space of this access key", kind="key")
+_EXPIRES: Final = valued("--expires-in", "DURATION", "Valid for this long, for example 90d")
+_NEVER: Final = flag("--never-expires", "Valid for ever")
+_SCOPE: Final = valued("--scope", "NAMES", "API endpoints it may use, separated by commas, or *")
+_PERMISSIONS: Final = (
+    Option(("--key",), "Access key: id, name or unique prefix", "KEY", required=True, kind="key"),
+    flag("--read", "Reading objects"),
+    flag("--write", "Writing objects"),
+    flag("--owner", "Settings of the bucket"),
+)
+_BUCKET: Final = Positional(
+    "BUCKET", "Bucket: a global alias, or an id or its prefix", kind="bucket"
+)
+_KEY: Final = Positional("KEY", "Access key: id, name or unique prefix", kind="key")
+_TOKEN: Final = Positional("TOKEN", "Token: id, name or unique prefix", kind="token")
+
+BUCKETS: Final = (
+    command("bucket list", "List buckets", run="remote.bucket:list_buckets"),
+    command("bucket info", "Show a bucket", _BUCKET, run="remote.bucket:info"),
+    command(
+        "bucket create",
+        "Make a bucket",
+        Positional("BUCKET", "Its name"),
+        run="remote.bucket:create",
+    ),
+    command("bucket delete", "Delete an empty bucket", _YES, _BUCKET, run="remote.bucket:delete"),
+    command(
+        "bucket alias",
+        "Give a bucket another name",
+        _BUCKET,
+        Positional("NEW-NAME", "The name"),
+        _LOCAL,
+        run="remote.bucket:alias",
+    ),
+    command(
+        "bucket unalias",
+        "Take a name from a bucket",
+        Positional("NAME", "The name", kind="bucket"),
+        _LOCAL,
+        run="remote.bucket:unalias",
+    ),
+    command(
+        "bucket allow", "Let a key use a bucket", _BUCKET, *_PERMISSIONS, run="remote.bucket:allow"
+    ),
+    command(
+        "bucket deny", "Take that away again", _BUCKET, *_PERMISSIONS, run="remote.bucket:deny"
+    ),
+    command(
+        "bucket website",
+        "Serve a bucket as a web site",
+        flag("--allow", "Serve it"),
+        flag("--deny", "Don't"),
+        valued("--index-document", "KEY", "For paths that end in / [index.html]", "-i"),
+        valued("--error-document", "KEY", "For errors", "-e"),
+        _BUCKET,
+        run="remote.bucket:website",
+    ),
+    command(
+        "bucket set-quotas",
+        "Limit a bucket",
+        _BUCKET,
+        valued("--max-size", "SIZE", "For example 30GiB, or none"),
+        valued("--max-objects", "N", "A number, or none"),
+        run="remote.bucket:set_quotas",
+    ),
+    command(
+        "bucket cleanup-incomplete-uploads",
+        "Abort old multipart uploads",
+        valued("--older-than", "DURATION", "At least this old [1d]"),
+        Positional("BUCKET", "Buckets", many=True, kind="bucket"),
+        run="remote.bucket:cleanup_uploads",
+    ),
+    command(
+        "bucket inspect-object",
+        "Show how an object is stored",
+        _BUCKET,
+        Positional("OBJECT", "The object's key"),
+        run="remote.bucket:inspect_object",
+    ),
+)
+
+_CREATE_BUCKET: Final = flag("--create-bucket", "Make buckets by S3's CreateBucket")
+
+KEYS: Final = (
+    command("key list", "List access keys", run="remote.key:list_keys"),
+    command(
+        "key info",
+        "Show a key",
+        _KEY,
+        flag("--show-secret", "With its secret"),
+        flag("--key-id", "Print the id alone"),
+        flag("--secret-key", "Print the secret alone"),
+        run="remote.key:info",
+    ),
+    command(
+        "key create",
+        "Make a key",
+        Positional("NAME", "Its name [Unnamed key]", required=False),
+        _EXPIRES,
+        run="remote.key:create",
+    ),
+    command(
+        "key rename",
+        "Rename a key",
+        _KEY,
+        Positional("NEW-NAME", "The name"),
+        run="remote.key:rename",
+    ),
+    command(
+        "key set", "Change a key's expiry", _KEY, _EXPIRES, _NEVER, run="remote.key:set_expiry"
+    ),
+    command("key delete", "Delete a key", _KEY, _YES, run="remote.key:delete"),
+    command("key delete-expired", "Delete expired keys", _YES, run="remote.key:delete_expired"),
+    command("key allow", "Let a key do more", _KEY, _CREATE_BUCKET, run="remote.key:allow"),
+    command("key deny", "Take that away again", _KEY, _CREATE_BUCKET, run="remote.key:deny"),
+    command(
+        "key import",
+        "Add a key made elsewhere",
+        Positional("KEY-ID", "Its id"),
+        Positional("SECRET-KEY", "Its secret"),
+        Option(("-n",), "Its name [Imported key]", "NAME"),
+        _YES,
+        run="remote.key:import_key",
+    ),
+    command(
+        "key export-env",
+        "Print a key as environment variables",
+        _KEY,
+        valued("--prefix", "TEXT", "Before each name [AWS_]"),
+        run="remote.key:export_environment",
+    ),
+)
+
+TOKENS: Final = (
+    command("admin-token list", "List Admin API tokens", run="remote.admin_token:list_tokens"),
+    command("admin-token info", "Show a token", _TOKEN, run="remote.admin_token:info"),
+    command(
+        "admin-token create",
+        "Make a token",
+        Positional("NAME", "Its name", required=False),
+        _EXPIRES,
+        _SCOPE,
+        flag("--quiet", "Print the token alone", "-q"),
+        run="remote.admin_token:create",
+    ),
+    command(
+        "admin-token rename",
+        "Rename a token",
+        _TOKEN,
+        Positional("NEW-NAME", "The name"),
+        run="remote.admin_token:rename",
+    ),
+    command(
+        "admin-token set",
+        "Change a token",
+        _TOKEN,
+        _EXPIRES,
+        _NEVER,
+        valued("--scope", "NAMES", "What it may use, or +NAMES to add, -NAMES to take away"),
+        run="remote.admin_token:set_token",
+    ),
+    command("admin-token delete", "Delete a token", _TOKEN, _YES, run="remote.admin_token:delete"),
+    command(
+        "admin-token delete-expired",
+        "Delete expired tokens",
+        _YES,
+        run="remote.admin_token:delete_expired",
+    ),
+)
+
 
 GLOBAL_OPTIONS: Final = (
     valued(
@@ -35,7 +208,6 @@ GLOBAL_OPTIONS: Final = (
     flag("--allow-world-readable-secrets", "Accept secret files that others can read"),
 )
 
-_YES: Final = flag("--yes", "Really do it")
 _ALL: Final = flag("--all-nodes", "On all nodes of the cluster", "-a")
 _ON: Final = valued("--node", "NODE", "On this node: its id, or a unique prefix", kind="node")
 _NODE: Final = Positional("NODE", "Node id, or a unique prefix", kind="node")
@@ -55,7 +227,7 @@ _NODE_COMMANDS: Final = (
         flag("--single-node", "Set up a layout of this node alone"),
         flag("--default-access-key", "Make the key of GARAGE_DEFAULT_ACCESS_KEY, ..._SECRET_KEY"),
         flag("--default-bucket", "Make the bucket GARAGE_DEFAULT_BUCKET for that key"),
-        run="server:server",
+        run="local.server:server",
     ),
     command(
         "appliance",
@@ -84,19 +256,19 @@ _NODE_COMMANDS: Final = (
             "The memory card's first partition: garage-lite.toml there may hold the setup code",
             kind="file",
         ),
-        run="appliance:appliance",
+        run="local.appliance:appliance",
     ),
     command(
         "setup-code",
         "Print the code with which the console's first password is set",
         valued("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
-        run="appliance:setup_code",
+        run="local.appliance:setup_code",
     ),
     command(
         "reset-admin",
         "Forget the console's password, and print a code to set a new one",
         valued("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
-        run="appliance:reset_admin",
+        run="local.appliance:reset_admin",
     ),
     command(
         "update",
@@ -106,98 +278,102 @@ _NODE_COMMANDS: Final = (
         Positional(
             "SOURCE", "Its .update file, or the folder or https address with it", kind="file"
         ),
-        run="update:update",
+        run="local.update:update",
     ),
-    command("status", "Nodes of the cluster", run="status:status"),
+    command("status", "Nodes of the cluster", run="remote.status:status"),
     command(
         "health",
         "Health of the cluster; exit code 1 if it is unavailable",
         flag("--quiet", "Print nothing", "-q"),
-        run="status:health",
+        run="remote.status:health",
     ),
     command(
         "node id",
         "Print this node's id and address",
         flag("--quiet", "Print the id alone", "-q"),
-        run="server:node_id",
+        run="local.server:node_id",
     ),
     command(
         "node connect",
         "Connect to a node",
         Positional("PEER", "<64 hex digits>@<host>:<port>"),
-        run="nodes:connect",
+        run="remote.nodes:connect",
     ),
     command(
         "node invite",
         "Make a join string, with which one new node can join the cluster",
         valued("--expires-in", "DURATION", "Valid for this long [24h]"),
         flag("--quiet", "Print the join string alone", "-q"),
-        run="nodes:invite",
+        run="remote.nodes:invite",
     ),
-    command("node invitations", "List this node's open invitations", run="nodes:invitations"),
+    command(
+        "node invitations", "List this node's open invitations", run="remote.nodes:invitations"
+    ),
     command(
         "node revoke",
         "Take back an invitation",
         Positional("ID", "Its id, or a unique beginning of it"),
-        run="nodes:revoke",
+        run="remote.nodes:revoke",
     ),
     command(
         "node join",
         "Join the cluster that a join string invites to; the node must not run",
         Positional("STRING", "The join string"),
-        run="join:join",
+        run="local.join:join",
     ),
     command(
         "node admit",
         "Admit a node's key to the cluster, also one that was removed",
         Positional("ID", "64 hex digits"),
-        run="nodes:admit",
+        run="remote.nodes:admit",
     ),
     command(
         "node remove",
         "Shut a node's key out of the cluster",
         _YES,
         Positional("ID", "Node id, or a unique prefix", kind="node"),
-        run="nodes:remove",
+        run="remote.nodes:remove",
     ),
     command(
         "node reachable",
         "Ask other nodes whether they can call this one",
-        run="troubles:reachable",
+        run="remote.health:reachable",
     ),
-    command("events", "What went wrong in the cluster, the last first", run="troubles:events"),
+    command("events", "What went wrong in the cluster, the last first", run="remote.health:events"),
     command(
         "troubles",
         "What is wrong now, and what can be done; exit code 1 if something is",
-        run="troubles:troubles",
+        run="remote.health:troubles",
     ),
     command(
         "recovery-kit create",
         "Save this node's key and place in a file that six words open",
         valued("--output", "FILE", "Where to write it", "-o", "file"),
-        run="recovery:create",
+        run="local.recovery:create",
     ),
     command(
         "recovery-kit restore",
         "Bring a node back whose metadata are lost; it must not run",
         Positional("FILE", "Its recovery kit", kind="file"),
-        run="recovery:restore",
+        run="local.recovery:restore",
     ),
-    command("stats", "Statistics of the node and the cluster", _ALL, _ON, run="status:stats"),
+    command(
+        "stats", "Statistics of the node and the cluster", _ALL, _ON, run="remote.status:stats"
+    ),
     command(
         "worker list",
         "Background workers",
         flag("--busy", "Only those at work", "-b"),
         flag("--errors", "Only those with errors", "-e"),
         _ON,
-        run="maintenance:worker_list",
+        run="remote.maintenance:worker_list",
     ),
     command(
         "worker info",
         "One worker in detail",
         Positional("TID", "Task id", kind="worker"),
         _ON,
-        run="maintenance:worker_info",
+        run="remote.maintenance:worker_info",
     ),
     command(
         "worker get",
@@ -205,7 +381,7 @@ _NODE_COMMANDS: Final = (
         _ALL,
         _ON,
         Positional("VARIABLE", "Which; all if left out", required=False, kind="variable"),
-        run="maintenance:worker_get",
+        run="remote.maintenance:worker_get",
     ),
     command(
         "worker set",
@@ -214,19 +390,19 @@ _NODE_COMMANDS: Final = (
         _ON,
         Positional("VARIABLE", "Which", kind="variable"),
         Positional("VALUE", "To what"),
-        run="maintenance:worker_set",
+        run="remote.maintenance:worker_set",
     ),
     command(
         "block list-errors",
         "Blocks that could not be synced",
         _ON,
-        run="blocks:block_errors",
+        run="remote.blocks:block_errors",
     ),
     command(
         "block info",
         "Where a block is referenced",
         Positional("HASH", "Hash, or prefix"),
-        run="blocks:block_info",
+        run="remote.blocks:block_info",
     ),
     command(
         "block retry-now",
@@ -234,21 +410,21 @@ _NODE_COMMANDS: Final = (
         flag("--all", "All that had errors"),
         _ON,
         Positional("HASH", "Hashes", required=False, many=True),
-        run="blocks:block_retry",
+        run="remote.blocks:block_retry",
     ),
     command(
         "block purge",
         "Delete all objects that need missing blocks",
         _YES,
         Positional("HASH", "Hashes", many=True),
-        run="blocks:block_purge",
+        run="remote.blocks:block_purge",
     ),
     command(
         "meta snapshot",
         "Take a snapshot of the metadata",
         flag("--all", "On all nodes of the cluster", "-a"),
         _ON,
-        run="maintenance:snapshot",
+        run="remote.maintenance:snapshot",
     ),
     command(
         "convert-db",
@@ -258,14 +434,14 @@ _NODE_COMMANDS: Final = (
         Option(("-o",), "Output path", "PATH", required=True),
         Option(("-b",), "Output engine", "ENGINE", required=True),
         valued("--lmdb-map-size", "SIZE", "Accepted, without effect"),
-        run="local:convert_db",
+        run="local.unsupported:convert_db",
     ),
     command(
         "json-api",
         "Call an endpoint of the Admin API and print its JSON",
         Positional("ENDPOINT", "Name, for example GetClusterStatus", kind="endpoint"),
         Positional("JSON", "Parameters; - reads them from standard input", required=False),
-        run="maintenance:json_api",
+        run="remote.maintenance:json_api",
     ),
     command(
         "completions",
@@ -278,10 +454,13 @@ _NODE_COMMANDS: Final = (
         "Do as root what an appliance's node asks for; systemd runs it",
         valued("--user", "NAME", "Whom the node runs as [garage-lite]"),
         hidden=True,
-        run="caretaker:caretaker",
+        run="local.privileged:caretaker",
     ),
     command(
-        "admin-api-schema", "Print the Admin API's schema", run="schema:print_schema", hidden=True
+        "admin-api-schema",
+        "Print the Admin API's schema",
+        run="local.schema:print_schema",
+        hidden=True,
     ),
     command(
         "completion-words",
@@ -325,14 +504,14 @@ _REPAIRS: Final = (
         _FOLLOW,
         Positional("WHAT", "One of", choices=REPAIRS),
         Positional("STEP", "For scrub, one of", required=False, choices=SCRUB_STEPS),
-        run="maintenance:repair",
+        run="remote.maintenance:repair",
     ),
     command(
         "offline-repair",
         "Count again what buckets hold; nothing to do here",
         _YES,
         Positional("WHAT", "One of", choices=OFFLINE_REPAIRS),
-        run="local:offline_repair",
+        run="local.unsupported:offline_repair",
     ),
     command(
         "doctor",
@@ -342,7 +521,7 @@ _REPAIRS: Final = (
         flag("--blocks", "Read and verify every block, too"),
         valued("--metadata-dir", "DIR", "In place of that of the configuration", kind="file"),
         Option(("--data-dir",), "The same; may be repeated", "DIR", True, kind="file"),
-        run="doctor:doctor",
+        run="local.doctor:doctor",
     ),
 )
 
@@ -356,30 +535,30 @@ _LAYOUT: Final = (
         flag("--gateway", "It stores nothing", "-g"),
         Option(("-t", "--tag"), "A tag; may be repeated", "TAG", many=True),
         Option(("--replace",), "Node it replaces; may be repeated", "NODE", True, kind="node"),
-        run="layout:assign",
+        run="remote.layout:assign",
     ),
-    command("layout remove", "Take a node's role away", _NODE, run="layout:remove"),
+    command("layout remove", "Take a node's role away", _NODE, run="remote.layout:remove"),
     command(
         "layout config",
         "Set parameters of the layout",
         valued("--redundancy", "N|none|max", "Zones that must hold each object", "-r"),
-        run="layout:configure",
+        run="remote.layout:configure",
     ),
-    command("layout show", "Show the layout and what is staged", run="layout:show"),
+    command("layout show", "Show the layout and what is staged", run="remote.layout:show"),
     command(
         "layout apply",
         "Apply what is staged",
         valued("--version", "N", "The new version's number, as a check"),
-        run="layout:apply",
+        run="remote.layout:apply",
     ),
-    command("layout revert", "Forget what is staged", _YES, run="layout:revert"),
-    command("layout history", "Versions of the layout in use", run="layout:history"),
+    command("layout revert", "Forget what is staged", _YES, run="remote.layout:revert"),
+    command("layout history", "Versions of the layout in use", run="remote.layout:history"),
     command(
         "layout skip-dead-nodes",
         "Go on without nodes that will not come back",
         Option(("--version",), "Version to go on to", "N", required=True),
         flag("--allow-missing-data", "Even if data may be lost"),
-        run="layout:skip_dead_nodes",
+        run="remote.layout:skip_dead_nodes",
     ),
 )
 

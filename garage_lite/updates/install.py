@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.core.disk.whole_file import read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode

@@ -11,7 +11,7 @@ import os
 import stat
 from typing import IO, Final
 
-from garage_lite.core.disk.whole_file import replace_whole
+from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files

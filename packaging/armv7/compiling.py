@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-import wheels
-from architectures import ARCHITECTURES
+from builders import wheels
+from builders.architectures import ARCHITECTURES
 
 PACKAGES: Final = ("anycrc", "cffi", "msgpack", "pynacl", "zstandard")
 HEADERS: Final = ("libpython3.11-dev", "libffi-dev", "zlib1g-dev", "libc6-dev", "libgcc-12-dev")

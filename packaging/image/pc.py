@@ -12,8 +12,8 @@ import struct
 from pathlib import Path
 from typing import Final
 
-import roots
-from architectures import Architecture
+from builders import roots
+from builders.architectures import Architecture
 from image import disk, settings, system
 from image.disk import CARD_LABEL, ROOT_LABEL, Partition
 

@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-import roots
+from builders import roots
 from image import disk, initrd, settings
 from image.disk import CARD_LABEL, ROOT_LABEL, Partition
 

@@ -10,8 +10,8 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-import roots
-from architectures import Architecture
+from builders import roots
+from builders.architectures import Architecture
 
 HERE: Final = Path(__file__).parent
 SUITE: Final = "trixie"

@@ -23,8 +23,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 
 BATCH = 100
 TABLE = 0x10

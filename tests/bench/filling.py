@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
 from garage_lite.core.model.rowkeys import (

@@ -17,13 +17,13 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Stamp, object_prefix, object_row
-from garage_lite.core.store.listing import Listing
+from garage_lite.core.store.listing.service import Listing
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.engine import calibration_us
 from tests.core.tables_on_disk import lone_tables

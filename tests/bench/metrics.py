@@ -18,9 +18,9 @@ from pathlib import Path
 
 from garage_lite.config import load
 from garage_lite.config.secret_files import Flags
-from garage_lite.core.cluster.identity import load_or_create_node_key
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import World, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.report import Processes

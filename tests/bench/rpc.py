@@ -17,13 +17,13 @@ from collections.abc import AsyncIterator
 from multiprocessing.connection import Connection
 from typing import Any
 
-from garage_lite.core.cluster.identity import key_from_seed
-from garage_lite.core.cluster.mesh_link import opened
-from garage_lite.core.cluster.rpc import Handler, Reply, Request, RpcClient, RpcServer
-from garage_lite.core.cluster.transport import Link
 from garage_lite.core.limits import MIB
+from garage_lite.core.net.mesh.link import opened
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.net.rpc.session import Handler, Reply, Request, RpcClient, RpcServer
+from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.outbox import BULK
+from garage_lite.core.wire.send_queue import BULK
 from garage_lite.system import SystemEntropy, share_one_heap
 from tests.bench.report import GB, calibrate
 

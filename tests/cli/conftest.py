@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from garage_lite.cli import main
-from garage_lite.core.cluster.identity import key_from_seed
-from garage_lite.core.cluster.rpc import JSON_API, RpcServer, operations_handler
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.net.rpc.session import JSON_API, RpcServer, operations_handler
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.system import SystemEntropy
 
 SECRET = "5e" * 32

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.mux import PeerFailed
 
 from .conftest import Cli, FakeNode
 from .test_output import text

@@ -9,7 +9,7 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.core.ids import NodeId
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.join_string import Invitation, encode
+from garage_lite.core.wire.pairing.invitation import Invitation, encode
 
 from .conftest import Cli, FakeNode
 

@@ -11,7 +11,7 @@ import pytest
 
 from garage_lite.cli import main
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-from garage_lite.cli.parse import HelpWanted, UsageError, VersionWanted, parse
+from garage_lite.cli.shell.parse import HelpWanted, UsageError, VersionWanted, parse
 
 GRAMMAR = """
 server status health stats convert-db json-api completions admin-api-schema repair offline-repair

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from garage_lite import server as server_module
 from garage_lite.cli import main
 from garage_lite.config import Config
 from garage_lite.core.wire.address import TcpAddress
+from garage_lite.server import main as server_module
 
 from .conftest import KEY, SECRET, FakeNode
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.server import require_whole
+from garage_lite.cli.local.server import require_whole
 from garage_lite.core.errors import StartupError
 from tests.process import NodeProcess
 

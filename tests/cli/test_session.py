@@ -27,7 +27,7 @@ ELSEWHERE = {
         "test_troubles.py, and that of tests/cluster where a node breaks",
     ),
     "appliance": "tests/e2e, in a browser",
-    "caretaker": "tests/caretaker/test_command.py, started as systemd does",
+    "caretaker": "tests/privileged/test_command.py, started as systemd does",
     **dict.fromkeys(("setup-code", "reset-admin"), "test_appliance.py, without a node"),
     "update": "tests/updates, with programs of two versions",
     "completion-words": "test_completions.py, in three shells",

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.cli import INTERRUPTED, main
-from garage_lite.cli.terminal import print_error, print_warning
+from garage_lite.cli.shell.terminal import print_error, print_warning
 
 from .conftest import SECRET, Cli, FakeNode
 from .test_output import KEY_ID
@@ -128,7 +128,7 @@ def follow(node: FakeNode, cli: Cli, line: str, *polls: list[dict[str, object]])
 
 @pytest.fixture
 def fast(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("garage_lite.cli.follow.POLL_SECONDS", 0)
+    monkeypatch.setattr("garage_lite.cli.remote.maintenance.POLL_SECONDS", 0)
 
 
 @pytest.mark.usefixtures("fast")
@@ -157,7 +157,7 @@ def test_a_terminal_sees_how_it_goes(
 ) -> None:
     shown: list[str] = []
     monkeypatch.setattr(
-        "garage_lite.cli.progress.ProgressLine.show", lambda _, text: shown.append(text)
+        "garage_lite.cli.shell.progress.ProgressLine.show", lambda _, text: shown.append(text)
     )
     polls: list[list[dict[str, object]]] = [
         [],

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.cli.admin_token import changed_scope
+from garage_lite.cli.remote.admin_token import changed_scope
 
 from .conftest import Cli, FakeNode
 from .test_output import CREATED, text

@@ -14,17 +14,19 @@ from garage_lite.core import limits
 def main() -> None:
     # Before anything else is imported, which takes these for its own.
     vars(limits).update(MEMORY_MEMTABLE=64 * limits.KIB, LOG_FILE_BYTES=2 * limits.MIB)
-    from garage_lite import cli, doors, server
-    from garage_lite.web.watch.watcher import Watcher
+    from garage_lite import cli
+    from garage_lite.server import listeners
+    from garage_lite.server import main as server_main
+    from garage_lite.web.admin.health.monitor import Watcher
 
-    tune = server.tune
+    tune = server_main.tune
 
     def hurry() -> None:
         tune()
         sys.setswitchinterval(sys.getswitchinterval() / 100)
 
-    vars(server).update(tune=hurry, CORES_TO_SPARE=1)
-    vars(doors).update(TOLD_SECONDS=0.05, Watcher=lambda context: Watcher(context, 0.02))
+    vars(server_main).update(tune=hurry, CORES_TO_SPARE=1)
+    vars(listeners).update(TOLD_SECONDS=0.05, Watcher=lambda context: Watcher(context, 0.02))
     sys.exit(cli.main(sys.argv[1:]))
 
 

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from tests.cluster.processes import ClusterNode
 from tests.process import REGION, Key
 from tests.sigv4 import Client, Reply, Signer
-from tests.sim.history import Kind, Operation, Outcome
+from tests.sim.harness.history import Kind, Operation, Outcome
 
 SIZES = (100, 3000, 3073, 60_000, 1_500_000)
 ANSWER_SECONDS = 30.0

@@ -16,8 +16,8 @@ from tests.cluster.load import BUCKET, Values, Worker, ask, read_all
 from tests.cluster.machines import can_make_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster, is_settled, process_cluster
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
-from tests.sim.checkers import not_linearizable
-from tests.sim.history import Outcome
+from tests.sim.harness.checkers import not_linearizable
+from tests.sim.harness.history import Outcome
 
 pytestmark = [
     pytest.mark.clients,

@@ -13,7 +13,7 @@ from tests.clients.conftest import need
 from tests.cluster.home_router import FRIEND, INSIDE, OUTSIDE, homes
 from tests.cluster.machines import Machine, can_make_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster
-from tests.cluster.test_troubles import call
+from tests.cluster.test_failures import call
 
 
 def is_let_in(machine: Machine, port: int) -> bool:

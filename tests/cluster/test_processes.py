@@ -10,8 +10,8 @@ import pytest
 
 from tests.cluster.load import Values, Worker, ask, listed, read_all
 from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
-from tests.sim.checkers import not_linearizable
-from tests.sim.history import Operation, Outcome
+from tests.sim.harness.checkers import not_linearizable
+from tests.sim.harness.history import Operation, Outcome
 
 KEYS = [f"key {number}" for number in range(24)]
 WORKERS = 4

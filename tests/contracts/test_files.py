@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.ports import Files, OpenMode
-from tests.sim.files import SimFiles
+from tests.sim.harness.files import SimFiles
 
 PAGE = 4096
 

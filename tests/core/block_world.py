@@ -10,14 +10,14 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any
 
-from garage_lite.core.block.frame import content, parse_name
+from garage_lite.core.block.format import content, parse_name
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.disk.block_files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.errors import BlockMissing, NodeError
 from garage_lite.core.ids import BlockHash
 from tests.core.blocks_on_disk import named, noise
-from tests.sim.files import SimFiles
-from tests.sim.loop import SimEntropy
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimEntropy
 
 ONE = {"/one": 1}
 TWO = {"/one": 1, "/two": 3}

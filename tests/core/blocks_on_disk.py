@@ -11,17 +11,17 @@ from typing import Any, ParamSpec, TypeVar
 from blake3 import blake3
 
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.cluster.block_store import BlockStore
-from garage_lite.core.cluster.blocks import Blocks
-from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.peers import Cluster, Endpoints, NoPeers
-from garage_lite.core.cluster.tables import Tables
-from garage_lite.core.disk.block_files import BlockFiles, BlockOptions
-from garage_lite.core.disk.block_locks import BlockLeases, BlockLocks
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
 from garage_lite.core.ports import Files
 from garage_lite.core.quorum import Consistency
 

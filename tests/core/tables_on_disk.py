@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.peers import Cluster, Endpoints, NoPeers
-from garage_lite.core.cluster.tables import Tables
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import Consistency
 from garage_lite.system import SystemEntropy

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.metalog.manifest import decode_manifest
+from garage_lite.core.lsm.manifest import decode_manifest
 from tests.durability.load import Owed, Writer
 from tests.durability.small_disk import small_disk
 from tests.durability.test_kill import BUCKET, begun, connect, load_until

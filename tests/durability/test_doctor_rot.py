@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.doctor_node import METALOG, Examination, Patient, examine_node
+from garage_lite.cli.local.doctor import METALOG, Examination, Patient, examine_node
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.durability.test_kill import BUCKET, begun, connect

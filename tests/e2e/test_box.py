@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.caretaker.box import SimBox, Twin
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
+from tests.privileged.host import SimBox, Twin
 
 
 class SetUp(Appliance, ConsoleNode):

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.caretaker.box import SimBox, SimDisk, Twin
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import (
     PASSWORD,
@@ -18,6 +17,7 @@ from tests.e2e.browser import (
     opened,
     picture,
 )
+from tests.privileged.host import SimBox, SimDisk, Twin
 
 HEALTHY = {"smart_status": {"passed": True}, "temperature": {"current": 31}}
 FAILING = {"smart_status": {"passed": False}, "temperature": {"current": 58}}

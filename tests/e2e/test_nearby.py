@@ -24,7 +24,7 @@ BOX = {
 
 
 def test_a_new_box_is_taken_in(page: Page, node: ConsoleNode) -> None:
-    """The network is simulated; tests/web/console/test_pairing.py has what the node does."""
+    """The network is simulated; tests/web/console/handlers/test_pairing.py tests the node."""
     sent = []
 
     def adopt(route: Route) -> None:

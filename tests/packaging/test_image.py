@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.web.console.context import Console
-from garage_lite.web.console.guard import Guard
+from garage_lite.web.console.auth.origin_check import Guard
+from garage_lite.web.console.state.context import Console
 from image import disk, imager, settings
 from image.disk import Partition
 from image.settings import Problem, Settings, Wifi

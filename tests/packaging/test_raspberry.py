@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-import machines
+from checks import machines
 from image import initrd
 from selftest import Failure
 

@@ -10,16 +10,12 @@ from pathlib import Path
 
 import pytest
 
-import armtest
 import build
-import inventory
-import packages
-import repeattest
-import roots
-import wheels
-from architectures import ARCHITECTURES
 from armv7 import compiling
-from freezing import Frozen
+from builders import inventory, packages, roots, wheels
+from builders.architectures import ARCHITECTURES
+from builders.freezing import Frozen
+from checks import armtest, repeattest
 
 ROOT = Path(__file__).parent.parent.parent
 

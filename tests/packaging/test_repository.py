@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-import repository
+from builders import repository
 
 CONTROL = """\
 Package: garage-lite

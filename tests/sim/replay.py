@@ -9,8 +9,8 @@ import logging
 import sys
 import time
 
-from tests.sim.scenarios import EVERY_WORKLOAD
-from tests.sim.simulation import Violation, simulate
+from tests.sim.harness.simulation import Violation, simulate
+from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 
 
 def main(arguments: list[str]) -> int:

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.sim.scenarios import EVERY_WORKLOAD
-from tests.sim.simulation import Violation, simulate
+from tests.sim.harness.simulation import Violation, simulate
+from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 
 SEEDS = os.environ.get("CLUSTER_SEEDS", "")
 CHUNK = 20

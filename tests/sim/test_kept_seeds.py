@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.limits import PENDING_LEASE_MS
-from tests.sim.scenarios import EVERY_WORKLOAD
-from tests.sim.simulation import Run, simulate
-from tests.sim.workloads import look
+from tests.sim.harness.simulation import Run, simulate
+from tests.sim.workloads.general import look
+from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 PyInstaller's bootloader runs a copy of the tree.
 
 To Garage Lite it looks like the real thing: the variables, the parent that waits and hands signals
-on, the status that asks to be started again. packaging/updatetest.py takes real ones.
+on, the status that asks to be started again. packaging/checks/updatetest.py takes real ones.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ main()
 """The program as a package has it: a folder, and nobody who waits for it."""
 
 QUICK = {
-    "updates/launching.py": (
+    "updates/launcher.py": (
         ("HEALTHY_SECONDS_MAX: Final = 180.0", "HEALTHY_SECONDS_MAX: Final = 60.0"),
         ("STEADY_SECONDS: Final = 10.0", "STEADY_SECONDS: Final = 1.0"),
     )

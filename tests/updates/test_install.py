@@ -14,7 +14,7 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.updates.install import SPARE_BYTES, Place
 from garage_lite.updates.manifest import PROGRAM, Product
 from garage_lite.updates.plan import TRIES_MAX, Record, Stage, Step, decode, encode, next_step
-from tests.sim.files import SimFiles
+from tests.sim.harness.files import SimFiles
 
 PATH = "/bin/garage-lite"
 OLD, NEW = b"old" * 2000, b"new!" * 2000
@@ -49,7 +49,7 @@ def take(place: Place, data: bytes = NEW) -> None:
 
 
 def started(files: SimFiles, works: bool = True) -> str:
-    """The version that runs after a start, by the steps of updates/launching.py."""
+    """The version that runs after a start, by the steps of updates/launcher.py."""
     place = Place(files, PATH)
     version = VERSIONS[content(files)]
     record = place.record()

@@ -1,6 +1,7 @@
 """A new version of the Debian package, from the console to the system that installs it.
 
-The box is simulated, its caretaker is not; packaging/installtest.py does it on a real Debian.
+The box is simulated, the privileged service is not. packaging/checks/installtest.py does the
+same on a real Debian.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from garage_lite.caretaker.packages import Packages
-from tests.caretaker.box import INSTALLED, SimBox, Twin
+from garage_lite.privileged.upgrade import Packages
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.privileged.host import INSTALLED, SimBox, Twin
 from tests.updates.programs import FOLDER_SCRIPT, KEY, NEW, OLD, make_program, make_update
 
 CONTENT = b"a package" * 100_000

@@ -10,7 +10,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from garage_lite.core.model.keys import AccessKey
+from garage_lite.core.model.access_keys import AccessKey
 from tests.sigv4 import Signer
 from tests.web.world import REGION, Answer, S3World, request_bytes
 

@@ -24,15 +24,15 @@ from botocore.config import Config as BotoConfig
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import Flags
-from garage_lite.core.cluster.identity import load_or_create_node_key
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.model.keys import AccessKey
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.ports import File, Files, OpenMode
-from garage_lite.core.workers.rebalance import BlockRepairWorker
+from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.node import Node, World, running_node
 from garage_lite.system import SystemClock, SystemEntropy, pause
-from garage_lite.web.s3.context import S3Context, S3Settings
+from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.service import serve_s3
 from tests.core.store.world import pattern
 

@@ -20,17 +20,17 @@ from typing import Any, Self
 import boto3
 from botocore.config import Config
 
-from garage_lite.core.model.keys import AccessKey
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.store.access_keys import Keys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.store.keys import Keys
-from garage_lite.core.store.listing import Listing
-from garage_lite.core.store.writing import StoreOptions
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.system import SystemEntropy
-from garage_lite.web.app import Door
-from garage_lite.web.s3.context import S3Context, S3Settings
+from garage_lite.web.http.server import Door
+from garage_lite.web.s3.protocol.context import S3Context, S3Settings
+from garage_lite.web.s3.protocol.xml import Element, parse
 from garage_lite.web.s3.service import serve_s3
-from garage_lite.web.s3.xml import Element, parse
 from tests.core.store.world import OPTIONS, TestClock, World
 from tests.sigv4 import UNSIGNED, Signer
 

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from garage_lite.core.ids import BucketId, DataId
+from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import block_ref_row, block_refs_prefix
-from garage_lite.core.model.versions import BlockRef
 
 Row = tuple[bytes, bytes]
 

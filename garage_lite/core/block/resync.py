@@ -23,8 +23,8 @@ from typing import Final, NamedTuple
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
+from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import Table, local_row
-from garage_lite.core.model.versions import BlockRef
 
 TAG = 1
 Row = tuple[bytes, bytes]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final
 
-from garage_lite.core.block.frame import LEAVES
+from garage_lite.core.block.format import LEAVES
 from garage_lite.core.codec import decode, encode
 
 TAG = 1

@@ -14,7 +14,6 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from garage_lite.core import errors
-from garage_lite.core.cluster.peers import Cluster
 from garage_lite.core.errors import (
     CallerError,
     DiskFull,
@@ -26,8 +25,9 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.limits import LINGERING_BYTES_MAX
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Verdict, verdict
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.wire.mux import PeerFailed
 
 DEADLINE_SECONDS: Final = 10.0
 """Of every phase: after it what has not answered has failed."""

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from garage_lite.core.block.pace import TokenBucket
+from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.ports import Clock
 
 _ASK_SECONDS: Final = 1.0

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
-from garage_lite.core.disk.metadata import MetadataStore
+from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.apply import plan_changes
-from garage_lite.core.table.counts import TableCounts
+from garage_lite.core.table.metrics import TableCounts
 from garage_lite.core.table.schema import Change, View, is_everywhere
 
 Guard = Callable[[], None]

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
-from garage_lite.core.cluster.tables import Tables
+from garage_lite.core.cluster.table.coordinator import Tables
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
@@ -38,7 +38,8 @@ from garage_lite.core.model.rowkeys import (
     upload_name_of,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.store.bucket_rows import (
+from garage_lite.core.store.catalog.bucket_deletion import Told, close
+from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
     bucket_update,
     global_aliases_of,
@@ -55,12 +56,11 @@ from garage_lite.core.store.bucket_rows import (
     without_alias,
     without_local_alias,
 )
-from garage_lite.core.store.closing import Told, close
-from garage_lite.core.store.edits import write_edit
-from garage_lite.core.store.k2v_index import any_counted
-from garage_lite.core.store.listing import Listing
-from garage_lite.core.store.names import check_bucket_name
-from garage_lite.core.store.versions import counted
+from garage_lite.core.store.catalog.names import check_bucket_name
+from garage_lite.core.store.catalog.transactions import write_edit
+from garage_lite.core.store.k2v.index import any_counted
+from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.commit import counted
 from garage_lite.core.table.schema import Update, View
 
 Setting = Literal["website", "cors", "lifecycle", "quotas", "tags", "policy", "acl"]

@@ -11,6 +11,9 @@ changes ride in the record of the row that causes them, so a crash can't part th
 - a block whose last live reference went is queued for the resync worker, after the delay;
 - the bucket's counters follow every change of what they count;
 - a row that only says "removed" is queued to be forgotten.
+
+What a change of a K2V item brings along: its partition key is counted, a deletion is forgotten
+after a while. Pure.
 """
 
 from __future__ import annotations
@@ -21,18 +24,45 @@ from dataclasses import replace
 from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters, counted_on
+from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, below_floor, survivors
-from garage_lite.core.model.rowkeys import CascadeKind, Stamp, Table, stamp_of
+from garage_lite.core.model.rowkeys import (
+    CascadeKind,
+    Stamp,
+    Table,
+    k2v_counter_row,
+    k2v_prefix_of,
+    stamp_of,
+)
 from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
-from garage_lite.core.model.versions import BlockRef, Pending, PendingState
-from garage_lite.core.table.deciding import met_by_ballot
+from garage_lite.core.table.apply_fast import plan_plainly
+from garage_lite.core.table.cas import met_by_ballot
 from garage_lite.core.table.fences import fence_against
-from garage_lite.core.table.history import History
-from garage_lite.core.table.k2v import k2v_item_changed
-from garage_lite.core.table.plain import plan_plainly
-from garage_lite.core.table.plan import Plan
 from garage_lite.core.table.schema import Change, Removal, Update, View, is_local, merge_rows
+from garage_lite.core.table.version_history import History
+from garage_lite.core.table.write_batch import Plan
+
+
+def k2v_item_changed(plan: Plan, key: bytes, old: bytes | None, new: bytes | None) -> None:
+    """Enter in the plan what follows from an item's row having become `new` (None: gone).
+
+    A deleted item stays until every replica holds it so, on a node alone as long: who has read it
+    before writes after the deletion, not beside it."""
+    before, after = _counts(old), _counts(new)
+    if before != after:
+        row = k2v_counter_row(k2v_prefix_of(key))
+        stored = plan.get(row)
+        counted = Counts() if stored is None else Counts.decode(stored)
+        total = counted.plus(after.minus(before))
+        plan.rows[row] = total.encode() if any(total) else None
+    if new is not None and Item.decode(new).deleted:
+        plan.forget_later(key)
+
+
+def _counts(row: bytes | None) -> Counts:
+    return Counts() if row is None else counts_of(Item.decode(row))
 
 
 def plan_changes(

@@ -16,10 +16,18 @@ from garage_lite.core.block.resync import ResyncEntry
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.model.block_lists import (
+    BlockRef,
+    Pending,
+    PendingState,
+    decode_page,
+    decode_part_list,
+)
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
-from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.model.objects import Kind, Newer, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     STAMP_BYTES,
@@ -37,16 +45,8 @@ from garage_lite.core.model.rowkeys import (
     stamp_of,
 )
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.tokens import AdminToken
 from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import (
-    BlockRef,
-    Pending,
-    PendingState,
-    decode_page,
-    decode_part_list,
-)
-from garage_lite.core.table.counts import NAMES
+from garage_lite.core.table.metrics import NAMES
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
 _ALIASES_MAX: Final = 10_000

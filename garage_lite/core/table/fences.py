@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from garage_lite.core.errors import Fenced, GivenUp
 from garage_lite.core.ids import BucketId, DataId
+from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import Kind, ObjectVersion, is_without_blocks
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -21,8 +22,7 @@ from garage_lite.core.model.rowkeys import (
     upload_row,
 )
 from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import Pending, PendingState
-from garage_lite.core.table.checks import is_undecided
+from garage_lite.core.table.preconditions import is_undecided
 from garage_lite.core.table.schema import Change, Update, View
 
 Get = Callable[[bytes], bytes | None]

@@ -13,15 +13,15 @@ from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.errors import InvariantBroken
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.model.block_lists import BlockRef, Pending
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState
 from garage_lite.core.model.k2v import Item
-from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, stamp_of
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.tokens import AdminToken
 from garage_lite.core.model.uploads import Part, Upload
-from garage_lite.core.model.versions import BlockRef, Pending
 
 
 class Update(NamedTuple):

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, local_row, stamp_of
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.model.versions import BlockRef, Pending, PendingState
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED, Update
 
 DEAD_MS: Final = 10 * 86_400_000

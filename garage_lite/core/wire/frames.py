@@ -30,7 +30,7 @@ from nacl._sodium import ffi
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer
-from garage_lite.core.wire.boxes import SALSA, TAG_BYTES, Cipher, Nonces, ciphers
+from garage_lite.core.wire.cipher import SALSA, TAG_BYTES, Cipher, Nonces, ciphers
 
 BODY_BYTES_MAX: Final = 65_535
 HEADER_BYTES: Final = 34

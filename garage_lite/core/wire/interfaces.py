@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.wire.address import Address, TcpAddress
-from garage_lite.core.wire.peering import ADDRESSES_MAX
+from garage_lite.core.wire.peer_book import ADDRESSES_MAX
 
 WILDCARDS: Final = ("::", "0.0.0.0")
 _GLOBAL_SCOPE: Final = "00"

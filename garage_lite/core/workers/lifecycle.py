@@ -4,28 +4,78 @@ Each bucket is the work of the first node that holds its rows. A run begins with
 where it was after a restart, and takes its time. It deletes by clocks, so it trusts them little:
 the median of the nodes' clocks counts, and after a leap of the time, or when far more days than a
 few have passed since the last run, nothing expires for a day.
+
+The time as far as it may be trusted with deletions: silent for a while after it has leapt.
+
+A clock that jumps a year ahead makes every object look old. Whether the time before or after a
+leap is the right one can't be told here; so nothing is judged by it until it has gone on evenly
+for as long as somebody may need to notice.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 import msgpack
 
-from garage_lite.core.block.pace import Pace
-from garage_lite.core.disk.block_directories import SmallState
+from garage_lite.core.block.pacing import Pace
+from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.rowkeys import Table, in_bucket
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.workers.expiring import BucketWalk, Store
-from garage_lite.core.workers.runner import BUSY, IDLE, Progress, State, Step
-from garage_lite.core.workers.steady_clock import SteadyClock
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.workers.lifecycle_scan import BucketWalk, Store
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, State, Step
+
+log = logging.getLogger("garage_lite.core.workers.steady_clock")
+
+LEAP_US: Final = 3_600_000_000
+"""More than daylight saving, skews of peers that come and go, and corrections by NTP make up."""
+
+
+class SteadyClock:
+    def __init__(
+        self,
+        wall_us: Callable[[], int | None],
+        monotonic_us: Callable[[], int],
+        hold_us: int,
+    ) -> None:
+        """`wall_us`: None while it is known to be wrong. `hold_us`: the silence after a leap."""
+        self.wall_us = wall_us
+        self._monotonic_us = monotonic_us
+        self._hold_us = hold_us
+        self._seen: tuple[int, int] | None = None
+        self._silent_until_us = 0
+
+    @property
+    def is_silent(self) -> bool:
+        return self._monotonic_us() < self._silent_until_us
+
+    def now_us(self) -> int | None:
+        """The wall clock, microseconds; None while it can't be trusted. To be asked often: a leap
+        between two calls is seen, one before the first is not."""
+        wall, monotonic = self.wall_us(), self._monotonic_us()
+        if wall is None:
+            self._seen = None
+            return None
+        if self._seen is not None:
+            leap_us = (wall - self._seen[0]) - (monotonic - self._seen[1])
+            if leap_us > LEAP_US:
+                self.hold(f"the clock has leapt ahead by {leap_us // 1_000_000} seconds")
+        self._seen = wall, monotonic
+        return None if self.is_silent else wall
+
+    def hold(self, reason: str) -> None:
+        """Be silent for a while."""
+        log.warning("Nothing expires for now: %s", reason)
+        self._silent_until_us = self._monotonic_us() + self._hold_us
+
 
 POLL_SECONDS: Final = 60.0
 TRANQUILITY: Final = 2

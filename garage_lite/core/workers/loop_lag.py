@@ -8,7 +8,7 @@ from collections import deque
 from typing import Final
 
 from garage_lite.core.metrics import Histogram
-from garage_lite.core.workers.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
 
 LOOK_SECONDS: Final = 1.0
 _KEPT: Final = 60

@@ -10,9 +10,9 @@ import asyncio
 from datetime import UTC, datetime
 from typing import Final
 
-from garage_lite.core.disk.metadata import MetadataStore
+from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.workers.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
 
 KEPT: Final = 2
 NAMED_BY_TIME: Final = "????-??-??T*Z"

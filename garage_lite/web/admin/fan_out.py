@@ -12,11 +12,11 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
-from garage_lite.core.cluster.rpc import JSON_API
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
-from garage_lite.web.admin.context import AdminContext
-from garage_lite.web.admin.errors import AdminError, Malformed, as_admin_error, bad_request
+from garage_lite.core.net.rpc.session import JSON_API
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
 MESSAGE_CHARS_MAX: Final = 1000
 """Of what another node says is wrong."""

@@ -14,7 +14,7 @@ from html import escape
 from pathlib import Path
 from typing import Final
 
-from garage_lite.web.markdown import title_of, to_html
+from garage_lite.web.admin.markdown import title_of, to_html
 
 DIRECTORY: Final = Path(__file__).parent.parent / "manual"
 PATH: Final = "/manual/"

@@ -12,15 +12,15 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from garage_lite.core.cluster.permits import Permits
+from garage_lite.core.cluster.block.flow_control import Permits
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, Requests
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.budget import Budget
-from garage_lite.core.table.counts import NAMES
-from garage_lite.web.admin.cluster import health
-from garage_lite.web.admin.context import AdminContext
-from garage_lite.web.admin.exposition import Exposition, Sample
+from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.table.metrics import NAMES
+from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.prometheus import Exposition, Sample
+from garage_lite.web.admin.protocol.context import AdminContext
 
 _DOORS: Final = {
     "api_s3": "API calls to the various S3 API endpoints",

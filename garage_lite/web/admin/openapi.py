@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite import __version__
 from garage_lite.web.admin.operations import OPERATIONS, Operation
-from garage_lite.web.admin.schema_text import Schema, member, object_schema, type_schema
-from garage_lite.web.admin.schemas import OBJECTS, OTHERS
+from garage_lite.web.admin.schemas.all import OBJECTS, OTHERS
+from garage_lite.web.admin.schemas.notation import Schema, member, object_schema, type_schema
 
 PATHS: Final = ("/v2/openapi.json", "/garage-admin-v2.json")
 """Where a node serves it; the second is the name of Garage's file."""

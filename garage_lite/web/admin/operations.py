@@ -17,7 +17,8 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
-from garage_lite.web.admin import (
+from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
+from garage_lite.web.admin.handlers import (
     access_keys,
     blocks,
     buckets,
@@ -30,11 +31,11 @@ from garage_lite.web.admin import (
     tokens,
     workers,
 )
-from garage_lite.web.admin.context import AdminContext
-from garage_lite.web.admin.errors import AdminError, as_admin_error
-from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
-from garage_lite.web.admin.fields import Fields
-from garage_lite.web.watch import alerts, events, reachability, recovery, router_port
+from garage_lite.web.admin.health import alerts, events, network, recovery_kits
+from garage_lite.web.admin.health import network as health_network
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
+from garage_lite.web.admin.protocol.fields import Fields
 
 log = logging.getLogger(__name__)
 
@@ -106,10 +107,10 @@ OPERATIONS: Final[dict[str, Operation]] = {
     "GetAlertSettings": Operation(alerts.get_alert_settings),
     "UpdateAlertSettings": _post(alerts.update_alert_settings),
     "SendTestAlert": _post(alerts.send_test_alert, body=BodyForm.NONE),
-    "CheckReachability": _post(reachability.check_reachability, body=BodyForm.NONE),
-    "SetRouterPort": _post(router_port.set_router_port),
-    "CreateRecoveryKit": _post(recovery.create_kit, body=BodyForm.NONE),
-    "ListRecoveryKits": Operation(recovery.get_kits),
+    "CheckReachability": _post(network.check_reachability, body=BodyForm.NONE),
+    "SetRouterPort": _post(health_network.set_router_port),
+    "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),
+    "ListRecoveryKits": Operation(recovery_kits.get_kits),
     "GetClusterLayout": Operation(layout.get_layout),
     "GetClusterLayoutHistory": Operation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),

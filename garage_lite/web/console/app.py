@@ -26,10 +26,21 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
-from garage_lite.web.admin.endpoint import TRUSTED
-from garage_lite.web.admin.errors import AdminError, WrongMethod, as_admin_error
-from garage_lite.web.console import adopted, box, endpoints, home, login, pairing, traffic, updating
-from garage_lite.web.console.context import (
+from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
+from garage_lite.web.admin.service import TRUSTED
+from garage_lite.web.console.auth.origin_check import Asked, Refusal
+from garage_lite.web.console.handlers import (
+    endpoints,
+    home,
+    host,
+    login,
+    pairing,
+    pairing_server,
+    traffic,
+    update,
+)
+from garage_lite.web.console.objects import browse, download, share, uploads
+from garage_lite.web.console.state.context import (
     HEADERS,
     MARK,
     SESSION_COOKIE,
@@ -39,16 +50,14 @@ from garage_lite.web.console.context import (
     Who,
     as_json,
 )
-from garage_lite.web.console.guard import Asked, Refusal
-from garage_lite.web.console.objects import browse, content, share, uploads
-from garage_lite.web.console.page import error_page, see_other
-from garage_lite.web.console.setup import bucket, claim, cluster, connect, place, storage
-from garage_lite.web.console.static_files import served
+from garage_lite.web.console.state.page import error_page, see_other
+from garage_lite.web.console.state.static_files import served
+from garage_lite.web.console.wizard import bucket, claim, cluster, connect, location, storage
 
 log = logging.getLogger(__name__)
 
-_SETUP: Final = (claim, storage, cluster, place, bucket, connect)
-_OBJECTS: Final = (browse, content, share, uploads)
+_SETUP: Final = (claim, storage, cluster, location, bucket, connect)
+_OBJECTS: Final = (browse, download, share, uploads)
 MODULES: Final = (
     home,
     login,
@@ -57,9 +66,9 @@ MODULES: Final = (
     traffic,
     endpoints,
     pairing,
-    adopted,
-    updating,
-    box,
+    pairing_server,
+    update,
+    host,
 )
 """Each has its ROUTES."""
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.core.model.k2v import Item, decode_token
-from garage_lite.core.model.k2v_marker import marker_from
-from garage_lite.core.store.k2v import Insert, Kind
-from garage_lite.core.store.k2v_ranges import Page, Range, Room
+from garage_lite.core.model.k2v import Item, decode_token, marker_from
+from garage_lite.core.store.k2v.ranges import Page, Range, Room
+from garage_lite.core.store.k2v.service import Insert, Kind
+from garage_lite.web.http.response import Reply
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import bad_request
 from garage_lite.web.k2v.fields import (
@@ -22,8 +22,7 @@ from garage_lite.web.k2v.fields import (
     sent_list,
 )
 from garage_lite.web.k2v.items import timeout
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request
 
 
 async def insert_batch(context: K2vContext, request: S3Request) -> Reply:

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.store.k2v import K2v
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.k2v.service import K2v
 
 
 @dataclass(frozen=True, slots=True)

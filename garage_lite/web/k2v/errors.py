@@ -6,7 +6,7 @@ import json
 from typing import Final
 
 from garage_lite.core.errors import InvalidToken
-from garage_lite.web.s3.errors import as_s3_error
+from garage_lite.web.s3.protocol.errors import as_s3_error
 
 _CODES: Final = {
     "InvalidArgument": "InvalidRequest",

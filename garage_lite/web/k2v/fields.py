@@ -10,10 +10,10 @@ from typing import Any, Final
 
 from garage_lite.core.limits import K2V_JSON_BYTES_MAX
 from garage_lite.core.model.k2v import Item, encode_token
-from garage_lite.core.store.k2v_ranges import Range
+from garage_lite.core.store.k2v.ranges import Range
+from garage_lite.web.http.response import Reply
 from garage_lite.web.k2v.errors import bad_request
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request
 
 TOKEN_HEADER: Final = "X-Garage-Causality-Token"
 NUMBER_MAX: Final = 2**64 - 1

@@ -8,12 +8,12 @@ from typing import Final
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.limits import K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.k2v import Context, Item, decode_token, encode_token
-from garage_lite.core.store.k2v import Insert
+from garage_lite.core.store.k2v.service import Insert
+from garage_lite.web.http.response import Reply
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, bad_request
 from garage_lite.web.k2v.fields import TOKEN_HEADER, json_reply, query_number, values_json
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request
 
 TIMEOUT_SECONDS: Final = 300
 TIMEOUT_SECONDS_MAX: Final = 600

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from garage_lite.web.http.response import Reply
 from garage_lite.web.k2v import batches, items
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import bad_request
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.operations import Right
-from garage_lite.web.s3.request import S3Request
+from garage_lite.web.s3.protocol.operations import Right
+from garage_lite.web.s3.protocol.request import S3Request
 
 Handler = Callable[[K2vContext, S3Request], Awaitable[Reply]]
 

@@ -12,20 +12,20 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, KeyExpired, Unavailable
 from garage_lite.core.metrics import Labels, Requests
 from garage_lite.core.model.cors import HeaderList, allowed, of_answer, requested
-from garage_lite.web.app import Door, open_door
-from garage_lite.web.exchange import Exchange
+from garage_lite.web.http.middleware import SERVER, UNKNOWN
+from garage_lite.web.http.request import Exchange
+from garage_lite.web.http.response import Reply
+from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.tls import Certificate
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, as_k2v_error, bad_request, error_json
 from garage_lite.web.k2v.operations import Operation, find_operation
-from garage_lite.web.middleware import SERVER, UNKNOWN
-from garage_lite.web.reply import Reply
+from garage_lite.web.s3.auth.permissions import check_right
+from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import body_of, verify_signature
-from garage_lite.web.s3.errors import S3Error
-from garage_lite.web.s3.headers import http_date
-from garage_lite.web.s3.request import S3Request
-from garage_lite.web.s3.rights import check_right
-from garage_lite.web.s3.signature import Verifier
-from garage_lite.web.tls import Certificate
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import http_date
+from garage_lite.web.s3.protocol.request import S3Request
 
 SERVICE: Final = "k2v"
 

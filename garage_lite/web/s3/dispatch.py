@@ -10,9 +10,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
-from garage_lite.web.body import RequestBody, Stream
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3 import (
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.auth.permissions import check_owner, check_right
+from garage_lite.web.s3.auth.post_signature import verify_form
+from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
+from garage_lite.web.s3.auth.sigv4 import Verified, Verifier
+from garage_lite.web.s3.body.aws_chunked import Decoder, Form, Seed
+from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, announcement
+from garage_lite.web.s3.body.stream import RequestBody, Stream
+from garage_lite.web.s3.handlers import (
     buckets,
     copy,
     cors,
@@ -20,23 +26,17 @@ from garage_lite.web.s3 import (
     lifecycle,
     listing,
     multipart,
-    never_set,
     policy,
     post,
     put,
     tagging,
+    unconfigured,
     website,
 )
-from garage_lite.web.s3.aws_chunked import Decoder, Form, Seed
-from garage_lite.web.s3.context import S3Context
-from garage_lite.web.s3.errors import S3Error
-from garage_lite.web.s3.integrity import CHECKSUM_HEADERS, announcement
-from garage_lite.web.s3.operations import BUILT, NEVER_SET, Right, Scope, find_operation
-from garage_lite.web.s3.post_signature import verify_form
-from garage_lite.web.s3.presigned_v2 import is_presigned_v2, verify_presigned_v2
-from garage_lite.web.s3.request import S3Request
-from garage_lite.web.s3.rights import check_owner, check_right
-from garage_lite.web.s3.signature import Verified, Verifier
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.operations import BUILT, NEVER_SET, Right, Scope, find_operation
+from garage_lite.web.s3.protocol.request import S3Request
 
 Handler = Callable[[S3Context, S3Request], Awaitable[Reply]]
 
@@ -89,7 +89,7 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PutObjectTagging": tagging.put_object_tagging,
     "UploadPart": multipart.upload_part,
     "UploadPartCopy": copy.upload_part_copy,
-    **{name: never_set.handler(name) for name in NEVER_SET},
+    **{name: unconfigured.handler(name) for name in NEVER_SET},
 }
 if HANDLERS.keys() != BUILT:
     raise AssertionError("the operations that are built are those with a handler")

@@ -6,20 +6,20 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.metrics import Labels, Requests
-from garage_lite.web.app import Door, open_door
-from garage_lite.web.exchange import Exchange
-from garage_lite.web.middleware import SERVER, UNKNOWN
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.context import S3Context
-from garage_lite.web.s3.cors import answer_headers
+from garage_lite.web.http.middleware import SERVER, UNKNOWN
+from garage_lite.web.http.request import Exchange
+from garage_lite.web.http.response import Reply
+from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.tls import Certificate
+from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import answer
-from garage_lite.web.s3.errors import S3Error, as_s3_error, error_xml
-from garage_lite.web.s3.headers import http_date
-from garage_lite.web.s3.long_answers import worked_out
-from garage_lite.web.s3.operations import find_operation
-from garage_lite.web.s3.request import S3Request
-from garage_lite.web.s3.signature import Verifier
-from garage_lite.web.tls import Certificate
+from garage_lite.web.s3.handlers.cors import answer_headers
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_xml
+from garage_lite.web.s3.protocol.headers import http_date
+from garage_lite.web.s3.protocol.operations import find_operation
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import worked_out
 
 
 async def serve_s3(

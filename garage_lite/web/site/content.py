@@ -9,20 +9,15 @@ from typing import Final
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.media_types import is_packable, media_type
 from garage_lite.core.model.objects import MOVED, ObjectVersion
-from garage_lite.core.store.conditions import Outcome
-from garage_lite.core.store.encryption import check_key
-from garage_lite.core.store.objects import Objects
-from garage_lite.web.content import fill
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.errors import S3Error
-from garage_lite.web.s3.headers import (
-    NAMES,
-    http_date,
-    read_condition,
-    wanted_range,
-)
+from garage_lite.core.store.objects.requests import Outcome
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.sse_c import check_key
+from garage_lite.web.http.response import Reply
+from garage_lite.web.media_types import is_packable, media_type
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import NAMES, http_date, read_condition, wanted_range
+from garage_lite.web.s3.protocol.responses import fill
 from garage_lite.web.site.encodings import Coding, accepted
 
 _OF_COPY: Final = frozenset(["ETag", "Last-Modified", "Cache-Control", "Expires", "Vary"])

@@ -19,18 +19,18 @@ from garage_lite.core.model import cors
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.website import Asked, Move, Show, Step, find_rule, follow, steps
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.store.objects import Objects
-from garage_lite.web.app import Door, open_door
-from garage_lite.web.exchange import Exchange
-from garage_lite.web.middleware import SERVER
-from garage_lite.web.reply import Reply
-from garage_lite.web.s3.errors import S3Error, as_s3_error
-from garage_lite.web.s3.headers import http_date
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.web.http.middleware import SERVER
+from garage_lite.web.http.request import Exchange
+from garage_lite.web.http.response import Reply
+from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.tls import Certificate
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.site.content import Shown, has_object, show
+from garage_lite.web.site.error_page import error_headers, error_page
 from garage_lite.web.site.host import bucket_name, read_target
-from garage_lite.web.site.page import error_headers, error_page
-from garage_lite.web.tls import Certificate
 
 log: Final = logging.getLogger(__name__)
 METHODS: Final = ("GET", "HEAD", "OPTIONS")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from garage_lite.core.block.nearness import (
+from garage_lite.core.block.replica_choice import (
     AVOID_US,
     PATIENCE_US_MAX,
     PATIENCE_US_MIN,

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.block.frame import LEAVES
-from garage_lite.core.block.pace import REST_US_MAX, STEPS_REMEMBERED, Pace
+from garage_lite.core.block.format import LEAVES
+from garage_lite.core.block.pacing import REST_US_MAX, STEPS_REMEMBERED, Pace
 from garage_lite.core.block.scrub import (
     DAY_US,
     NEXT,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.block.stride import Cost, Stride
+from garage_lite.core.block.pacing import Cost, Stride
 
 TRIP_US = 200_000
 PICTURE = Cost(10_000, TRIP_US)

@@ -7,13 +7,13 @@ from typing import Any
 
 import msgpack
 
-from garage_lite.core.cluster.peers import Endpoints, NotConnected
-from garage_lite.core.cluster.rpc import CALL_SECONDS, Reply, Request
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
+from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
+from garage_lite.core.net.rpc.session import CALL_SECONDS, Reply, Request
 from garage_lite.core.ports import Buffer
-from garage_lite.core.wire.messages import WINDOW_BYTES, PeerFailed
-from garage_lite.core.wire.outbox import NORMAL
+from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
+from garage_lite.core.wire.send_queue import NORMAL
 
 
 class Neighbourhood:

@@ -18,12 +18,10 @@ from typing import Any, Final, Self
 
 import msgpack
 
-from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.peers import Cluster, Endpoints, NotConnected
-from garage_lite.core.cluster.row_service import READ, Question
-from garage_lite.core.cluster.rpc import CALL_SECONDS, CallTimedOut, Reply, Request
-from garage_lite.core.cluster.tables import Tables
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.service import READ, Question
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, DamagedRow, GarageLiteError
 from garage_lite.core.ids import NodeId
@@ -31,13 +29,15 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters, Role
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NotConnected
+from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, Reply, Request
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
-from garage_lite.core.wire.messages import WINDOW_BYTES, PeerFailed
-from garage_lite.core.wire.outbox import NORMAL
-from tests.sim.files import SimFiles
-from tests.sim.loop import SimClock, SimEntropy, SimLoop
+from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
+from garage_lite.core.wire.send_queue import NORMAL
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimClock, SimEntropy, SimLoop
 
 _PAGED: Final = (Question.RANGE, Question.FOLD)
 _LOG_BYTES: Final = 4 << 20

@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     Stamp,
@@ -15,9 +16,8 @@ from garage_lite.core.model.rowkeys import (
     object_row,
     stamp_of,
 )
-from garage_lite.core.model.versions import BlockRef
 from garage_lite.core.table.schema import Update
-from tests.sim.loop import run
+from tests.sim.harness.loop import run
 
 BUCKET = BucketId(b"\x42" * 32)
 KEY = b"photo.jpg"

@@ -7,20 +7,20 @@ import contextlib
 from collections.abc import Callable
 from typing import Any, Self
 
-from garage_lite.core.cluster.layout_exchange import LayoutExchange
-from garage_lite.core.cluster.node_state import NodeState
-from garage_lite.core.cluster.recovering import Recovering
-from garage_lite.core.cluster.table_sync import TableSync
+from garage_lite.core.cluster.layout.gossip import LayoutExchange
+from garage_lite.core.cluster.sync.anti_entropy import TableSync
+from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.layout.roles import Parameters, Role
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.digest import TABLES
+from garage_lite.core.sync.digest import TABLES
 from garage_lite.core.table.schema import Update
-from garage_lite.core.workers.runner import State
-from garage_lite.core.workers.sync import SyncWorker
-from garage_lite.core.workers.tombstones import TombstoneWorker
+from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
 from tests.core.cluster.replicas import Member, Replicas, node_id
 
 SHARED = [table for tables in TABLES.values() for table in tables] + [Table.INLINE]

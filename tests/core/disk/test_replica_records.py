@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from typing import Any
 from unittest.mock import patch
 
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
@@ -20,10 +21,9 @@ from garage_lite.core.model.rowkeys import (
     object_row,
     pending_row,
 )
-from garage_lite.core.model.versions import BlockRef, Pending, PendingState
 from garage_lite.core.table.schema import Update
-from tests.sim.files import SimFiles
-from tests.sim.loop import SimClock, SimEntropy, run
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimClock, SimEntropy, run
 
 BUCKET = BucketId(b"\x42" * 32)
 PREFIX = object_prefix(BUCKET, b"photo")

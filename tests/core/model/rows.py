@@ -14,10 +14,22 @@ from hypothesis import strategies as st
 
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.model.block_lists import (
+    BlockEntry,
+    BlockRef,
+    PartEntry,
+    Pending,
+    PendingState,
+    decode_page,
+    decode_part_list,
+    encode_page,
+    encode_part_list,
+)
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState, Closing
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Item, Writes, Written
-from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.model.objects import (
     Checksum,
     ChecksumType,
@@ -29,19 +41,7 @@ from garage_lite.core.model.objects import (
 )
 from garage_lite.core.model.rowkeys import Stamp
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.tokens import AdminToken
 from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
-from garage_lite.core.model.versions import (
-    BlockEntry,
-    BlockRef,
-    PartEntry,
-    Pending,
-    PendingState,
-    decode_page,
-    decode_part_list,
-    encode_page,
-    encode_part_list,
-)
 
 Decoder = Callable[[bytes], Any]
 

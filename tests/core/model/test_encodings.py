@@ -11,11 +11,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import StorageFailed
+from garage_lite.core.model.block_lists import BlockEntry, decode_page, encode_page
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import stamp_from_text
-from garage_lite.core.model.versions import BlockEntry, decode_page, encode_page
 from tests.core.model.rows import BUCKET, ENCODED, STAMP, buckets, counters, versions
 
 TYPES = sorted(ENCODED)

@@ -7,8 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.model.k2v import Item
-from garage_lite.core.model.k2v_marker import Marker, marker_from
+from garage_lite.core.model.k2v import Item, Marker, marker_from
 from tests.core.model.rows import k2v_items
 
 named = st.dictionaries(st.binary(max_size=3), k2v_items, max_size=4)

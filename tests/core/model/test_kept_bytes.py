@@ -12,14 +12,25 @@ from typing import Any, Final
 
 import pytest
 
-from garage_lite.core.ballot import Acceptor, Ballot, Proposal
 from garage_lite.core.block.resync import ResyncEntry
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.model.block_lists import (
+    BlockEntry,
+    BlockRef,
+    PartEntry,
+    Pending,
+    PendingState,
+    decode_page,
+    decode_part_list,
+    encode_page,
+    encode_part_list,
+)
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, Writes, Written
-from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.model.objects import (
     Checksum,
     ChecksumType,
@@ -31,19 +42,8 @@ from garage_lite.core.model.objects import (
 )
 from garage_lite.core.model.rowkeys import Stamp
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.tokens import AdminToken
 from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
-from garage_lite.core.model.versions import (
-    BlockEntry,
-    BlockRef,
-    PartEntry,
-    Pending,
-    PendingState,
-    decode_page,
-    decode_part_list,
-    encode_page,
-    encode_part_list,
-)
+from garage_lite.core.paxos import Acceptor, Ballot, Proposal
 
 STAMP: Final = Stamp(1_700_000_000_000_000, 2, VersionId(b"v" * 16))
 BUCKET: Final = BucketId(b"b" * 32)

@@ -13,13 +13,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.crdt import Lww, LwwMap
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.keys import AccessKey
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.tags import Tag, document, made_with, of_registers
-from garage_lite.core.model.tokens import AdminToken
 from garage_lite.core.model.uploads import NEXT, Part, Upload, UploadState
-from garage_lite.core.model.versions import BlockRef, Pending, PendingState
 from tests.core.model.rows import BUCKET, MERGED, STAMP
 
 TYPES = sorted(MERGED)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.disk.metadata import MetadataStore
+from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
@@ -26,7 +26,7 @@ from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.core.model.objects import Floor, Kind
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.buckets import LocalAlias
-from tests.core.store.office import Office, office
+from tests.core.store.catalog_fixture import Office, office
 
 __all__ = ["office"]
 

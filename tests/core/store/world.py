@@ -17,15 +17,16 @@ from typing import Self
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.resync import entry_key
-from garage_lite.core.cluster.node_state import NodeState
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.crdt import Lww
-from garage_lite.core.disk.block_files import BlockFiles, BlockOptions
-from garage_lite.core.disk.block_locks import BlockLeases
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataOptions, MetadataStore
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.locks import BlockLeases
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import BadDigest
 from garage_lite.core.ids import BlockHash, BucketId, NodeId
+from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum, ObjectVersion
@@ -36,18 +37,16 @@ from garage_lite.core.model.rowkeys import (
     everywhere_row,
     local_row,
 )
-from garage_lite.core.model.versions import BlockRef
-from garage_lite.core.store.body import PutRequest
-from garage_lite.core.store.budget import Budget
-from garage_lite.core.store.conditions import WriteCondition
-from garage_lite.core.store.copies import Copies
-from garage_lite.core.store.encryption import CustomerKey
-from garage_lite.core.store.objects import Objects
-from garage_lite.core.store.uploads import Uploads
-from garage_lite.core.store.writing import Storage, StoreOptions
+from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.table.schema import Update
-from garage_lite.core.workers.cascade import CascadeWorker
-from garage_lite.core.workers.runner import State
+from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.system import SystemEntropy
 from tests.core.blocks_on_disk import lone_blocks
 from tests.core.tables_on_disk import lone_tables

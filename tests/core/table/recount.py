@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion, survivors
 from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, in_bucket, stamp_of
 from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import Pending, PendingState
 
 
 def recount(bucket: BucketId, rows: Mapping[bytes, bytes]) -> Counters:

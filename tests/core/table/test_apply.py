@@ -11,13 +11,13 @@ from garage_lite.core.block.resync import due_of
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
 from garage_lite.core.model.rowkeys import CascadeKind, Stamp, Table, stamp_of
 from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import BlockRef, Pending, PendingState
-from garage_lite.core.table.plan import TOMBSTONE_DELAY_MS
 from garage_lite.core.table.schema import Change, Removal, Update
+from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from tests.core.table.views import DictView
 
 BUCKET = BucketId(bytes(range(32)))

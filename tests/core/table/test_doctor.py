@@ -12,6 +12,15 @@ from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.block_lists import (
+    BlockEntry,
+    BlockRef,
+    PartEntry,
+    Pending,
+    PendingState,
+    encode_page,
+    encode_part_list,
+)
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item
@@ -35,15 +44,6 @@ from garage_lite.core.model.rowkeys import (
     upload_row,
 )
 from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import (
-    BlockEntry,
-    BlockRef,
-    PartEntry,
-    Pending,
-    PendingState,
-    encode_page,
-    encode_part_list,
-)
 from garage_lite.core.table.doctor import Checked, Place, check_rows
 
 BUCKET = BucketId(b"B" * 32)

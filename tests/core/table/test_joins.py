@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId
 from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import PendingState
 from garage_lite.core.model.objects import Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import STAMP_BYTES, Stamp, Table, stamp_of
-from garage_lite.core.model.versions import PendingState
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import (
     EMPTY_IS_REMOVED,

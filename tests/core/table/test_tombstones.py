@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.core.ids import BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     Stamp,
@@ -13,7 +14,6 @@ from garage_lite.core.model.rowkeys import (
     page_row,
     pending_row,
 )
-from garage_lite.core.model.versions import Pending, PendingState
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.tombstones import (
     RETRY_US,

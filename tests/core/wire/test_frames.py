@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.bindings import crypto_aead_aes256gcm_encrypt, crypto_secretbox
 
-from garage_lite.core.wire.boxes import AES, SALSA, Cipher, ciphers
+from garage_lite.core.wire.cipher import AES, SALSA, Cipher, ciphers
 from garage_lite.core.wire.frames import (
     BODY_BYTES_MAX,
     HEADER_BYTES,

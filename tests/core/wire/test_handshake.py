@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.cluster.identity import NodeKey, key_from_seed
+from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.wire.frames import FrameReceiver, FrameSender
 from garage_lite.core.wire.handshake import (
     EXPECTED_BYTES,

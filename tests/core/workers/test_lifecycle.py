@@ -11,16 +11,15 @@ from typing import Any, cast
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.cluster.node_state import NodeState
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar, LifecycleRule, completed
-from garage_lite.core.store.expiry import expire_current, remove_noncurrent
-from garage_lite.core.store.objects import Objects
-from garage_lite.core.workers import expiring
-from garage_lite.core.workers.expiring import Store
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.workers import lifecycle_scan
 from garage_lite.core.workers.lifecycle import LifecycleWorker
-from garage_lite.core.workers.runner import State
+from garage_lite.core.workers.lifecycle_scan import Store, expire_current, remove_noncurrent
+from garage_lite.core.workers.runtime.runner import State
 from tests.web.world import S3World
 
 DAY_S = DAY_MS // 1000
@@ -196,7 +195,7 @@ async def test_what_was_overwritten_since_it_was_judged_stays(
         await w.fill("k")
         return await really(*arguments)
 
-    monkeypatch.setattr(expiring, "expire_current", late)
+    monkeypatch.setattr(lifecycle_scan, "expire_current", late)
     await w.later(2)
     assert await w.listed() == ["k"]
     assert lines(w.worker)[0] == "Objects expired: 1"
@@ -234,7 +233,7 @@ async def test_what_lost_its_tags_since_it_was_judged_stays(
     period = {"noncurrent_days": 1} if noncurrent else {"days": 1}
     await w.rules(rule(tags=[["go", "1"]], **period))
     name = "remove_noncurrent" if noncurrent else "expire_current"
-    really = getattr(expiring, name)
+    really = getattr(lifecycle_scan, name)
     connection = asyncio.Lock()
 
     async def late(*arguments: Any) -> Any:
@@ -242,7 +241,7 @@ async def test_what_lost_its_tags_since_it_was_judged_stays(
             await w.call("DELETE", "/bucket/k", f"tagging={version}")
         return await really(*arguments)
 
-    monkeypatch.setattr(expiring, name, late)
+    monkeypatch.setattr(lifecycle_scan, name, late)
     await w.later(2)
     assert await w.all_versions() == (["go", "k", "k"] if noncurrent else ["k"])
     assert lines(w.worker)[0] == "Objects expired: 1"
@@ -261,7 +260,7 @@ async def test_a_noncurrent_version_that_became_current_stays(
         await w.call("DELETE", "/bucket/k", f"versionId={newest}")
         return await really(*arguments)
 
-    monkeypatch.setattr(expiring, "remove_noncurrent", late)
+    monkeypatch.setattr(lifecycle_scan, "remove_noncurrent", late)
     await w.later(2)
     assert (await w.call("GET", "/bucket/k")).body == b"x"
 
@@ -271,7 +270,7 @@ async def test_many_versions_are_judged_in_steps(
 ) -> None:
     """Steps end amid the versions of a key; an error in between makes nothing current that was
     not."""
-    monkeypatch.setattr(expiring, "STEP_ROWS", 1)
+    monkeypatch.setattr(lifecycle_scan, "STEP_ROWS", 1)
     await w.switch(Versioning.ENABLED)
     await w.fill(*["a", "k", "z"] * 30)
     await w.rules(rule(noncurrent_days=1, newer_noncurrent=20), rule(prefix="z", days=1))
@@ -285,7 +284,7 @@ async def test_many_versions_are_judged_in_steps(
             raise QuorumNotReached
         return await really(*arguments)
 
-    monkeypatch.setattr(expiring, "remove_noncurrent", failing)
+    monkeypatch.setattr(lifecycle_scan, "remove_noncurrent", failing)
     w.days = 2
     w.worker._clock._seen = None
     for _ in range(1000):
@@ -302,7 +301,7 @@ async def test_many_versions_are_judged_in_steps(
 
 async def test_a_run_goes_on_after_a_restart(w: Expiring, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("garage_lite.core.workers.lifecycle.CHECKPOINT_US", 0)
-    monkeypatch.setattr(expiring, "STEP_ROWS", 1)
+    monkeypatch.setattr(lifecycle_scan, "STEP_ROWS", 1)
     for number in range(3):
         await w.call("PUT", f"/bucket{number}")
         bucket = w.names.resolve(f"bucket{number}")

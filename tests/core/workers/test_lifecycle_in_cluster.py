@@ -14,14 +14,14 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import Calendar, completed
 from garage_lite.core.model.rowkeys import Table, in_bucket, object_prefix
-from garage_lite.core.store.body import PutRequest
-from garage_lite.core.workers.expiring import Store
+from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.lifecycle import LifecycleWorker
-from garage_lite.core.workers.runner import State
+from garage_lite.core.workers.lifecycle_scan import Store
+from garage_lite.core.workers.runtime.runner import State
 from garage_lite.node import Node
-from tests.core.cluster.block_cluster import BlockCluster, block_cluster
+from tests.core.cluster.block.block_cluster import BlockCluster, block_cluster
 from tests.core.store.world import Bytes
-from tests.sim.loop import run
+from tests.sim.harness.loop import run
 
 DAY_S = 60
 NAME = "bucket"

@@ -10,34 +10,39 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.crdt import Lww, LwwMap
-from garage_lite.core.disk.block_locks import BlockLeases
+from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.buckets import Alias, Bucket, Permission
-from garage_lite.core.model.keys import AccessKey
-from garage_lite.core.model.objects import Kind
-from garage_lite.core.model.rowkeys import Stamp, Table, everywhere_row
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.model.versions import (
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.block_lists import (
     BlockRef,
     PartEntry,
     Pending,
     PendingState,
     encode_part_list,
 )
-from garage_lite.core.store.alias_faults import alias_faults
+from garage_lite.core.model.buckets import Alias, Bucket, Permission
+from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.rowkeys import Stamp, Table, everywhere_row
+from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.store.catalog.alias_check import alias_faults
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.workers import repair, repair_rows
-from garage_lite.core.workers.cascade import CascadeWorker
-from garage_lite.core.workers.repair import SETTLE_US, Repair, RepairWorker
-from garage_lite.core.workers.repair_aliases import AliasRepair
-from garage_lite.core.workers.repair_blocks import BlockCountRepair, ClearResyncQueue
-from garage_lite.core.workers.repair_rows import BlockRefRepair, UploadRepair, VersionRepair
-from garage_lite.core.workers.runner import State
+from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
+from garage_lite.core.workers.runtime import repair
+from garage_lite.core.workers.runtime.repair import SETTLE_US, Repair, RepairWorker
+from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.table import repair as table_repair
+from garage_lite.core.workers.table.cascade import CascadeWorker
+from garage_lite.core.workers.table.repair import (
+    AliasRepair,
+    BlockRefRepair,
+    UploadRepair,
+    VersionRepair,
+)
 from tests.core.blocks_on_disk import named, noise
 from tests.core.tables_on_disk import TablesOnDisk
-from tests.core.workers.block_node import Node
-from tests.core.workers.test_cascade import (
+from tests.core.workers.block.block_node import Node
+from tests.core.workers.table.test_cascade import (
     BUCKET,
     NODE,
     block,
@@ -46,7 +51,7 @@ from tests.core.workers.test_cascade import (
     object_row,
     to_the_end,
 )
-from tests.sim.loop import run
+from tests.sim.harness.loop import run
 
 OTHER = BucketId(b"\xee" * 32)
 
@@ -157,7 +162,7 @@ async def test_nothing_is_judged_before_it_has_settled(world: TablesOnDisk) -> N
 async def test_many_ids_are_walked_in_slices(
     world: TablesOnDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(repair_rows, "SLICE_IDS", 3)
+    monkeypatch.setattr(table_repair, "SLICE_IDS", 3)
     monkeypatch.setattr(repair, "SUSPECTS_MAX", 2)
     for number in range(10):
         await write(world, *data_rows(data(number), [block(number)]))
@@ -210,7 +215,7 @@ async def test_references_that_no_page_names_are_deleted(world: TablesOnDisk) ->
 async def test_references_are_looked_at_in_batches(
     world: TablesOnDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(repair_rows, "BATCH_REFS", 4)
+    monkeypatch.setattr(table_repair, "BATCH_REFS", 4)
     await write(world, *data_rows(data(1), [block(number) for number in range(9)]))
     await write(world, reference(50, 1))
     wanted = BlockRefRepair(world.tables)

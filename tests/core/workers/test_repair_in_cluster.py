@@ -6,17 +6,23 @@ import asyncio
 from collections.abc import Sequence
 
 from garage_lite.core.ids import VersionId
+from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
 from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row
-from garage_lite.core.model.versions import BlockRef
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.workers.repair import RepairWorker, reads_meet_writes
-from garage_lite.core.workers.repair_rows import BlockRefRepair, VersionRepair
-from garage_lite.core.workers.runner import State, WorkerStatus
+from garage_lite.core.workers.runtime.repair import RepairWorker, reads_meet_writes
+from garage_lite.core.workers.runtime.runner import State, WorkerStatus
+from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
 from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
-from tests.core.cluster.block_cluster import BUCKET, BlockCluster, block_cluster, data_id, rows_of
-from tests.sim.loop import run
+from tests.core.cluster.block.block_cluster import (
+    BUCKET,
+    BlockCluster,
+    block_cluster,
+    data_id,
+    rows_of,
+)
+from tests.sim.harness.loop import run
 
 BLOCK = named(noise(1, 100))
 ROWS = rows_of(BLOCK, 100, 1)

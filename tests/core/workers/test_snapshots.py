@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.disk.files import LocalFiles
-from garage_lite.core.disk.metadata import MetadataStore
-from garage_lite.core.disk.metadata_options import MetadataOptions
-from garage_lite.core.disk.metadata_snapshot import restore_snapshot
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.options import MetadataOptions
+from garage_lite.core.disk.lsm.snapshot import restore_snapshot
+from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.workers.runner import IDLE
+from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.core.workers.snapshots import (
     KEPT,
     NAMED_BY_TIME,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from garage_lite.core.workers.steady_clock import LEAP_US, SteadyClock
+from garage_lite.core.workers.lifecycle import LEAP_US, SteadyClock
 
 HOUR_US = 3_600_000_000
 HOLD_US = 24 * HOUR_US

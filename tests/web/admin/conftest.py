@@ -11,33 +11,33 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.cluster.cluster_layout import ClusterLayout
-from garage_lite.core.cluster.node_state import NodeState
-from garage_lite.core.cluster.peers import Cluster, Endpoints, NoPeers
-from garage_lite.core.disk.block_files import BlockFiles, BlockOptions
-from garage_lite.core.disk.block_locks import BlockLeases
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
+from garage_lite.core.disk.block.locks import BlockLeases
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.admin_tokens import Tokens
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.budget import Budget
-from garage_lite.core.store.directory import Directory
-from garage_lite.core.store.keys import Keys
-from garage_lite.core.store.objects import Objects
-from garage_lite.core.store.slow_hash import SlowHash
-from garage_lite.core.store.tokens import Tokens
-from garage_lite.core.store.uploads import Uploads
-from garage_lite.core.store.writing import Storage
-from garage_lite.core.workers.background import Background
+from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.workers.registry import Background
 from garage_lite.system import SystemEntropy
-from garage_lite.web.admin.access import Access
-from garage_lite.web.admin.context import AdminContext, NodeFacts, Space
-from garage_lite.web.admin.errors import AdminError
 from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.context import AdminContext, NodeFacts, Space
+from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.blocks_on_disk import lone_blocks
 from tests.core.layout.build import GB, node
-from tests.core.lone_sync import lone_sync
+from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk
 
 HERE = node(1)

@@ -16,9 +16,9 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from garage_lite.web.admin import app, endpoint
-from garage_lite.web.admin.access import Access
-from garage_lite.web.admin.app import HttpPort, serve_admin
+from garage_lite.web.admin import service as admin_service
+from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.service import HttpPort, serve_admin
 from tests.core.layout.build import GB
 from tests.web.admin.conftest import HERE, TOKEN, Lone
 
@@ -184,7 +184,7 @@ async def test_a_body_that_is_too_long_is_not_read_to_its_end(port: Port) -> Non
         f"POST /v2/CreateKey HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {TOKEN}\r\n"
         "Content-Length: 9000000000\r\n\r\n"
     ).encode()
-    answer = await port.raw(head + b" " * (endpoint.BODY_BYTES_MAX + 1))
+    answer = await port.raw(head + b" " * (admin_service.BODY_BYTES_MAX + 1))
     assert answer.startswith(b"HTTP/1.1 400 ") and b"longer than" in answer
 
 
@@ -196,7 +196,7 @@ async def test_a_refused_request_does_not_wait_for_its_body(port: Port) -> None:
 
 
 async def test_a_silent_connection_is_let_go(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(app, "HEADER_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(admin_service, "HEADER_SECONDS_MAX", 0.05)
     async with asyncio.timeout(5):
         assert await port.raw(b"GET / HTTP/1.1\r\nX: ") == b""
 
@@ -204,7 +204,7 @@ async def test_a_silent_connection_is_let_go(port: Port, monkeypatch: pytest.Mon
 async def test_a_body_that_never_ends_is_let_go(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(endpoint, "BODY_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(admin_service, "BODY_SECONDS_MAX", 0.05)
     head = f"POST /v2/CreateKey HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {TOKEN}\r\n"
     async with asyncio.timeout(5):
         answer = await port.raw(head.encode() + b"Content-Length: 10\r\n\r\n{")
@@ -226,8 +226,8 @@ async def test_what_is_no_http_is_refused_and_fills_no_log(
 async def test_too_many_connections_are_turned_away(
     lone: Lone, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(app, "CONNECTIONS_MAX", 0)
-    full = await app.serve_admin(lone.context, "127.0.0.1:0")
+    monkeypatch.setattr(admin_service, "CONNECTIONS_MAX", 0)
+    full = await admin_service.serve_admin(lone.context, "127.0.0.1:0")
     reader, writer = await asyncio.open_connection("127.0.0.1", full.port)
     async with asyncio.timeout(5):
         assert await reader.read() == b""
@@ -343,7 +343,7 @@ async def test_a_stop_lets_requests_end_and_takes_no_more(lone: Lone) -> None:
 async def test_a_socket_in_the_file_system(lone: Lone, tmp_path: Any) -> None:
     path = tmp_path / "admin.sock"
     server = await serve_admin(lone.context, str(path))
-    assert path.stat().st_mode & 0o777 == app.UNIX_SOCKET_MODE
+    assert path.stat().st_mode & 0o777 == admin_service.UNIX_SOCKET_MODE
     connector = aiohttp.UnixConnector(str(path))
     async with (
         aiohttp.ClientSession(connector=connector) as client,

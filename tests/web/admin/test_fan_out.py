@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from garage_lite.cli import maintenance, run
-from garage_lite.core.cluster.peers import Cluster, Endpoints
-from garage_lite.core.cluster.rpc import JSON_API, Request, operations_handler
+from garage_lite.cli.remote import maintenance
+from garage_lite.cli.shell import run
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.session import JSON_API, Request, operations_handler
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.operations import bound_operations, call
 from tests.core.cluster.direct_peers import Neighbourhood

@@ -14,10 +14,10 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from prometheus_client.parser import text_string_to_metric_families
 
-from garage_lite.core.cluster.rpc import CallTimedOut, LinkLost
 from garage_lite.core.metrics import Requests
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.wire.messages import PeerFailed
+from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.metrics import Measured, metrics_text
 from tests.core.layout.build import node
 from tests.process import REGION, NodeProcess, free_ports

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from blake3 import blake3
 
-from garage_lite.web.admin.errors import AdminError
 from garage_lite.web.admin.openapi import DESCRIBED, PATHS, document
 from garage_lite.web.admin.operations import OPERATIONS, BodyForm
+from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.layout.build import GB
 from tests.web.admin.conftest import HERE, Lone
+from tests.web.admin.handlers.test_objects import put
 from tests.web.admin.schema_check import Checker
 from tests.web.admin.test_app import Port, port
-from tests.web.admin.test_object_inspection import put
 
 __all__ = ["port"]
 

@@ -25,11 +25,11 @@ from yarl import URL
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import Flags
-from garage_lite.core.cluster.identity import load_or_create_node_key
-from garage_lite.core.disk.files import LocalFiles
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
-from garage_lite.core.model.keys import AccessKey
+from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import Node, World, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.k2v.context import K2vContext

@@ -7,13 +7,13 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.errors import CallerError
-from garage_lite.core.store.deletions import DeleteKey
-from garage_lite.core.store.listing_pages import ListEntry
-from garage_lite.web.admin.errors import bad_request
-from garage_lite.web.console.context import Route, Visit, as_json
-from garage_lite.web.console.objects.asked import about_objects, asked_bucket, key_from
-from garage_lite.web.s3.errors import as_s3_error
-from garage_lite.web.s3.listing import decode_token, encode_token, etag_text
+from garage_lite.core.store.listing.pages import ListEntry
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.request import about_objects, asked_bucket, key_from
+from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.s3.handlers.listing import decode_token, encode_token, etag_text
+from garage_lite.web.s3.protocol.errors import as_s3_error
 
 PAGE_KEYS: Final = 200
 DELETE_KEYS_MAX: Final = 1000

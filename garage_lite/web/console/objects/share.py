@@ -9,13 +9,13 @@ from urllib.parse import quote, quote_from_bytes, urlencode
 from aiohttp import web
 
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
+from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.core.model.keys import AccessKey
-from garage_lite.web.admin.errors import bad_request
-from garage_lite.web.console.context import Route, Visit, as_json
-from garage_lite.web.console.endpoints import s3_endpoint
-from garage_lite.web.console.objects.asked import about_objects, asked_bucket, asked_key
-from garage_lite.web.s3.signature import (
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.handlers.endpoints import s3_endpoint
+from garage_lite.web.console.objects.request import about_objects, asked_bucket, asked_key
+from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.s3.auth.sigv4 import (
     ALGORITHM,
     UNSIGNED_PAYLOAD,
     SigningKeys,

@@ -14,20 +14,15 @@ from aiohttp import web
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
-from garage_lite.core.model.media_types import media_type
-from garage_lite.core.store.body import PutRequest
-from garage_lite.core.store.completion import CompleteRequest, PartClaim
-from garage_lite.core.store.uploads import CreateRequest, PartRequest, upload_id_from
-from garage_lite.web.admin.errors import bad_request
-from garage_lite.web.body import RequestBody
-from garage_lite.web.console.context import Route, Visit, as_json
-from garage_lite.web.console.objects.asked import (
-    about_objects,
-    asked_bucket,
-    asked_key,
-    key_from,
-)
-from garage_lite.web.s3.integrity import Announcement
+from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
+from garage_lite.core.store.multipart.service import CreateRequest, PartRequest, upload_id_from
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.request import about_objects, asked_bucket, asked_key, key_from
+from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.media_types import media_type
+from garage_lite.web.s3.body.integrity import Announcement
+from garage_lite.web.s3.body.stream import RequestBody
 
 INITIATOR: Final = "console"
 """Stands where uploads by S3 have the id of an access key."""

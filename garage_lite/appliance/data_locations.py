@@ -1,0 +1,141 @@
+"""Where on this machine a node's data could go, and whether a folder is fit for them.
+
+Only what an ordinary user may: nothing is mounted, formatted or taken over.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from garage_lite.core.disk.fs.atomic import make_durably
+from garage_lite.core.disk.fs.mounts import Mount, is_removable, model, mounts
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.limits import GIB, MIB
+from garage_lite.core.net.rpc.identity import PUBLIC_NAME, read_node_id
+from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
+from garage_lite.web.console.state.machine import Place
+
+FREE_BYTES_MIN: Final = 2 * GIB
+"""With less there is no point in starting."""
+FOLDER: Final = "garage-lite"
+METADATA: Final = "meta"
+DATA: Final = "data"
+_TRIAL_NAME: Final = "garage-lite-trial"
+_TRIAL_BYTES: Final = 4 * MIB
+_TRIALS: Final = 16
+_TRIAL_US: Final = 3_000_000
+"""A slow disk has shown by then that it is one."""
+_UNFIT: Final = frozenset({"vfat", "exfat"})
+"""They know neither links nor owners, and lose names in a power cut."""
+_SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
+
+
+def suggested(files: Files, own_directory: str) -> list[Place]:
+    """The best first: disks of their own before the system's, then by free space."""
+    places = []
+    for mount in mounts(files):
+        if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only:
+            continue
+        root = mount.path == "/"
+        path = f"{own_directory}/storage" if root else f"{mount.path}/{FOLDER}"
+        places.append(_described(files, path, mount))
+    if not places:
+        places = [described(files, f"{own_directory}/storage")]
+    order = {"disk": 0, "usb": 1, "system": 2, "sd": 3}
+    return sorted(places, key=lambda each: (bool(each.trouble), order[each.kind], -each.free_bytes))
+
+
+def described(files: Files, path: str) -> Place:
+    """A folder, as far as it can be told without writing."""
+    holding = [m for m in mounts(files) if _is_below(path, m.path)]
+    mount = max(holding, key=lambda m: len(m.path), default=Mount("/", "", "", False))
+    return _described(files, path, mount)
+
+
+def tried(files: Files, path: str, entropy: Entropy, clock: Clock) -> Place:
+    """A folder in which a file was written, read back and removed; it is made if need be. Tells
+    how fast that was."""
+    place = described(files, path)
+    if place.trouble:
+        return place
+    trial = f"{path}/{_TRIAL_NAME}"
+    content = entropy.token(_TRIAL_BYTES)
+    try:
+        make_durably(files, path)
+        if files.exists(trial):
+            files.remove(trial)
+        file = files.open(trial, OpenMode.CREATE)
+        try:
+            speed = _written(file, content, clock)
+            same = file.read_at(0, _TRIAL_BYTES) == content
+        finally:
+            file.close()
+            files.remove(trial)
+    except PermissionError:
+        return _with_trouble(place, "permission")
+    except OSError:
+        return _with_trouble(place, "readonly")
+    return replace(place, speed=speed) if same else _with_trouble(place, "broken")
+
+
+def _written(file: File, content: bytes, clock: Clock) -> int:
+    """Bytes a second that reach the disk, of up to 64 MiB. Raises OSError."""
+    begun = clock.monotonic_us()
+    for number in range(_TRIALS):
+        file.write_at(number * len(content), [content])
+        file.sync()
+        taken = clock.monotonic_us() - begun
+        if taken > _TRIAL_US:
+            break
+    return (number + 1) * len(content) * 1_000_000 // max(1, taken)
+
+
+def _described(files: Files, path: str, mount: Mount) -> Place:
+    here = path
+    while not files.exists(here) and here not in ("", "/"):
+        here = here.rpartition("/")[0] or "/"
+    kind = "disk"
+    if mount.device.startswith("mmcblk"):
+        kind = "sd"
+    elif mount.path == "/":
+        kind = "system"
+    elif is_removable(files, mount.device):
+        kind = "usb"
+    trouble, holds, free, total = "", "", 0, 0
+    try:
+        free, total = files.free_bytes(here), files.total_bytes(here)
+        holds = _owner(files, path)
+        if not holds and files.exists(path) and _strangers(files.names(path)):
+            trouble = "occupied"
+    except (OSError, DataDirError):
+        trouble = "permission"
+    if mount.file_system in _UNFIT:
+        trouble = "filesystem"
+    elif mount.read_only:
+        trouble = "readonly"
+    elif not trouble and not holds and free < FREE_BYTES_MIN:
+        trouble = "small"
+    name = model(files, mount.device)
+    return Place(path, free, total, kind, name, mount.file_system, holds, trouble, mount.device)
+
+
+def _owner(files: Files, path: str) -> str:
+    """The id of the node whose data are there."""
+    if not files.exists(f"{path}/{METADATA}/{PUBLIC_NAME}"):
+        return ""
+    node = read_node_id(files, f"{path}/{METADATA}")
+    return "" if node is None else node.hex()
+
+
+def _strangers(names: list[str]) -> bool:
+    """Whether there is what no node made: its files shall not be mixed with others'."""
+    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", "lost+found/", _TRIAL_NAME})
+
+
+def _is_below(path: str, directory: str) -> bool:
+    return directory == "/" or path == directory or path.startswith(f"{directory}/")
+
+
+def _with_trouble(place: Place, trouble: str) -> Place:
+    return replace(place, trouble=trouble)

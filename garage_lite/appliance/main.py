@@ -1,0 +1,365 @@
+"""A box that nobody has configured: the console first, and the node as soon as it is told where.
+
+    <directory>/console.json, setup-code    the console's (web/console/account.py)
+    <directory>/setup.json                  how far the wizard is
+    <directory>/garage.toml                 written by the wizard; from then on the node runs on it
+
+The console's ports are open from the first second to the last and never change. A node that does
+not start, or whose disk is missing, is told there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import socket
+import sys
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from garage_lite.appliance.data_locations import DATA, METADATA, suggested, tried
+from garage_lite.appliance.join import join_cluster
+from garage_lite.appliance.mdns import found_nearby
+from garage_lite.appliance.restore import restore_node
+from garage_lite.appliance.setup_notice import announced
+from garage_lite.config import Config, load
+from garage_lite.config.joined import joined_path
+from garage_lite.config.secret_files import RPC_SECRET_BYTES, Flags, write_secret
+from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.errors import (
+    CannotListen,
+    ConfigError,
+    DataDirError,
+    GarageLiteError,
+    Unavailable,
+)
+from garage_lite.core.layout.roles import Role
+from garage_lite.core.limits import KIB
+from garage_lite.core.net.rpc.identity import SECRET_NAME
+from garage_lite.core.ports import Files
+from garage_lite.core.wire.address import parse_address
+from garage_lite.core.wire.pairing.invitation import Invitation, decode
+from garage_lite.node import Node
+from garage_lite.privileged.client import Caretaker
+from garage_lite.privileged.protocol import SOCKET
+from garage_lite.server.main import advised, serving, stop_signal, tune
+from garage_lite.system import SystemClock, SystemEntropy, started_by
+from garage_lite.systemd import Supervisor
+from garage_lite.updates.program import tell_launcher
+from garage_lite.web.console.auth.origin_check import Guard
+from garage_lite.web.console.auth.setup_code import normal
+from garage_lite.web.console.listener import Entrance
+from garage_lite.web.console.state.context import Console
+from garage_lite.web.console.state.machine import Place, Plan
+from garage_lite.web.console.state.wizard_state import Event, Progress, State
+
+log = logging.getLogger("garage_lite.appliance")
+
+CONFIG_NAME: Final = "garage.toml"
+CONFIG_BYTES_MAX: Final = 64 * KIB
+CARD_SETTINGS: Final = "garage-lite.toml"
+CARD_CODE: Final = "garage-lite-setup.txt"
+JOIN_SECONDS_MAX: Final = 60.0
+"""For the cluster's layout to reach a node that has just joined."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """How an appliance is started."""
+
+    directory: str
+    console: Sequence[str] = ("[::]:3903", "[::]:80")
+    """The first must be had; others are left out where something else has them."""
+    s3: str = "[::]:3900"
+    rpc: str = "[::]:3901"
+    web: str = "[::]:3902"
+    code_files: Sequence[str] = ()
+    """Where the setup code is written for people to find, until the box is claimed."""
+    caretaker: str = SOCKET
+    """Where the superuser's part takes requests, if it is installed."""
+    card: str | None = None
+    """The memory card's first partition, which any computer reads: whoever flashed it may have
+    put CARD_SETTINGS there, and finds the setup code there in CARD_CODE."""
+
+
+def run_appliance(options: Options) -> int:
+    """Run until SIGTERM or SIGINT; the exit status. What is wrong is told on stderr."""
+    tune()
+    try:
+        return asyncio.run(_run(options))
+    except GarageLiteError as error:
+        sys.stderr.write(f"Error: {error.message}\n")
+        return 1
+
+
+async def _run(options: Options) -> int:
+    stopping = stop_signal()
+    supervisor = started_by()
+    files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    with locked(options.directory):
+        guard = Guard([socket.gethostname()])
+        console = Console(files, options.directory, clock, entropy, guard)
+        console.progress = Progress(files, options.directory)
+        console.caretaker = Caretaker(options.caretaker)
+        console.offer.withdraw()  # an update that runs now, or was never started
+        if console.account.is_claimed and console.progress.state is State.UNCLAIMED:
+            await console.progress.take(Event.CLAIMED)
+        console.account.setup_code(_code_on(files, options.card))
+        code_files = [
+            *options.code_files,
+            *([f"{options.card}/{CARD_CODE}"] if options.card else []),
+        ]
+        async with contextlib.AsyncExitStack() as stop:
+            entrance = Entrance(console)
+            await _open(stop, entrance, options.console)
+            await stop.enter_async_context(entrance.all_opened(supervisor.handed_over))
+            box = Box(options, entrance, supervisor)
+            console.machine = box
+            stop.push_async_callback(box.stop)
+            await stop.enter_async_context(
+                found_nearby(console, socket.gethostname(), entrance.ports.items())
+            )
+            await stop.enter_async_context(
+                announced(console, files, code_files, list(entrance.ports.values()))
+            )
+            await stop.enter_async_context(supervisor.watching(box.is_alive))
+            supervisor.ready()
+            await box.resume()
+            tell_launcher(box.failure)
+            await stopping.wait()
+            log.info("Stopping")
+            supervisor.stopping()
+    log.info("Stopped")
+    return stopping.status
+
+
+def _code_on(files: Files, card: str | None) -> str | None:
+    """The `setup_code` that somebody chose while flashing the card, if any."""
+    if card is None:
+        return None
+    path = f"{card}/{CARD_SETTINGS}"
+    try:
+        text = read_whole(files, path, CONFIG_BYTES_MAX) or b""
+        code = normal(str(tomllib.loads(text.decode()).get("setup_code", "")))
+    except (OSError, ValueError) as error:
+        log.warning("%s can't be read: %s", path, error)
+        return None
+    if text and not code:
+        log.warning("%s has no setup_code of 8 letters and digits, such as 7KQ2-9MXV", path)
+    return code or None
+
+
+async def _open(
+    stop: contextlib.AsyncExitStack, entrance: Entrance, addresses: Sequence[str]
+) -> None:
+    """Raises ConfigError; CannotListen for the first address alone."""
+    for number, text in enumerate(addresses):
+        try:
+            address = str(parse_address(text))
+            await stop.enter_async_context(entrance.opened(address))
+        except ValueError as error:
+            raise ConfigError(f"{text}: {error}") from error
+        except CannotListen as error:
+            if not number:
+                raise
+            log.warning("The console has one address less: %s", error.message)
+
+
+class Box:
+    """The `Machine` that the wizard sets up: this one."""
+
+    def __init__(self, options: Options, entrance: Entrance, supervisor: Supervisor) -> None:
+        self.failure = ""
+        self.hostname = socket.gethostname()
+        self._options, self._entrance, self._supervisor = options, entrance, supervisor
+        self._files, self._entropy = LocalFiles(), SystemEntropy()
+        self._config_path = f"{options.directory}/{CONFIG_NAME}"
+        self._running: contextlib.AsyncExitStack | None = None
+        self._node: Node | None = None
+        self._changing = asyncio.Lock()
+
+    @property
+    def s3_port(self) -> int:
+        return int(self._options.s3.rpartition(":")[2])
+
+    async def is_alive(self) -> None:
+        """Comes back unless the node hangs; a box without one is alive."""
+        if self._node is not None:
+            await self._node.metadata.is_alive()
+
+    async def places(self) -> list[Place]:
+        return await asyncio.to_thread(suggested, self._files, self._options.directory)
+
+    async def look(self, path: str) -> Place:
+        return await asyncio.to_thread(tried, self._files, path, self._entropy, SystemClock())
+
+    async def resume(self) -> None:
+        """Run the node that was set up before, if there is one. One that fails is told by
+        `failure`, and may be tried again."""
+        if self._running is not None or not self._files.exists(self._config_path):
+            return
+        async with self._changing:
+            try:
+                await asyncio.to_thread(self._check_disk)
+                await self._start(load(self._config_path, Flags()))
+            except (GarageLiteError, OSError) as error:
+                self.failure = advised(error) if isinstance(error, GarageLiteError) else str(error)
+                log.error("The node does not start: %s", self.failure)
+            else:
+                self.failure = ""
+
+    def _check_disk(self) -> None:
+        """An empty folder where the metadata were is a disk that is not there, no new node."""
+        text = read_whole(self._files, self._config_path, CONFIG_BYTES_MAX) or b""
+        try:
+            directory = tomllib.loads(text.decode()).get("metadata_dir", "")
+        except ValueError:
+            return  # `load` says what is wrong with it
+        if not self._files.exists(f"{directory}/{SECRET_NAME}"):
+            raise DataDirError(
+                f"{directory} is empty: its disk is not connected or not mounted."
+                " Connect it, then try again"
+            )
+
+    async def give_up(self) -> None:
+        async with self._changing:
+            if self._running is None and self._files.exists(self._config_path):
+                self._files.rename(self._config_path, f"{self._config_path}.old")
+                await asyncio.to_thread(self._files.sync_directory, self._options.directory)
+            self.failure = ""
+
+    async def begin(self, plan: Plan) -> None:
+        async with self._changing:
+            if self._running is not None:
+                return
+            config = await self._configure(plan)
+            node = await self._start(config)
+            try:
+                await _give_role(node, plan)
+                replace_whole(
+                    self._files,
+                    self._options.directory,
+                    CONFIG_NAME,
+                    garage_toml(plan, self._options, self._is_joined(plan)).encode(),
+                )
+            except BaseException:
+                await self.stop()
+                raise
+
+    async def _configure(self, plan: Plan) -> Config:
+        """The configuration, complete but not yet in its place. Raises GarageLiteError."""
+        metadata_dir = f"{plan.path}/{METADATA}"
+        draft = f"{self._config_path}.draft"
+        try:
+            make_durably(self._files, metadata_dir)
+            text = garage_toml(plan, self._options, self._is_joined(plan))
+            await asyncio.to_thread(
+                replace_whole,
+                self._files,
+                self._options.directory,
+                f"{CONFIG_NAME}.draft",
+                text.encode(),
+            )
+        except OSError as error:
+            raise DataDirError(f"can't write to {plan.path}: {error.strerror}") from error
+        secret_file = f"{metadata_dir}/rpc_secret"
+        if plan.join or plan.kit is not None:
+            with locked(metadata_dir):
+                config = load(draft, Flags())
+                # There is one already where an earlier attempt got so far.
+                if config.rpc_secret is None and plan.kit is not None:
+                    await asyncio.to_thread(restore_node, config, plan.kit, self._files)
+                elif plan.join:
+                    await self._join(config, decode(plan.join))
+        elif not self._is_joined(plan) and not self._files.exists(secret_file):
+            write_secret(secret_file, self._entropy.token(RPC_SECRET_BYTES).hex())
+        return load(draft, Flags())
+
+    async def _join(self, config: Config, invitation: Invitation) -> None:
+        """Raises GarageLiteError, also where another cluster's data are: its node would go on."""
+        if invitation.inviter in {peer.node for peer in config.bootstrap_peers}:
+            return
+        if self._files.exists(f"{config.metadata_dir}/metalog"):
+            raise DataDirError(
+                f"{config.metadata_dir} holds the data of a node of another cluster. Take that disk"
+                " out, or set this box up in its own console."
+            )
+        await join_cluster(config, invitation, self._files, self._entropy)
+
+    def _is_joined(self, plan: Plan) -> bool:
+        """Whether the secret is that of a cluster that was there before: also where the node's
+        data are on the disk already, and only the box's settings are new."""
+        if plan.holds and self._files.exists(joined_path(f"{plan.path}/{METADATA}")):
+            return True
+        return bool(plan.join) or plan.kit is not None
+
+    async def _start(self, config: Config) -> Node:
+        """Raises GarageLiteError, OSError."""
+        stop = contextlib.AsyncExitStack()
+        try:
+            stop.enter_context(locked(config.metadata_dir))
+            node = await stop.enter_async_context(serving(config, self._entrance, self._supervisor))
+        except BaseException:
+            await stop.aclose()
+            raise
+        self._running, self._node = stop, node
+        return node
+
+    async def stop(self) -> None:
+        running, self._running, self._node = self._running, None, None
+        if running is not None:
+            await running.aclose()
+
+
+async def _give_role(node: Node, plan: Plan) -> None:
+    """Let the node store, unless it has a role already. Raises GarageLiteError."""
+    if plan.join or (plan.kit is not None and plan.kit.peers):
+        await _layout_known(node)
+    if node.key.node in node.layout.history.current.roles:
+        return
+    role = Role(plan.zone, plan.capacity, plan.tags)
+    await node.layout.stage({node.key.node: role}, None)
+    await node.layout.apply(node.layout.history.current.number + 1)
+
+
+async def _layout_known(node: Node) -> None:
+    """Until the cluster's layout is here. Raises Unavailable."""
+    if node.layout.history.current.number:
+        return
+    known = asyncio.Event()
+    node.layout.on_change(known.set)
+    try:
+        async with asyncio.timeout(JOIN_SECONDS_MAX):
+            while not node.layout.history.current.number:
+                await known.wait()
+                known.clear()
+    except TimeoutError as error:
+        raise Unavailable("The cluster's nodes can't be reached yet; try again.") from error
+
+
+def garage_toml(plan: Plan, options: Options, is_joined: bool) -> str:
+    """What a person would have written. Paths become TOML's basic strings, as JSON writes them."""
+    metadata_dir, data_dir = f"{plan.path}/{METADATA}", f"{plan.path}/{DATA}"
+    cluster = "" if is_joined else _own_cluster(f"{metadata_dir}/rpc_secret")
+    console = "".join(f"\n[console]\nbind_addr = {json.dumps(a)}\n" for a in options.console[1:2])
+    return (
+        "# Written by the setup wizard. You may change it; it is read when the node starts.\n"
+        f"metadata_dir = {json.dumps(metadata_dir)}\ndata_dir = {json.dumps(data_dir)}\n"
+        f'replication_factor = "auto"\n'
+        f"rpc_bind_addr = {json.dumps(options.rpc)}\n{cluster}"
+        f'\n[s3_api]\ns3_region = "garage"\napi_bind_addr = {json.dumps(options.s3)}\n'
+        f"\n[s3_web]\nbind_addr = {json.dumps(options.web)}\n"
+        f"\n[admin]\napi_bind_addr = {json.dumps(options.console[0])}\n{console}"
+    )
+
+
+def _own_cluster(secret_file: str) -> str:
+    """Of a cluster that begins here. Who comes later is invited, which admits it everywhere and
+    tells it this mode: so the secret alone, which a removed box still has, opens nothing."""
+    return f'rpc_secret_file = {json.dumps(secret_file)}\nrpc_admission = "explicit"\n'

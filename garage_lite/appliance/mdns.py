@@ -1,0 +1,102 @@
+"""Lets others on the network find this node, and finds them: its console, and the mesh.
+
+A router that was replaced gives all nodes behind it other addresses at once. Those of the cluster
+then find each other by what they say on their network; it proves nothing, their handshake does.
+Not where the console answers on this machine alone: then there is nothing to find.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import Final
+
+from garage_lite import __version__
+from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.ids import NodeId
+from garage_lite.core.net.lan.mdns import Surroundings
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.wire.address import Peer, TcpAddress
+from garage_lite.core.wire.discovery.mdns import Neighbour, Offer
+from garage_lite.web.console.state.context import Console
+
+log = logging.getLogger("garage_lite.surroundings")
+
+SEEK_SECONDS: Final = 10.0
+"""Between looks for nodes that are lost."""
+HOST_NAME: Final = "garage"
+_HERE_ALONE: Final = ("127.", "[::1]", "localhost", "/")
+
+
+@contextlib.asynccontextmanager
+async def found_nearby(
+    console: Console, machine: str, ports: Iterable[tuple[str, int]]
+) -> AsyncIterator[None]:
+    """`machine`: its host name; `ports`: the console's, by the address asked for."""
+    open_ports = [port for address, port in ports if not address.startswith(_HERE_ALONE)]
+    if not open_ports:
+        yield
+        return
+    port = 80 if 80 in open_ports else open_ports[0]
+    instance = f"garage-lite {console.adoption.id.hex()[:8]}"
+
+    def offer() -> Offer:
+        node = console.node
+        facts = {"v": __version__, "st": "new" if console.is_new else "ok"}
+        if node is not None:
+            facts |= mesh_facts(node.admin.mesh)
+        return Offer(instance, port, facts, tuple(machine_hosts(console.files)))
+
+    # Somebody who calls it garage-attic looks for that; on any other machine we are garage.
+    name = machine if machine.startswith(HOST_NAME) else HOST_NAME
+    console.surroundings = Surroundings(name, offer, console.clock)
+    await console.surroundings.start()
+    seeking = asyncio.create_task(_seek(console, console.surroundings))
+    try:
+        yield
+    finally:
+        seeking.cancel()
+        await asyncio.gather(seeking, return_exceptions=True)
+        await console.surroundings.stop()
+        console.surroundings = None
+
+
+def mesh_facts(mesh: Mesh | None) -> dict[str, str]:
+    """What a node tells of itself, so that `seek_lost` finds it."""
+    if mesh is None:
+        return {}
+    port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else 0
+    return {"id": mesh.key.node.hex()[:8], "rpc": str(port)}
+
+
+async def _seek(console: Console, surroundings: Surroundings) -> None:
+    while True:
+        await asyncio.sleep(SEEK_SECONDS)
+        mesh = console.node.admin.mesh if console.node is not None else None
+        if mesh is not None:
+            await seek_lost(mesh, surroundings.around)
+
+
+async def seek_lost(mesh: Mesh, heard: Callable[[], list[Neighbour]]) -> None:
+    """Dial the nodes of the cluster that are not linked where somebody around says to be them.
+    Where all are linked nobody is asked who is around."""
+    for view in mesh.peers():
+        if view.is_up or not mesh.admission.admits(view.node):
+            continue
+        for place in [place for each in heard() for place in _rpc_addresses(each, view.node)]:
+            try:
+                await mesh.connect_to(Peer(view.node, place))
+                break
+            except GarageLiteError as error:
+                log.debug("node %s was heard in vain: %s", view.node.hex()[:16], error)
+
+
+def _rpc_addresses(heard: Neighbour, node: NodeId) -> list[TcpAddress]:
+    """Where a neighbour may take calls, if it says that it is `node`."""
+    port = heard.facts.get("rpc", "")
+    if heard.facts.get("id") != node.hex()[:8] or not port.isdecimal() or int(port) > 65_535:
+        return []
+    return [TcpAddress(host, int(port)) for host in heard.hosts]

@@ -1,0 +1,81 @@
+"""Telling whoever stands beside an unclaimed box how to claim it: in the log, and in files.
+
+Such a file may be an issue(5) that the screen shows, or lie on the memory card's first partition,
+which any computer reads. It goes as soon as the box is claimed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+from garage_lite.core.disk.fs.atomic import replace_whole
+from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.ports import Files
+from garage_lite.web.console.state.context import Console
+
+log = logging.getLogger("garage_lite.announcement")
+
+HOSTS_MAX: Final = 5
+LOOK_SECONDS: Final = 5.0
+"""Between looks at the machine's addresses and at whether it was claimed."""
+
+
+def message(code: str, hosts: Sequence[str], port: int) -> str:
+    """What to do, for a person who has never seen this; `hosts`: names and IP addresses."""
+    shown = "" if port == 80 else f":{port}"
+    named = [f"[{host}]" if ":" in host else host for host in hosts[:HOSTS_MAX]]
+    addresses = "".join(f"    http://{host}{shown}/\n" for host in named)
+    return (
+        "Garage Lite is waiting for its owner.\n\n"
+        "  Open one of these addresses on a computer or telephone in the same network:\n"
+        f"{addresses}"
+        f"\n  Setup code: {code}\n\n"
+    )
+
+
+@contextlib.asynccontextmanager
+async def announced(
+    console: Console, files: Files, paths: Sequence[str], ports: Sequence[int]
+) -> AsyncIterator[None]:
+    """Meanwhile keep the files true; a file that can't be written is told once in the log."""
+    port = 80 if 80 in ports else ports[0]
+    complained: set[str] = set()
+
+    def tell(before: str) -> str:
+        code = console.account.setup_code()
+        hosts = machine_hosts(files)
+        if console.surroundings is not None:
+            hosts.insert(0, console.surroundings.host or f"{console.surroundings.wanted}.local")
+        text = "" if code is None else message(code, hosts, port)
+        if text == before:
+            return text
+        if text:
+            log.warning("This box is not claimed yet. Setup code: %s", code)
+        for path in paths:
+            directory, _, name = path.rpartition("/")
+            try:
+                if text:
+                    replace_whole(files, directory, name, text.encode())
+                elif files.exists(path):
+                    files.remove(path)
+            except OSError as error:
+                if path not in complained:
+                    log.warning("%s can't be written: %s", path, error.strerror)
+                complained.add(path)
+        return text
+
+    async def watch(text: str) -> None:
+        while True:
+            await asyncio.sleep(LOOK_SECONDS)
+            text = await asyncio.to_thread(tell, text)
+
+    task = asyncio.create_task(watch(await asyncio.to_thread(tell, "")))
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)

@@ -1,0 +1,78 @@
+"""`appliance`, and the commands for whoever has to get into a console without its password."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.system import SystemEntropy
+
+DIRECTORY: Final = "/var/lib/garage-lite"
+
+
+def appliance(context: Context) -> int:
+    """Run until told to stop."""
+    from garage_lite import logs
+    from garage_lite.appliance.main import Options, run_appliance
+    from garage_lite.cli.local.server import require_whole
+
+    require_whole(__debug__)
+    logs.set_up(context.environ)
+    values = context.values
+    given = {name: values[name] for name in ("s3", "rpc", "web", "caretaker") if values[name]}
+    if values["console"]:
+        given["console"] = tuple(values["console"])
+    if values["code_file"]:
+        given["code_files"] = tuple(os.path.abspath(path) for path in values["code_file"])
+    if values["card"]:
+        given["card"] = os.path.abspath(values["card"])
+    return run_appliance(Options(os.path.abspath(values["directory"] or DIRECTORY), **given))
+
+
+def setup_code(context: Context) -> None:
+    """Print it. CommandFailed where there is none."""
+    from garage_lite.web.console.auth.account import ACCOUNT_NAME, CODE_NAME
+
+    directory = _directory(context)
+    try:
+        code = read_whole(LocalFiles(), f"{directory}/{CODE_NAME}", 64)
+    except OSError as error:
+        raise CommandFailed(f"can't read {directory}/{CODE_NAME}: {error.strerror}") from error
+    if code is None:
+        claimed = os.path.exists(f"{directory}/{ACCOUNT_NAME}")
+        raise CommandFailed(
+            "The console has a password already. Did you forget it? Run: garage-lite reset-admin"
+            if claimed
+            else f"There is no setup code in {directory}: it is made when the node first starts."
+        )
+    print(code.decode("ascii", "replace").strip())
+
+
+def reset_admin(context: Context) -> None:
+    """In force when the login page is looked at next. CommandFailed where no console was."""
+    from garage_lite.web.console.auth.account import ACCOUNT_NAME, RESET_NAME
+    from garage_lite.web.console.auth.setup_code import new_code
+
+    directory = _directory(context)
+    if not os.path.exists(f"{directory}/{ACCOUNT_NAME}"):
+        raise CommandFailed("The console has no password yet. Run: garage-lite setup-code")
+    code = new_code(SystemEntropy())
+    try:
+        replace_whole(LocalFiles(), directory, RESET_NAME, f"{code}\n".encode())
+        owner = os.stat(directory)
+        os.chown(f"{directory}/{RESET_NAME}", owner.st_uid, owner.st_gid)
+    except OSError as error:
+        raise CommandFailed(f"can't write to {directory}: {error.strerror}") from error
+    print(f"Open the console and set a new password with this code: {code}")
+
+
+def _directory(context: Context) -> str:
+    """Where the console keeps its files: an appliance's directory, or the node's metadata."""
+    if context.values["directory"]:
+        return os.path.abspath(str(context.values["directory"]))
+    if os.path.isdir(DIRECTORY) and os.path.exists(f"{DIRECTORY}/setup.json"):
+        return DIRECTORY
+    return str(context.config.metadata_dir)

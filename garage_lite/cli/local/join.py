@@ -1,0 +1,21 @@
+"""`node join`: a node that has never run takes up an invitation to a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+
+from garage_lite.appliance.join import join_cluster
+from garage_lite.cli.shell.run import Context
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.wire.pairing.invitation import decode
+from garage_lite.system import SystemEntropy
+
+
+def join(context: Context) -> None:
+    """Durable when it returns. A GarageLiteError in plain words."""
+    invitation = decode(context.values["string"])
+    with locked(context.config.metadata_dir):
+        asyncio.run(join_cluster(context.config, invitation, LocalFiles(), SystemEntropy()))
+    name = invitation.cluster or f"of node {invitation.inviter.hex()[:16]}"
+    print(f"Joined the cluster {name}. Start the node now.")

@@ -1,0 +1,12 @@
+"""`admin-api-schema`: the OpenAPI document of the Admin API, without a node."""
+
+from __future__ import annotations
+
+import json
+
+from garage_lite.cli.shell.run import Context
+from garage_lite.web.admin.openapi import document
+
+
+def print_schema(context: Context) -> None:
+    print(json.dumps(document(), indent=2))

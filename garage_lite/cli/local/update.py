@@ -1,0 +1,105 @@
+"""`update`: a new version of the one-file program, checked, tried and kept only if it runs."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from garage_lite import __version__
+from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.system import SystemClock, pause
+from garage_lite.updates.install import Place
+from garage_lite.updates.key import PUBLIC_KEY
+from garage_lite.updates.manifest import Installed, chosen, read_head
+from garage_lite.updates.plan import Record, Stage
+from garage_lite.updates.program import (
+    RESTART_SIGNAL,
+    RunningNode,
+    own_architecture,
+    place_of,
+    program_path,
+    require_one_file,
+    require_start,
+    running_node,
+)
+from garage_lite.updates.sources import Source
+
+OUTCOME_SECONDS_MAX: Final = 300.0
+"""The old version stops, the new one starts or has its time to; then the old one starts again."""
+_LOOK_SECONDS: Final = 0.2
+
+
+def update(context: Context) -> None:
+    """Until the new version runs, or the old one again. Raises UpdateRefused, CommandFailed."""
+    require_one_file()
+    program = program_path(context.environ)
+    place, node = place_of(program), running_node(program)
+    try:
+        record = place.record()
+        if record is not None and record.stage is Stage.WORKS:
+            place.finish(record.version)
+            print(f"Version {record.version} runs already; now {program} is that version, too.")
+            return
+        version = _taken(context, place, node)
+        place.begin(Record(version, by_command=node is not None and node.user != os.geteuid()))
+        if node is None:
+            print(f"No node runs from {program} now. Its next start tries version {version}.")
+            return
+        if os.geteuid() == 0:
+            os.chown(place.record_path, node.user, -1)
+        os.kill(node.process, RESTART_SIGNAL)
+        print(f"The node is restarting as version {version} ...", flush=True)
+        _await_outcome(place, version)
+    except PermissionError as error:
+        raise CommandFailed(
+            f"{error.filename or program}: {error.strerror}. Run this as the owner of {program},"
+            " or as root"
+        ) from error
+    except OSError as error:
+        raise CommandFailed(f"{error.filename or place.directory}: {error.strerror}") from error
+    print(f"Version {version} runs. {__version__} is kept as {place.old}.")
+
+
+def _taken(context: Context, place: Place, node: RunningNode | None) -> str:
+    """The version that now lies beside the program, signed and able to start here."""
+    source = Source(context.values["source"])
+    installed = Installed(__version__, FORMAT, own_architecture())
+    with source.opened() as (beginning, rest):
+        head = read_head(beginning, PUBLIC_KEY)
+        version = head.manifest.version
+        product = chosen(
+            head,
+            installed,
+            downgrade=context.values["downgrade"],
+            no_way_back=context.values["no_way_back"],
+        )
+        print(f"Version {version} of {head.manifest.date}: the signature is good.", flush=True)
+        taking = place.take(product, version, in_use="" if node is None else node.file)
+        try:
+            source.copy(head, product, beginning, rest, taking)
+            path = taking.end()
+        finally:
+            taking.close()
+    require_start(path, version)
+    return version
+
+
+def _await_outcome(place: Place, version: str) -> None:
+    """Return once the program's name means the new version. Raises CommandFailed, OSError."""
+    clock = SystemClock()
+    until_us = clock.monotonic_us() + int(OUTCOME_SECONDS_MAX * 1e6)
+    while clock.monotonic_us() < until_us:
+        record = place.record()
+        if record is None:
+            return
+        if record.stage is Stage.FAILED:
+            raise CommandFailed(
+                f"version {version} does not run: {record.why}. {__version__} runs again;"
+                " the node's log says more"
+            )
+        if record.stage is Stage.WORKS and record.by_command:
+            place.finish(version)
+            return
+        pause(_LOOK_SECONDS)
+    raise CommandFailed(f"version {version} has not said how it does; look at the node's log")

@@ -1,0 +1,123 @@
+"""`admin-token ...`: tokens for the Admin API."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from garage_lite.cli.remote.key import expiry
+from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, day, first_of, moment, print_table
+from garage_lite.cli.shell.terminal import printable
+
+
+async def list_tokens(context: Context, api: Api) -> None:
+    tokens = await api.call("ListAdminTokens")
+    rows: list[Row] = [("ID", "Created", "Name", "Expiration", "Scope")]
+    for token in sorted(tokens, key=lambda token: token["created"] or ""):
+        expired = token["expired"]
+        rows.append(
+            (
+                token["id"] or "-",
+                day(token["created"]) or "-",
+                token["name"],
+                "expired" if expired else moment(token["expiration"], "never"),
+                "" if expired else first_of(token["scope"]),
+            )
+        )
+    print_table(rows)
+
+
+async def info(context: Context, api: Api) -> None:
+    _print_token(await _find(context, api))
+
+
+async def create(context: Context, api: Api) -> None:
+    body = expiry(context)
+    for member in ("name", "scope"):
+        if context.values[member] is not None:
+            body[member] = context.values[member]
+    if "scope" in body:
+        body["scope"] = _names(body["scope"])
+    token = await api.call("CreateAdminToken", body)
+    if context.values["quiet"]:
+        print(token["secretToken"])
+        return
+    print("This is your secret bearer token, it will not be shown again by Garage:")
+    print(f"\n  {token['secretToken']}\n")
+    _print_token(token)
+
+
+async def rename(context: Context, api: Api) -> None:
+    await _update(api, await _find(context, api), {"name": context.values["new_name"]})
+
+
+async def set_token(context: Context, api: Api) -> None:
+    token = await _find(context, api)
+    body = expiry(context)
+    if context.values["never_expires"]:
+        if body:
+            raise CommandFailed("Please give either --expires-in or --never-expires")
+        body["neverExpires"] = True
+    if context.values["scope"] is not None:
+        body["scope"] = changed_scope(token["scope"], context.values["scope"])
+    await _update(api, token, body)
+
+
+async def delete(context: Context, api: Api) -> None:
+    token = await _find(context, api)
+    if not context.values["yes"]:
+        raise CommandFailed(
+            f"Add the --yes flag to delete API token `{printable(token['name'])}` ({token['id']})"
+        )
+    await api.call("DeleteAdminToken", {"id": token["id"]})
+    print("Admin API token has been deleted.")
+
+
+async def delete_expired(context: Context, api: Api) -> None:
+    expired = [token for token in await api.call("ListAdminTokens") if token["expired"]]
+    if not context.values["yes"]:
+        raise CommandFailed(
+            f"This would delete {len(expired)} admin API tokens, add the --yes flag to proceed."
+        )
+    for token in expired:
+        print(f"Deleting token `{printable(token['name'])}` ({token['id']})")
+        await api.call("DeleteAdminToken", {"id": token["id"]})
+    print(f"{len(expired)} admin API tokens have been deleted.")
+
+
+def changed_scope(scope: list[str], wanted: str) -> list[str]:
+    """`wanted` is names, or names to add (after "+") or to take away (after "-")."""
+    names = _names(wanted[1:] if wanted[:1] in ("+", "-") else wanted)
+    if wanted.startswith("+"):
+        return scope + [name for name in dict.fromkeys(names) if name not in scope]
+    if wanted.startswith("-"):
+        return [name for name in scope if name not in names]
+    return names
+
+
+def _names(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",")]
+
+
+async def _find(context: Context, api: Api) -> dict[str, Any]:
+    """The token that an id, a name or a prefix means."""
+    token: dict[str, Any] = await api.call("GetAdminTokenInfo", {"search": context.values["token"]})
+    return token
+
+
+async def _update(api: Api, token: dict[str, Any], body: dict[str, Any]) -> None:
+    _print_token(await api.call("UpdateAdminToken", {"id": token["id"], "body": body}))
+
+
+def _print_token(token: dict[str, Any]) -> None:
+    print("==== ADMINISTRATION TOKEN INFORMATION ====")
+    rows: list[Row] = [
+        ("Token ID:", token["id"]),
+        ("Token name:", token["name"]),
+        ("Created:", moment(token["created"])),
+        ("Validity:", "EXPIRED" if token["expired"] else "valid"),
+        ("Expiration:", moment(token["expiration"], "never")),
+        ("",),
+    ]
+    rows += [("" if index else "Scope:", name) for index, name in enumerate(token["scope"])]
+    print_table(rows)

@@ -1,0 +1,286 @@
+"""`worker`, `repair`, `meta`, `json-api`: looking after a node.
+
+`repair --follow`: how the workers that were launched get on, until all of them are done.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from garage_lite.cli.shell.progress import ProgressLine, elapsed
+from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short
+from garage_lite.cli.shell.terminal import printable
+
+POLL_SECONDS: Final = 1.0
+_STANDING: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
+"""Repairs that wake a worker which is always there; the others make one that ends."""
+_WAKING_POLLS: Final = 2
+"""A standing worker that is still idle after so many had nothing to do."""
+
+Workers = dict[str, dict[int, dict[str, Any]]]
+"""What each node's workers say of themselves, by their number."""
+
+
+async def workers_of(api: Api, all_nodes: bool, node: str | None) -> Workers:
+    answers = await api.on_nodes("ListWorkers", all_nodes, {}, node=node)
+    return {
+        name: {worker["id"]: worker for worker in workers}
+        for name, workers in answers["success"].items()
+    }
+
+
+async def follow(
+    api: Api, what: str, before: Workers, all_nodes: bool, node: str | None, launched: list[str]
+) -> None:
+    """Until the repair has ended on the nodes where it was launched; a table then says how.
+    CommandFailed if it met errors or its node lost it."""
+    line = ProgressLine()
+    polls = 0
+    try:
+        while True:
+            seen = await workers_of(api, all_nodes, node)
+            polls += 1
+            found = {
+                name: _launched(what, seen.get(name, {}), before.get(name, {})) for name in launched
+            }
+            running = [
+                (name, worker)
+                for name, worker in found.items()
+                if worker is not None and worker["state"] not in ("idle", "done")
+            ]
+            if not running and (what not in _STANDING or polls > _WAKING_POLLS):
+                break
+            line.show(_told(running))
+            await asyncio.sleep(POLL_SECONDS)
+    except asyncio.CancelledError:
+        line.clear()
+        print("The repair goes on; `garage-lite worker list` shows it.", file=sys.stderr)
+        raise
+    finally:
+        line.clear()
+    _print_ends(found, {name: before.get(name, {}) for name in launched})
+
+
+def _launched(
+    what: str, workers: Mapping[int, dict[str, Any]], before: Mapping[int, Any]
+) -> dict[str, Any] | None:
+    """The worker that does the repair on one node; None: there is none."""
+    standing = _STANDING.get(what)
+    for number in sorted(workers, reverse=True):
+        worker = workers[number]
+        if worker["name"] == standing or (standing is None and number not in before):
+            return worker
+    return None
+
+
+def _told(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
+    """`Block scrub worker on 915ea2a3: 12.50%, 40 to do; on b90a0fe8: ...`; nodes by half their
+    short id, so that more of them find room."""
+    nodes = []
+    for node, worker in running:
+        parts = [worker["progress"]] if worker["progress"] is not None else []
+        if worker["queueLength"] is not None:
+            parts.append(f"{worker['queueLength']} to do")
+        if worker["errors"]:
+            parts.append(f"{worker['errors']} errors")
+        nodes.append(f"on {node[:8]}: {', '.join(parts) or 'at work'}")
+    return f"{running[0][1]['name']} {'; '.join(nodes)}" if running else ""
+
+
+def _print_ends(
+    found: Mapping[str, dict[str, Any] | None], before: Mapping[str, Mapping[int, dict[str, Any]]]
+) -> None:
+    rows: list[Row] = []
+    failed = 0
+    for node, worker in found.items():
+        if worker is None:
+            failed += 1
+            rows.append((short(node), "Error: the node has lost the repair; was it restarted?"))
+            continue
+        errors = worker["errors"] - before[node].get(worker["id"], {"errors": 0})["errors"]
+        failed += bool(errors)
+        told = f"Repair finished with {errors} errors" if errors else "Repair finished"
+        rows.append((short(node), told))
+    print_table(rows)
+    if failed:
+        raise CommandFailed(f"The repair failed on {failed} nodes")
+
+
+_C1 = re.compile("[\x7f-\x9f]")
+"""Control characters that JSON need not escape, and a terminal obeys."""
+_REPAIR_NAMES = {
+    "mpu": "multipartUploads",
+    "block-refs": "blockRefs",
+    "block-rc": "blockRc",
+    "clear-resync-queue": "clearResyncQueue",
+}
+SNAPSHOT_SECONDS = 1860.0
+"""More than a node waits for another's."""
+_WORKER_COLUMNS = "TID", "State", "Name", "Tranq", "Done", "Queue", "Errors", "Consec", "Last"
+_PROGRESS = (
+    ("Progress:", "progress"),
+    ("Queue length:", "queueLength"),
+    ("Persistent errors:", "persistentErrors"),
+)
+_STATES = {"busy": "Busy", "idle": "Idle", "done": "Done"}
+
+
+async def worker_list(context: Context, api: Api) -> None:
+    wanted = {"busyOnly": context.values["busy"], "errorOnly": context.values["errors"]}
+    workers = await api.on_node("ListWorkers", wanted, node=context.values["node"])
+    rows: list[Row] = [_WORKER_COLUMNS]
+    for worker in sorted(workers, key=_worker_order):
+        last, errors = worker.get("lastError"), worker["errors"]
+        rows.append(
+            (
+                str(worker["id"]),
+                _state(worker["state"]),
+                worker["name"],
+                or_dash(worker.get("tranquility")),
+                or_dash(worker.get("progress")),
+                or_dash(worker.get("queueLength")),
+                str(errors) if errors else "-",
+                str(worker["consecutiveErrors"]) if errors else "-",
+                age(last["secsAgo"]) if last else "",
+            )
+        )
+    print_table(rows)
+
+
+async def worker_info(context: Context, api: Api) -> None:
+    text = context.values["tid"]
+    if not (text.isascii() and text.isdigit()):
+        raise CommandFailed(f"a task id is a number, not {text!r}")
+    worker = await api.on_node("GetWorkerInfo", {"id": int(text)}, node=context.values["node"])
+    state = _state(worker["state"])
+    if isinstance(worker["state"], dict):
+        pause = worker["state"]["throttled"]["durationSecs"]
+        state = f"Busy (throttled, paused for {pause:.3f}s)"
+    rows: list[Row] = [
+        ("Task id:", str(worker["id"])),
+        ("Worker name:", worker["name"]),
+        ("Worker state:", state),
+        *_present(worker, ("Tranquility:", "tranquility")),
+        ("",),
+        ("Total errors:", str(worker["errors"])),
+        ("Consecutive errs:", str(worker["consecutiveErrors"])),
+    ]
+    last = worker.get("lastError")
+    if last:
+        rows += [("Last error:", last["message"]), ("Last error time:", age(last["secsAgo"]))]
+    rows += [("",), *_present(worker, *_PROGRESS)]
+    messages = worker.get("freeform") or ()
+    if messages and len(rows[-1]) > 1:
+        rows.append(("",))
+    for number, line in enumerate(messages):
+        rows.append(("Message:" if number == 0 else "", line))
+    print_table(rows if len(rows[-1]) > 1 else rows[:-1])
+
+
+def _present(worker: dict[str, Any], *fields: tuple[str, str]) -> list[Row]:
+    return [(title, str(worker[f])) for title, f in fields if worker.get(f) is not None]
+
+
+def _state(state: Any) -> str:
+    return "Busy*" if isinstance(state, dict) else _STATES.get(state, str(state))
+
+
+def _worker_order(worker: dict[str, Any]) -> tuple[int, int]:
+    order = {"Busy": 0, "Busy*": 0, "Idle": 1}
+    return order.get(_state(worker["state"]), 2), worker["id"]
+
+
+async def worker_get(context: Context, api: Api) -> None:
+    body = {"variable": context.values["variable"]}
+    answers = await _on_nodes(context, api, "GetWorkerVariable", body)
+    print_table(
+        [
+            (short(node), name, str(value))
+            for node, variables in answers["success"].items()
+            for name, value in sorted(variables.items())
+        ]
+    )
+    _print_failures(answers)
+
+
+async def worker_set(context: Context, api: Api) -> None:
+    body = {"variable": context.values["variable"], "value": context.values["value"]}
+    answers = await _on_nodes(context, api, "SetWorkerVariable", body)
+    rows = [(short(n), a["variable"], str(a["value"])) for n, a in answers["success"].items()]
+    print_table(rows)
+    _print_failures(answers)
+
+
+async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> Any:
+    """On the nodes that the command line names."""
+    values = context.values
+    return await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
+
+
+def _print_failures(answers: dict[str, Any]) -> None:
+    """CommandFailed if no node did it; as in Garage it is no failure that some can't be asked."""
+    sys.stdout.flush()
+    for node, message in answers["error"].items():
+        print(f"{short(node)}: error: {printable(message)}", file=sys.stderr)
+    if not answers["success"]:
+        _check_all(answers)
+
+
+def _check_all(answers: dict[str, Any]) -> None:
+    if answers["error"]:
+        raise CommandFailed(f"{len(answers['error'])} nodes returned an error")
+
+
+async def repair(context: Context, api: Api) -> None:
+    values = context.values
+    what, step = values["what"], values["step"]
+    if (what == "scrub") != (step is not None):
+        raise CommandFailed("expected: repair scrub start|pause|resume|cancel, or another repair")
+    if not values["yes"]:
+        raise CommandFailed("Please add --yes to start the repair operation")
+    kind: Any = {"scrub": step} if what == "scrub" else _REPAIR_NAMES.get(what, what)
+    where = values["all_nodes"], values["node"]
+    before = await workers_of(api, *where) if values["follow"] else {}
+    answers = await _on_nodes(context, api, "LaunchRepairOperation", {"repairType": kind})
+    rows: list[Row] = [(short(n), f"Error: {m}") for n, m in answers["error"].items()]
+    rows += [(short(node), "Repair launched") for node in answers["success"]]
+    print_table(rows)
+    if values["follow"] and step in (None, "start", "resume"):
+        sys.stdout.flush()
+        await follow(api, what, before, *where, list(answers["success"]))
+    _check_all(answers)
+
+
+async def snapshot(context: Context, api: Api) -> None:
+    async with elapsed("Taking a snapshot"):
+        answers = await api.on_nodes(
+            "CreateMetadataSnapshot",
+            context.values["all"],
+            node=context.values["node"],
+            seconds=SNAPSHOT_SECONDS,
+        )
+    rows: list[Row] = [("Node", "Result")]
+    rows += [(short(node), "Snapshot created") for node in answers["success"]]
+    rows += [(short(n), f"Error: {m}") for n, m in answers["error"].items()]
+    print_table(rows)
+    _check_all(answers)
+
+
+async def json_api(context: Context, api: Api) -> None:
+    """The answer as JSON on stdout."""
+    text = context.values["json"]
+    if text == "-":
+        text = sys.stdin.read()
+    try:
+        parameters = {} if text is None else json.loads(text)
+    except ValueError as error:
+        raise CommandFailed(f"the parameters are no JSON: {error}") from error
+    answer = await api.call(context.values["endpoint"], parameters, named=False)
+    text = json.dumps(answer, indent=2, ensure_ascii=False)
+    print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

@@ -1,0 +1,85 @@
+"""`node connect`, `invite`, `invitations`, `revoke`, `admit`, `remove`: who is in the cluster."""
+
+from __future__ import annotations
+
+from garage_lite.cli.remote.layout import match_node
+from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, moment, print_table, short
+from garage_lite.core.ids import NODE_ID_BYTES
+from garage_lite.units import parse_duration_ms
+
+
+async def connect(context: Context, api: Api) -> None:
+    """Prints Garage's `Success.`"""
+    (result,) = await api.call("ConnectClusterNodes", [context.values["peer"]])
+    if not result["success"]:
+        raise CommandFailed(f"Failure: {result['error']}")
+    print("Success.")
+
+
+async def invite(context: Context, api: Api) -> None:
+    """The join string on a line of its own; what to do with it around it."""
+    duration = context.values["expires_in"]
+    body = {} if duration is None else {"expiresInSecs": _seconds(duration)}
+    invitation = await api.call("InviteClusterNode", body)
+    if context.values["quiet"]:
+        print(invitation["joinString"])
+        return
+    print("On the new node, before it is started for the first time, run:")
+    print(f"\n    garage-lite node join {invitation['joinString']}\n")
+    print(f"It will look for this node at {', '.join(invitation['addresses'])}.")
+    print("Whoever has this line can join, once: send it by a way that you trust. To take it back:")
+    print(f"\n    garage-lite node revoke {invitation['id']}")
+
+
+def _seconds(text: str) -> int:
+    try:
+        return parse_duration_ms(text) // 1000
+    except ValueError as error:
+        raise CommandFailed(f"--expires-in: {error}") from error
+
+
+async def invitations(context: Context, api: Api) -> None:
+    found = await api.call("ListClusterInvitations")
+    if not found:
+        print("No invitation of this node is open.")
+        return
+    rows: list[Row] = [("ID", "Expires", "Used by")]
+    rows += [
+        (each["id"], moment(each["expiration"]), short(each["joinedBy"] or "-")) for each in found
+    ]
+    print_table(rows)
+
+
+async def revoke(context: Context, api: Api) -> None:
+    revoked = await api.call("RevokeClusterInvitation", {"id": context.values["id"]})
+    print("Success.")
+    if revoked["joinedBy"] is not None:
+        print(
+            f"The node {revoked['joinedBy']} has joined by it and stays."
+            " To shut it out: garage-lite node remove."
+        )
+
+
+async def admit(context: Context, api: Api) -> None:
+    await api.call("AdmitClusterNode", {"id": context.values["id"]})
+    print("Success.")
+
+
+async def remove(context: Context, api: Api) -> None:
+    if not context.values["yes"]:
+        raise CommandFailed(
+            "The node will be shut out of the cluster, whatever data it holds. Add --yes to"
+            " really do it."
+        )
+    node = context.values["id"]
+    if len(node) != 2 * NODE_ID_BYTES:
+        status = await api.call("GetClusterStatus")
+        node = match_node([each["id"] for each in status["nodes"]], node)
+    await api.call("RemoveClusterNode", {"id": node})
+    print(
+        f"Success. To let it in again: garage-lite node admit {node}\n"
+        "The node still knows the rpc_secret. Unless the cluster has"
+        ' rpc_admission = "explicit", change it on the other nodes: with a new key it could'
+        " come back."
+    )

@@ -1,0 +1,208 @@
+"""Command lines read against a table of commands, as clap reads Garage's.
+
+Options may follow positionals, short flags may be joined (`-be`), values may be attached
+(`--zone=dc1`, `-zdc1`), `--` ends the options. Global options stand before the command; their
+long forms are taken after it too, where the command has none of that name. `-h` is the host
+before the command and help after its first word, as in Garage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option, Positional
+from garage_lite.cli.shell.usage import overview, usage, usage_line
+
+Values = dict[str, Any]
+
+
+class UsageError(Exception):
+    """The command line makes no sense; the message says why."""
+
+
+class HelpWanted(Exception):
+    """`text` is the answer to --help, or (not `asked`) to half a command."""
+
+    def __init__(self, text: str, asked: bool = True) -> None:
+        super().__init__(text)
+        self.text = text
+        self.asked = asked
+
+
+class VersionWanted(Exception):
+    """--version."""
+
+
+def parse(
+    arguments: Sequence[str], commands: Commands, global_options: Sequence[Option]
+) -> tuple[Command, Values]:
+    """The command and its values by field name (global ones too): flags are booleans, options
+    texts or None or lists. Raises UsageError, HelpWanted, VersionWanted."""
+    reader = _Reader(arguments, global_options)
+    path: tuple[str, ...] = ()
+    while path not in commands:
+        path = _longer(path, reader.word(commands, path), commands)
+    command = commands[path]
+    reader.read_command(command)
+    return command, reader.values
+
+
+def _longer(path: tuple[str, ...], word: str, commands: Commands) -> tuple[str, ...]:
+    if not any(known[: len(path) + 1] == (*path, word) for known in commands):
+        raise UsageError(_no_command(path, word, commands))
+    return (*path, word)
+
+
+class _Reader:
+    """The arguments, taken from the left."""
+
+    def __init__(self, arguments: Sequence[str], global_options: Sequence[Option]) -> None:
+        self._arguments = list(arguments)
+        self._at = 0
+        self._globals = global_options
+        self.values: Values = {}
+        self._fill(global_options)
+
+    @property
+    def _done(self) -> bool:
+        return self._at >= len(self._arguments)
+
+    def word(self, commands: Commands, path: tuple[str, ...]) -> str:
+        """The next word of the command's name, after the global options before it."""
+        while not self._done:
+            argument = self._take()
+            if argument == "help":
+                raise HelpWanted(self._help(path, commands))
+            if argument == "--help" or (argument == "-h" and path):
+                raise HelpWanted(overview(path, commands, self._globals))
+            if argument in ("--version", "-V"):
+                raise VersionWanted
+            if not argument.startswith("-") or argument == "-":
+                return argument
+            self._option(argument, {n: o for o in self._globals for n in o.names})
+        raise HelpWanted(overview(path, commands, self._globals), asked=False)
+
+    def _help(self, path: tuple[str, ...], commands: Commands) -> str:
+        """On the command that the words after `help` name."""
+        for word in self._arguments[self._at :]:
+            if path in commands or word.startswith("-"):
+                break
+            path = _longer(path, word, commands)
+        if path in commands:
+            return usage(commands[path], self._globals)
+        return overview(path, commands, self._globals)
+
+    def read_command(self, command: Command) -> None:
+        self._fill(command.options)
+        known = {n: o for o in self._globals for n in o.names if n.startswith("--")}
+        known |= {name: option for option in command.options for name in option.names}
+        words: list[str] = []
+        while not self._done:
+            argument = self._take()
+            if argument == "--":
+                words += self._arguments[self._at :]
+                break
+            if argument in ("--help", "-h"):
+                raise HelpWanted(usage(command, self._globals))
+            if argument in ("--version", "-V") and argument not in known:
+                raise VersionWanted
+            if argument.startswith("-") and argument != "-":
+                option = self._option(argument, known)
+                if option.many and words:
+                    self._more(option)
+            else:
+                words.append(argument)
+        self._place(command, words)
+        for option in command.options:
+            if option.required and self.values[option.field] is None:
+                raise UsageError(
+                    f"{option.names[-1]} <{option.value}> is missing\n\n{usage_line(command)}"
+                )
+
+    def _fill(self, options: Sequence[Option]) -> None:
+        for option in options:
+            empty: Any = False if option.value is None else [] if option.many else None
+            self.values[option.field] = empty
+
+    def _take(self) -> str:
+        self._at += 1
+        return self._arguments[self._at - 1]
+
+    def _more(self, option: Option) -> None:
+        """Further values of an option that takes many (`assign NODE -t a b`); before the first
+        positional it gets one only, so that it can't swallow that."""
+        while not self._done and not self._arguments[self._at].startswith("-"):
+            self.values[option.field].append(self._take())
+
+    def _option(self, argument: str, known: Mapping[str, Option]) -> Option:
+        """Reads it with its value; of joined flags the last is returned."""
+        if argument.startswith("--"):
+            name, equals, attached = argument.partition("=")
+            option = self._find(name, known)
+            if option.value is None and equals:
+                raise UsageError(f"{name} takes no value")
+            self._set(name, option, attached if equals else None)
+            return option
+        letters = argument[1:]
+        while letters:
+            name, letters = f"-{letters[0]}", letters[1:]
+            option = self._find(name, known)
+            if option.value is None:
+                self._set(name, option, None)
+            else:
+                self._set(name, option, letters.removeprefix("=") if letters else None)
+                break
+        return option
+
+    def _find(self, name: str, known: Mapping[str, Option]) -> Option:
+        option = known.get(name)
+        if option is None:
+            raise UsageError(f"unknown option {name}{_suggest(name, known)}")
+        return option
+
+    def _set(self, name: str, option: Option, value: str | None) -> None:
+        if option.value is None:
+            self.values[option.field] = True
+            return
+        if value is None:
+            if self._done:
+                hint = " (for help: --help)" if name == "-h" else ""
+                raise UsageError(f"{name} needs a value: {name} <{option.value}>{hint}")
+            value = self._take()
+        if option.many:
+            self.values[option.field].append(value)
+        elif self.values[option.field] is not None:
+            raise UsageError(f"{name} was given twice")
+        else:
+            self.values[option.field] = value
+
+    def _place(self, command: Command, words: list[str]) -> None:
+        for positional in command.positionals:
+            if positional.many:
+                self.values[positional.field], words = words, []
+            else:
+                self.values[positional.field] = words.pop(0) if words else None
+            if positional.required and not self.values[positional.field]:
+                raise UsageError(f"<{positional.name}> is missing\n\n{usage_line(command)}")
+            _check_choice(positional, self.values[positional.field])
+        if words:
+            raise UsageError(f"unexpected argument {words[0]!r}\n\n{usage_line(command)}")
+
+
+def _check_choice(positional: Positional, word: str | None) -> None:
+    if positional.choices and word is not None and word not in positional.choices:
+        expected = ", ".join(positional.choices)
+        raise UsageError(f"<{positional.name}> can't be {word!r}; expected one of {expected}")
+
+
+def _suggest(word: str, known: Mapping[str, Any] | Sequence[str]) -> str:
+    import difflib  # nobody but who mistypes should wait for it
+
+    close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
+    return f" (did you mean {close[0]}?)" if close else f" (see {PROGRAM} --help)"
+
+
+def _no_command(path: tuple[str, ...], word: str, commands: Commands) -> str:
+    known = {c[len(path)] for c in commands if c[: len(path)] == path and len(c) > len(path)}
+    return f"unknown command {' '.join((*path, word))!r}{_suggest(word, sorted(known))}"

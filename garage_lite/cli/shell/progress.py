@@ -1,0 +1,47 @@
+"""A line that shows on a terminal how long work goes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import sys
+from collections.abc import AsyncIterator
+
+from garage_lite.cli.shell.terminal import is_terminal
+
+
+class ProgressLine:
+    """One line on stderr that is written over and over; on no terminal, nothing."""
+
+    def __init__(self) -> None:
+        self._shown = is_terminal(sys.stderr)
+
+    def show(self, text: str) -> None:
+        if self._shown:
+            columns = os.get_terminal_size(sys.stderr.fileno()).columns or 80
+            print(f"\r\x1b[K{text[: columns - 1]}", end="", file=sys.stderr, flush=True)
+
+    def clear(self) -> None:
+        if self._shown:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+
+
+@contextlib.asynccontextmanager
+async def elapsed(what: str) -> AsyncIterator[None]:
+    """Meanwhile a ProgressLine tells `what`, and for how long."""
+    line = ProgressLine()
+
+    async def tick() -> None:
+        seconds = 0
+        while True:
+            line.show(f"{what}: {seconds} s")
+            await asyncio.sleep(1)
+            seconds += 1
+
+    ticking = asyncio.create_task(tick())
+    try:
+        yield
+    finally:
+        ticking.cancel()
+        line.clear()

@@ -1,0 +1,65 @@
+"""All that keeps this node's rows and its peers' the same, put together.
+
+The workers of core/workers decide when; the parts here know how.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.digests import RowDigests
+from garage_lite.core.cluster.sync.exchange import RowExchange
+from garage_lite.core.cluster.sync.incarnations import PeerStores
+from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.sync.service import SyncService
+from garage_lite.core.cluster.sync.tombstone_gc import TombstoneCalls
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.cluster.throttle import Throttle
+from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.net.rpc.peers import Cluster
+
+
+@dataclass(frozen=True, slots=True)
+class TableSync:
+    store: MetadataStore
+    tables: Tables
+    layout: ClusterLayout
+    cluster: Cluster
+    digests: RowDigests
+    recovering: Recovering
+    peers: PeerStores
+    exchange: RowExchange
+    tombstones: TombstoneCalls
+
+    @classmethod
+    def make(
+        cls,
+        store: MetadataStore,
+        tables: Tables,
+        state: NodeState,
+        layout: ClusterLayout,
+        cluster: Cluster,
+        recovering: Recovering,
+        throttle: Throttle,
+    ) -> TableSync:
+        """Answers peers from now on; what may have been lost here is not read any more."""
+        digests = RowDigests(store)
+        tables.rows.may_answer = recovering.may_answer
+        tables.rows.was_told = recovering.was_told
+        tables.rows.knows_newest = recovering.knows_newest
+        counts = tables.rows.counts
+        SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
+        peers = PeerStores(cluster, store, state, tables.clock, recovering)
+        exchange = RowExchange(cluster, layout, store, tables.rows, digests, throttle)
+        tombstones = TombstoneCalls(cluster, layout, store, tables.rows, peers)
+        return cls(store, tables, layout, cluster, digests, recovering, peers, exchange, tombstones)
+
+    async def start(self) -> None:
+        """After the endpoints are complete. Raises StorageFailed."""
+        await self.recovering.look_at_damage()
+        self.peers.start()
+
+    async def stop(self) -> None:
+        await self.peers.stop()

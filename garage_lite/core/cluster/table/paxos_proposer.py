@@ -1,0 +1,246 @@
+"""The messages of one operation on one register: to all who vote, and what their answers amount to.
+
+Carries out the phases that core/ballot.py plans; must not know why something is proposed, nor when
+it is tried again (registers.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final
+
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, Round
+from garage_lite.core.cluster.table.paxos_acceptor import (
+    ACCEPT,
+    FORGET,
+    LEARN,
+    PREPARE,
+    BallotService,
+    Promised,
+    pack_chosen,
+    read_ballot,
+    read_promised,
+)
+from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.errors import (
+    BucketClosing,
+    CallerError,
+    Fenced,
+    GivenUp,
+    NodeError,
+    QuorumNotReached,
+    StaleLayout,
+    Unavailable,
+    VersioningChanged,
+)
+from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.paxos import (
+    NEVER,
+    Accept,
+    Accepted,
+    Ballot,
+    Chosen,
+    Prepare,
+    Promises,
+    Refused,
+    Rules,
+    pack_proposal,
+)
+from garage_lite.core.quorum import Verdict
+from garage_lite.core.table.cas import NAMES, VERSIONS, current_row
+from garage_lite.core.table.preconditions import Check
+from garage_lite.core.table.schema import is_everywhere
+
+_ROW_BYTES: Final = 64
+
+
+class Proposer:
+    """The messages of one operation on one register."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        calls: QuorumCalls,
+        service: BallotService,
+        lookup: Lookup,
+        register: bytes,
+    ) -> None:
+        self.checks: Sequence[Check] = ()
+        self.above = NEVER
+        """The highest ballot that refused one of ours."""
+        self.why: Exception | None = None
+        """Why the last phase had no quorum, where that was no other ballot."""
+        self.holders: frozenset[NodeId] = frozenset()
+        """Replicas whose promise is wanted besides a quorum's: they hold something undecided that
+        the others may not know of. Who of them does not answer is not asked again."""
+        self._cluster = cluster
+        self._calls = calls
+        self._service = service
+        self._lookup = lookup
+        self._register = register
+        self._proposed = False
+        self._slowest = 0.0
+
+    def sets(self) -> Sequence[NodeSet]:
+        return voters(self._lookup, self._register)
+
+    def phase_seconds(self) -> float:
+        """What a phase takes: as long as one took already, and at least the way to a quorum. A slow
+        disk is not seen in a round trip."""
+        worst = self._slowest
+        for one in self.sets():
+            trips = sorted(self._cluster.round_trip(node) for node in one.nodes)
+            worst = max(worst, *trips[: one.needed])
+        return worst
+
+    async def prepare(self, request: Prepare) -> Promises | Refused:
+        """Asks deeper where the answers do not reach down to what stands now."""
+        down_to = b""
+        while True:
+            holders = [NodeSet(0, (node,), 1) for node in self.holders]
+            asked = await self._ask(self._preparing(request, down_to), also=holders)
+            promised = [one for one in asked.answers.values() if isinstance(one, Promised)]
+            if asked.verdict() is not Verdict.DONE:
+                silent = self.holders - asked.answers.keys()
+                if silent and len(promised) == len(asked.answers):
+                    self.holders -= silent
+                    continue
+                return self._refused(asked)
+            reaches = [one.reach for one in promised if one.reach is not None]
+            rules = rules_of(self._register)
+            current = current_row(self._register, [one.promise.rows for one in promised], rules)
+            if not reaches or current <= min(reaches):
+                return Promises([one.promise for one in promised])
+            down_to = current
+
+    async def prepare_at(self, node: NodeId, request: Prepare) -> Promised | Ballot:
+        """Ask one replica alone."""
+        return await self._preparing(request, b"")(node)
+
+    def _preparing(
+        self, request: Prepare, down_to: bytes
+    ) -> Callable[[NodeId], Coroutine[Any, Any, Promised | Ballot]]:
+        learnt = None if request.learnt is None else pack_chosen(request.learnt)
+        payload = [self._register, request.ballot, learnt, down_to, self.checks]
+
+        async def send(node: NodeId) -> Promised | Ballot:
+            if node == self._cluster.node:
+                return await self._service.prepare(
+                    self._register, request.ballot, request.learnt, down_to, self.checks
+                )
+            return read_promised(self._register, await self._call(node, PREPARE, payload))
+
+        return send
+
+    async def accept(self, request: Accept) -> Accepted | Refused:
+        notes = list(request.notes.items())
+        proposal = pack_proposal(request.proposal)
+        payload = [
+            self._register, request.ballot, proposal, request.carry, notes, self.checks
+        ]  # fmt: skip
+        self._proposed = True
+
+        async def send(node: NodeId) -> Ballot | None:
+            if node == self._cluster.node:
+                return await self._service.accept(self._register, request, self.checks)
+            refused = await self._call(node, ACCEPT, payload)
+            return read_ballot(refused) if refused else None
+
+        asked = await self._ask(send, _size(proposal[1]) + _size(request.carry))
+        return Accepted() if asked.verdict() is Verdict.DONE else self._refused(asked)
+
+    async def learn(self, chosen: Chosen) -> None:
+        payload = [self._register, pack_chosen(chosen)]
+
+        async def send(node: NodeId) -> None:
+            if node == self._cluster.node:
+                await self._service.learn(self._register, chosen)
+            else:
+                await self._call(node, LEARN, payload)
+
+        await self._ask(send, _size(chosen.rows))
+
+    async def promised(self, node: NodeId) -> Ballot | None:
+        if node == self._cluster.node:
+            return self._service.promised(self._register)
+        promised = await self._call(node, FORGET, [self._register, None])
+        return None if promised is None else read_ballot(promised)
+
+    async def forget(self, node: NodeId, up_to: Ballot) -> None:
+        if node == self._cluster.node:
+            await self._service.forget(self._register, up_to)
+        else:
+            await self._call(node, FORGET, [self._register, up_to])
+
+    async def _call(self, node: NodeId, endpoint: str, payload: list[Any]) -> Any:
+        sent = [self._lookup.versions[-1], *payload]
+        return (await self._cluster.call(node, endpoint, sent, timeout=DEADLINE_SECONDS)).payload
+
+    async def _ask(
+        self,
+        send: Callable[[NodeId], Coroutine[Any, Any, Any]],
+        size: int = 0,
+        also: Sequence[NodeSet] = (),
+    ) -> Round:
+        sets = self.sets()
+        if not sets:
+            raise QuorumNotReached("no cluster layout was applied yet")
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        asked = await self._calls.write(
+            [*sets, *also], send, size, lambda one: not isinstance(one, Ballot)
+        )
+        self._slowest = max(self._slowest, loop.time() - began)
+        return asked
+
+    def _refused(self, asked: Round) -> Refused:
+        """Raises what the operation ends by."""
+        above = [one for one in asked.answers.values() if isinstance(one, Ballot)]
+        self.above = max([self.above, *above])
+        self.why = None if above else asked.error()
+        if asked.failed_with(BucketClosing):
+            self.why = BucketClosing()
+        for node in asked.failed_with(StaleLayout):
+            raise self._unknown() if self._proposed else Stale(node)
+        if self._is_void(asked):
+            return Refused(self.above, void=True)
+        if asked.failed_with(VersioningChanged):
+            raise self._unknown() if self._proposed else VersioningChanged
+        if isinstance(self.why, CallerError):
+            raise self._unknown() if self._proposed else self.why
+        if self.why is not None and not isinstance(self.why, NodeError):
+            raise self.why
+        return Refused(max(above, default=NEVER))
+
+    def _is_void(self, asked: Round) -> bool:
+        """Whether so many hold a fence against what was proposed that it can't be chosen, or one
+        knows that they did."""
+        if asked.failed_with(GivenUp):
+            return True
+        fenced = asked.failed_with(Fenced)
+        return any(
+            len(one.nodes) - sum(node in fenced for node in one.nodes) < one.needed
+            for one in self.sets()
+        )
+
+    def _unknown(self) -> Exception:
+        return Unavailable("It is unknown whether this took effect. Look, then retry.")
+
+
+def voters(lookup: Lookup, register: bytes) -> Sequence[NodeSet]:
+    """Who votes on a register."""
+    if is_everywhere(register):
+        return lookup.everywhere_sets()
+    return lookup.write_sets(register[1])
+
+
+def rules_of(register: bytes) -> Rules:
+    """How the rows of this kind of register are handled."""
+    return NAMES if is_everywhere(register) else VERSIONS
+
+
+def _size(rows: Sequence[tuple[bytes, bytes]]) -> int:
+    return sum(_ROW_BYTES + len(key) + len(value) for key, value in rows)

@@ -1,0 +1,353 @@
+"""Decides registers among their replicas: carries out what core/ballot.py plans.
+
+One register is decided by one proposer of this node at a time (others wait their turn), so that
+many racing clients cost each other little; proposers of several nodes that meet give way for a
+random while. The layout's ack lock is held over all phases. Must not know what rows mean: that is
+the judge's business.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import Final, TypeVar
+
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
+from garage_lite.core.cluster.table.paxos_acceptor import (
+    LEFT,
+    LOOK_MAX,
+    BallotService,
+    read_registers,
+)
+from garage_lite.core.cluster.table.paxos_proposer import Proposer, rules_of, voters
+from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.errors import (
+    NodeError,
+    NotImplementedHere,
+    QuorumNotReached,
+    Unavailable,
+    VersioningChanged,
+)
+from garage_lite.core.ids import NodeId
+from garage_lite.core.metrics import Counter
+from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.paxos import (
+    Acceptor,
+    Answer,
+    Ballot,
+    Chosen,
+    Judge,
+    Learn,
+    Pause,
+    Prepare,
+    Prepared,
+    Refused,
+    Request,
+    Steps,
+    deciding,
+    settling,
+)
+from garage_lite.core.ports import Entropy
+from garage_lite.core.quorum import Consistency
+from garage_lite.core.table.preconditions import Check
+from garage_lite.core.table.schema import View
+
+log = logging.getLogger("garage_lite.core.cluster.registers")
+
+DECIDE_SECONDS: Final = 20.0
+"""After it an operation that others keep interrupting, or that finds no quorum, gives up."""
+_PAUSE_SECONDS_MIN: Final = 0.005
+_PAUSE_SECONDS_MAX: Final = 2.0
+
+T = TypeVar("T")
+
+
+class Registers:
+    """Every register of the cluster, as this node's verbs see it."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        layout: ClusterLayout,
+        service: BallotService,
+        durable: View,
+        entropy: Entropy,
+        stamp: Callable[[int], Awaitable[int]],
+        catch_up: Callable[[NodeId], Awaitable[None]],
+    ) -> None:
+        """`stamp(above)` gives a new stamp of this node that a restart can't give again;
+        `catch_up(node)` gets to know the layout that `node` knows."""
+        self._cluster = cluster
+        self._layout = layout
+        self._service = service
+        self._durable = durable
+        self._entropy = entropy
+        self._stamp = stamp
+        self._catch_up = catch_up
+        self._calls = QuorumCalls(cluster)
+        self._turns: dict[bytes, _Turn] = {}
+        self.steps = Counter("step")
+        self._learning: set[asyncio.Task[None]] = set()
+
+    @property
+    def exact(self) -> bool:
+        """Whether quorums overlap, so that there is one winner."""
+        return self._layout.mode is Consistency.CONSISTENT
+
+    async def prepared(self, register: bytes, checks: Sequence[Check] = ()) -> Prepared | None:
+        """For `decide`; None where that has to begin for itself. Raises what a check raises,
+        StorageFailed."""
+        with self._layout.writing() as lookup:
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            proposer.checks = checks
+            ballot = Ballot(await self._stamp(0), self._cluster.node)
+            try:
+                promises = await proposer.prepare(Prepare(ballot, None))
+            except (Stale, Unavailable, VersioningChanged):
+                return None
+            if isinstance(promises, Refused):
+                return None
+            return Prepared(ballot, promises, lookup.versions[-1])
+
+    async def decide(
+        self,
+        register: bytes,
+        judge: Judge[T],
+        checks: Sequence[Check] = (),
+        prepared: Prepared | None = None,
+    ) -> T:
+        """What `judge` makes of the register, once that stands: two round trips, one for a
+        refusal on what is settled.
+
+        `checks` hold at each replica that accepts. `prepared` saves a round trip. Raises what a
+        check raises (nothing was proposed then), NotImplementedHere outside the consistent mode,
+        QuorumNotReached, Unavailable (then it may have taken effect), OperationAborted where so
+        many replicas refuse what was proposed that it can't be.
+        """
+        if not self.exact:
+            raise NotImplementedHere(
+                "Conditional writes need consistency_mode = consistent: two could win otherwise."
+            )
+        return await self._run(
+            register,
+            lambda following: deciding(judge, following, rules_of(register)),
+            checks,
+            prepared=prepared,
+        )
+
+    async def settle(self, register: bytes, holders: Iterable[NodeId] = ()) -> None:
+        """Finish what is undecided; what is chosen is in the rows of a quorum on return. Raises
+        QuorumNotReached, Unavailable.
+
+        `holders` are known to hold something undecided. They are heard besides a quorum that may
+        know nothing of it: else it would stay there.
+        """
+        heard = frozenset(holders)
+        if self._service.state(register).undecided:
+            heard |= {self._cluster.node}
+        await self._run(
+            register,
+            lambda following: settling(following, rules_of(register)),
+            (),
+            thorough=True,
+            holders=heard,
+        )
+
+    def left_behind(self) -> set[bytes]:
+        """Some registers (`LOOK_MAX`) of which something undecided is durable here."""
+        return self._service.left_behind(bytes((Table.UNDECIDED,)), bytes((Table.UNDECIDED + 1,)))
+
+    async def recall(self, node: NodeId, partition: int) -> None:
+        """For a replica that has lost its memory and may not vote yet: settle all of which `node`,
+        another owner, knows something undecided in a partition, or where the others are too few
+        for that take over what it knows; and promise nothing up to now. It may vote once it has
+        recalled so many owners that each quorum has one of them. Raises as `settle`, and as a
+        call."""
+        sent = [self._layout.lookup.versions[-1], partition]
+        reply = await self._cluster.call(node, LEFT, sent, timeout=DEADLINE_SECONDS)
+        for register in read_registers(reply.payload):
+            if self._needs_all(register):
+                await self._take_over(node, register)
+            else:
+                await self.settle(register)
+        ballot = Ballot(await self._stamp(0), self._cluster.node)
+        await self._service.promise_nothing_below(partition, ballot)
+
+    def _needs_all(self, register: bytes) -> bool:
+        """Whether no quorum is had without this node."""
+        sets = voters(self._layout.lookup, register)
+        here = self._cluster.node
+        return any(here in one.nodes and one.needed == len(one.nodes) for one in sets)
+
+    async def _take_over(self, node: NodeId, register: bytes) -> None:
+        """Remember of a register what `node` does, which promises nothing older from now on."""
+        with self._layout.writing() as lookup:
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            ballot = Ballot(await self._stamp(0), self._cluster.node)
+            promised = await proposer.prepare_at(node, Prepare(ballot, None))
+            if isinstance(promised, Ballot):
+                raise Unavailable("others keep changing this: try again")
+            await self._service.take_over(register, ballot, promised.promise)
+
+    async def settle_left_behind(self) -> None:
+        """Settle all of which something undecided is here: the owners of every live layout know
+        then what was chosen. Raises as `settle`."""
+        settled: set[bytes] = set()
+        while left := self.left_behind() - settled:
+            for register in sorted(left):
+                await self.settle(register)
+            settled |= left
+
+    def remembered(self, start: bytes = b"") -> list[tuple[bytes, Acceptor]]:
+        """BALLOT rows from `start` on, not more than `LOOK_MAX` and some."""
+        first, end = bytes((Table.BALLOT,)), bytes((Table.BALLOT + 1,))
+        found: list[tuple[bytes, Acceptor]] = []
+        for keys, values in self._durable.scan(max(first, start), end):
+            rows = zip(keys, values, strict=True)
+            found += [(key, Acceptor.decode(value)) for key, value in rows]
+            if len(found) >= LOOK_MAX:
+                break
+        return found
+
+    def is_first_owner(self, register: bytes) -> bool:
+        """Whether this node is the one that sees to a register on its own."""
+        sets = voters(self._layout.lookup, register)
+        return bool(sets) and sets[-1].nodes[0] == self._cluster.node
+
+    async def forget(self, register: bytes, before_us: int) -> bool:
+        """Let all owners forget the ballots of a register in which nothing is undecided and
+        nothing was promised since `before_us`; whether they did. No message of then may be still
+        on its way, and every owner must answer: one that kept an old proposal could bring it
+        back."""
+        with self._layout.writing() as lookup:
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            nodes = {node for one in proposer.sets() for node in one.nodes}
+            try:
+                promised = await asyncio.gather(*(proposer.promised(node) for node in nodes))
+            except NodeError:
+                return False
+            known = [each for each in promised if each is not None and each.clock < before_us]
+            if len(known) < len(nodes):
+                return False
+            up_to = max(known)
+            told = [proposer.forget(node, up_to) for node in nodes]
+            failed = await asyncio.gather(*told, return_exceptions=True)
+            return not any(failed)
+
+    async def close(self) -> None:
+        """Give up what is under way to slow nodes."""
+        for task in self._learning:
+            task.cancel()
+        await asyncio.gather(*self._learning, return_exceptions=True)
+        await self._calls.close()
+
+    async def _run(
+        self,
+        register: bytes,
+        begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
+        checks: Sequence[Check],
+        *,
+        thorough: bool = False,
+        holders: frozenset[NodeId] = frozenset(),
+        prepared: Prepared | None = None,
+    ) -> T:
+        async with self._turn(register):
+            try:
+                return await self._once(register, begin, checks, thorough, holders, prepared)
+            except Stale as stale:
+                await self._catch_up(stale.node)
+            try:
+                return await self._once(register, begin, checks, thorough, holders)
+            except Stale as still:
+                raise QuorumNotReached("the cluster layout is changing") from still
+
+    async def _once(
+        self,
+        register: bytes,
+        begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
+        checks: Sequence[Check],
+        thorough: bool,
+        holders: frozenset[NodeId],
+        prepared: Prepared | None = None,
+    ) -> T:
+        """`thorough`: what was chosen is told to a quorum before it returns."""
+        with self._layout.writing() as lookup:
+            if prepared is not None:
+                fits = prepared.layout == lookup.versions[-1] and not prepared.used
+                prepared.used = True
+                prepared = prepared if fits else None
+            stamps = [prepared.ballot.clock if prepared else await self._stamp(0)]
+
+            def following(above: Ballot) -> Ballot:
+                return Ballot(stamps.pop(), self._cluster.node)
+
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            proposer.checks, proposer.holders = checks, holders
+            steps = begin(following)
+            until = asyncio.get_running_loop().time() + DECIDE_SECONDS
+            request: Request = next(steps)
+            while True:
+                answer: Answer = None
+                self.steps.add((type(request).__name__.lower(),))
+                if isinstance(request, Learn) and thorough:
+                    await proposer.learn(request.chosen)
+                elif isinstance(request, Learn):
+                    self._learn(register, request.chosen)
+                elif isinstance(request, Pause):
+                    await self._pause(request.attempt, until, proposer)
+                    stamps[:] = [await self._stamp(proposer.above.clock)]
+                elif isinstance(request, Prepare):
+                    answer = prepared.promises if prepared else await proposer.prepare(request)
+                    prepared = None
+                    if not stamps:
+                        stamps.append(await self._stamp(0))
+                else:
+                    answer = await proposer.accept(request)
+                try:
+                    request = steps.send(answer)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+
+    async def _pause(self, attempt: int, until: float, proposer: Proposer) -> None:
+        if asyncio.get_running_loop().time() > until:
+            raise proposer.why or Unavailable("others keep changing this: try again")
+        usual = max(proposer.phase_seconds(), _PAUSE_SECONDS_MIN)
+        longest = min(usual * 2 ** min(attempt, 10), _PAUSE_SECONDS_MAX)
+        part = int.from_bytes(self._entropy.token(4), "big") / 2**32
+        await asyncio.sleep(part * longest)
+
+    def _learn(self, register: bytes, chosen: Chosen) -> None:
+        """Tell all replicas, in the background: who misses it is told by the next proposer."""
+        task = asyncio.create_task(self._tell(register, chosen))
+        self._learning.add(task)
+        task.add_done_callback(self._learning.discard)
+
+    async def _tell(self, register: bytes, chosen: Chosen) -> None:
+        with self._layout.writing() as lookup:
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            await proposer.learn(chosen)
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, register: bytes) -> AsyncIterator[None]:
+        turn = self._turns.setdefault(register, _Turn())
+        turn.waiting += 1
+        try:
+            async with turn.lock:
+                yield
+        finally:
+            turn.waiting -= 1
+            if not turn.waiting:
+                del self._turns[register]
+
+
+class _Turn:
+    """Whose turn it is with one register."""
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        self.waiting = 0

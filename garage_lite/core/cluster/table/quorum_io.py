@@ -1,0 +1,409 @@
+"""Rows written to and read from the replicas that a layout names, with repair of what differs.
+
+What a read returns is at a write quorum, or is brought there before: a later read can't go back.
+Which replicas hold what it is told with each call; must not know how a layout comes about.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
+from typing import Any, Final, NoReturn
+
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, Round
+from garage_lite.core.cluster.table.messages import read_gaps
+from garage_lite.core.cluster.table.prefetch import Along
+from garage_lite.core.cluster.table.service import (
+    FIRST,
+    READ,
+    WRITE,
+    Flags,
+    Late,
+    Question,
+    RowService,
+)
+from garage_lite.core.errors import (
+    BucketClosing,
+    CallerError,
+    Fenced,
+    StaleLayout,
+    StorageFailed,
+    Undecided,
+    VersioningChanged,
+)
+from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_ANSWER_BYTES_MAX, TRANSACTION_BYTES_MAX
+from garage_lite.core.model.rowkeys import Table, stamp_of
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.ports import Clock
+from garage_lite.core.quorum import Verdict
+from garage_lite.core.table.preconditions import Check
+from garage_lite.core.table.read_merge import Answer, Joined, join, rows_of_version
+from garage_lite.core.table.schema import Change, Removal, Update
+
+_ROW_BYTES: Final = 32
+"""What a row costs in a message besides its key and value, at most."""
+_FEW_ROWS: Final = 8
+_REPAIR_BYTES_MAX: Final = TRANSACTION_BYTES_MAX // 2
+_RANGES: Final = (Question.RANGE, Question.FOLD)
+"""The questions about ranges, of which the first argument is where they start."""
+_REPAIR: Final = Flags.MERGE | Flags.REPAIR
+_CARRIED_MAX: Final = 1000
+"""Rows that come with a version: one, or the part lists of 10,000 parts."""
+_INLINE_AT_ONCE: Final = ROWS_ANSWER_BYTES_MAX // INLINE_BYTES_MAX
+_LISTS_AT_ONCE: Final = 16
+"""Versions whose rows are fetched in one round trip: a node may have missed a whole page."""
+
+Offered = Mapping[NodeId, asyncio.Task[bool]]
+"""Whether each has taken a write that it was offered (offers.py): durably, and on time."""
+
+
+class Stale(Exception):
+    """`node` refused the layout version: it knows a newer layout."""
+
+    def __init__(self, node: NodeId) -> None:
+        super().__init__(node)
+        self.node = node
+
+
+class WrittenLate(Exception):
+    """Too many replicas had met something stamped higher: the write may not be what readers see.
+    `clock`: of the highest stamp met."""
+
+    def __init__(self, clock: int) -> None:
+        super().__init__(clock)
+        self.clock = clock
+
+
+class QuorumRows:
+    """Asks the replicas of rows for one node, which may be one of them."""
+
+    def __init__(self, cluster: Cluster, rows: RowService, clock: Clock) -> None:
+        self._cluster = cluster
+        self._clock = clock
+        self._rows = rows
+        self._calls = QuorumCalls(cluster)
+
+    async def close(self) -> None:
+        """Give up what is still under way to slow nodes."""
+        await self._calls.close()
+
+    # --- writing
+
+    async def write(
+        self,
+        lookup: Lookup,
+        sets: Sequence[NodeSet],
+        changes: Sequence[Change],
+        checks: Sequence[Check] = (),
+        flags: int = Flags.NONE,
+        offered: Offered | None = None,
+    ) -> None:
+        """Durable at the quorum of each set on return, each replica having applied all or nothing.
+
+        Raises the error of a check that a quorum can't be had without (VersioningChanged where any
+        replica says so and there is no quorum), WrittenLate, Stale, Undecided, DiskFull,
+        QuorumNotReached: then some replicas may have applied it. ValueError above
+        TRANSACTION_BYTES_MAX.
+        """
+        size = size_of(changes)
+        if size > TRANSACTION_BYTES_MAX:
+            raise ValueError(f"a write of {size} bytes is too big")
+        begun_us = self._clock.monotonic_us()
+        payload = [lookup.versions[-1], _sent(changes), int(flags), checks]
+
+        async def send(node: NodeId) -> list[Late]:
+            if node == self._cluster.node:
+                if len(changes) > _FEW_ROWS:
+                    await asyncio.sleep(0)  # the messages leave first, and travel meanwhile
+                return await self._rows.write(changes, checks, flags)
+            if offered and node in offered:
+                return await _unless_taken(offered[node], self._write_at(node, payload))
+            return await self._write_at(node, payload)
+
+        asked = await self._calls.write(sets, send, size, _on_time)
+        if asked.verdict() is Verdict.DONE:
+            return
+        try:
+            _fail(asked, [late for notes in asked.answers.values() for late in notes])
+        except WrittenLate:
+            if not await self._was_first(lookup, sets, changes, asked, begun_us):
+                raise
+
+    async def _was_first(
+        self,
+        lookup: Lookup,
+        sets: Sequence[NodeSet],
+        changes: Sequence[Change],
+        written: Round,
+        begun_us: int,
+    ) -> bool:
+        """Whether nothing stamped higher had ended when a write that came late began: of each
+        quorum that could have had it, one replica says that it was not there. Then the write
+        stands as it is. Readers may have seen it by now, so it is never replaced for having been
+        slow alone. Who was silent is asked too: it may be the one that had it on time."""
+        if not written.heard():
+            return False  # it is at too few
+        keys = [change.key for change in changes if change.key[0] == Table.OBJECT]
+        known = {node: True for node, late in written.answers.items() if not late}
+        elapsed_us = self._clock.monotonic_us() - begun_us
+        payload = [lookup.versions[-1], keys, elapsed_us]
+
+        async def send(node: NodeId) -> bool:
+            if node == self._cluster.node:
+                return self._rows.was_first(keys, elapsed_us)
+            reply = await self._cluster.call(node, FIRST, payload, timeout=DEADLINE_SECONDS)
+            return reply.payload is True
+
+        meeting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
+        asked = await self._calls.write(meeting, send, size_of(changes), bool, known)
+        # A slow answer to the write itself may have come meanwhile, and made its quorum.
+        return Verdict.DONE in (asked.verdict(), written.verdict())
+
+    async def _write_at(self, node: NodeId, payload: list[Any]) -> list[Late]:
+        reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
+        match reply.payload:
+            case list() as notes:
+                return [Late(*note) for note in notes]
+        raise StorageFailed("a peer answered a write with what is no answer")
+
+    # --- reading
+
+    async def tell(self, lookup: Lookup, node: NodeId, rows: Sequence[Update]) -> None:
+        """Rows are joined into those of one node, durably. Raises as a call."""
+        if node == self._cluster.node:
+            await self._rows.write(rows, (), Flags.MERGE)
+        elif rows:
+            payload = [lookup.versions[-1], _sent(rows), int(Flags.MERGE), ()]
+            await self._write_at(node, payload)
+
+    async def ask(
+        self,
+        lookup: Lookup,
+        readers: NodeSet,
+        question: Question,
+        *arguments: Any,
+        told: Sequence[Update] = (),
+    ) -> dict[NodeId, Answer]:
+        """The answers of a read quorum. Each is `told` some rows before it answers. Raises Stale,
+        QuorumNotReached."""
+        payload = [lookup.versions[-1], int(question), *arguments]
+        # What is here costs nothing to say: by the time the others have answered, the bytes of a
+        # version that is being replaced may be gone.
+        own = (*arguments[:-1], Along.INLINE) if question is Question.VERSIONS else arguments
+
+        async def send(node: NodeId) -> Answer:
+            if told:
+                await self.tell(lookup, node, told)
+            if node == self._cluster.node:
+                return await self._rows.read(question, *own)
+            return await self._read_at(node, payload)
+
+        asked = await self._calls.read(readers, send)
+        if asked.verdict() is not Verdict.DONE:
+            _fail(asked)
+        return asked.answers
+
+    async def _read_at(self, node: NodeId, payload: list[Any]) -> Answer:
+        reply = await self._cluster.call(node, READ, payload, timeout=DEADLINE_SECONDS)
+        match reply.payload:
+            case [
+                list() as flat,
+                bytes() | None as reach,
+                list() as undecided,
+                list() as inline,
+                list() as gaps,
+                *_,
+            ]:
+                keys = flat[::2]
+                rows = dict(zip(keys, flat[1::2], strict=True))
+                carried = tuple((key, value) for key, value in inline)
+                return Answer(rows, reach, tuple(undecided), carried, read_gaps(gaps, keys))
+        raise StorageFailed("a peer answered a read with what is no answer")
+
+    async def read(
+        self,
+        lookup: Lookup,
+        readers: NodeSet,
+        writers: Sequence[NodeSet],
+        question: Question,
+        *arguments: Any,
+        told: Sequence[Update] = (),
+    ) -> Joined[NodeId]:
+        """What a read quorum knows, at a write quorum on return. A range ends where the first of
+        the answers does. Raises as `ask`."""
+        answers = await self.ask(lookup, readers, question, *arguments, told=told)
+        start = arguments[0] if question in _RANGES else None
+        while True:
+            joined = join(answers, start)
+            if not joined.lacking:
+                return joined
+            try:
+                carried = await self._repair(lookup, writers, answers, joined)
+            except Fenced:
+                void = await self._void_of(lookup, writers, answers, joined)
+                answers = {node: _without(answer, void) for node, answer in answers.items()}
+                continue
+            return joined._replace(inline={**joined.inline, **carried})
+
+    # --- repair
+
+    async def _void_of(
+        self,
+        lookup: Lookup,
+        writers: Sequence[NodeSet],
+        answers: Mapping[NodeId, Answer],
+        joined: Joined[NodeId],
+    ) -> set[bytes]:
+        """Rows that will never have a quorum: what they say was given up. The other ones have one
+        on return."""
+        void: set[bytes] = set()
+        for key in {row.key for rows in joined.lacking.values() for row in rows}:
+            lacking = {
+                node: [row for row in rows if row.key == key]
+                for node, rows in joined.lacking.items()
+                if any(row.key == key for row in rows)
+            }
+            try:
+                await self._repair(lookup, writers, answers, joined._replace(lacking=lacking))
+            except Fenced:
+                void.add(key)
+        return void
+
+    async def _repair(
+        self,
+        lookup: Lookup,
+        writers: Sequence[NodeSet],
+        answers: Mapping[NodeId, Answer],
+        joined: Joined[NodeId],
+    ) -> dict[bytes, bytes]:
+        """Tell those that lack rows, and those that were not asked, until each set has a quorum
+        that holds them all. Returns the inline rows that went along."""
+        wanted = {row.key: row for rows in joined.lacking.values() for row in rows}
+        carried = await self._carried_by(lookup, wanted.values(), answers)
+
+        async def send(node: NodeId) -> list[Late]:
+            for part in _parts(joined.lacking.get(node, wanted.values()), carried):
+                if node == self._cluster.node:
+                    await self._rows.write(part, (), _REPAIR)
+                else:
+                    payload = [lookup.versions[-1], _sent(part), int(_REPAIR), ()]
+                    await self._write_at(node, payload)
+            return []
+
+        known: dict[NodeId, list[Late]] = {
+            node: [] for node in answers if node not in joined.lacking
+        }
+        size = size_of(wanted.values())
+        asked = await self._calls.write(writers, send, size, _on_time, known)
+        if asked.verdict() is not Verdict.DONE:
+            _fail(asked)
+        return {
+            row.key: row.value
+            for rows in carried.values()
+            for row in rows
+            if row.key[0] == Table.INLINE
+        }
+
+    async def _carried_by(
+        self, lookup: Lookup, rows: Iterable[Update], answers: Mapping[NodeId, Answer]
+    ) -> dict[bytes, list[Update]]:
+        """By row: those that must come with it (inline bytes, part lists). A version whose rows
+        nobody has any more (it is being replaced) is not among them."""
+        ranges = {row.key: rows_of_version(row) for row in rows}
+        found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
+
+        async def held(node: NodeId, question: Question, *arguments: Any) -> dict[bytes, bytes]:
+            answer = await self.ask(lookup, NodeSet(0, (node,), 1), question, *arguments)
+            return answer[node].rows
+
+        async def fetch_list(node: NodeId, key: bytes) -> None:
+            if lists := await held(node, Question.RANGE, *ranges[key], _CARRIED_MAX):
+                found[key] = [Update(*each) for each in lists.items()]
+
+        for node, answer in answers.items():
+            missing = [key for key in ranges if key not in found and key in answer.rows]
+            inline = [key for key in missing if ranges[key][0][0] == Table.INLINE]
+            for at in range(0, len(inline), _INLINE_AT_ONCE):
+                some = {key: ranges[key][0] for key in inline[at : at + _INLINE_AT_ONCE]}
+                got = await held(node, Question.GET, list(some.values()))
+                found.update({k: [Update(row, got[row])] for k, row in some.items() if row in got})
+            listed = [key for key in missing if ranges[key][0][0] != Table.INLINE]
+            for at in range(0, len(listed), _LISTS_AT_ONCE):
+                await asyncio.gather(
+                    *(fetch_list(node, k) for k in listed[at : at + _LISTS_AT_ONCE])
+                )
+        return found
+
+
+async def _unless_taken(
+    offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[Late]]
+) -> list[Late]:
+    """A node's answer to a write, or to the offer of it where that says yes before."""
+    written = asyncio.create_task(write)
+    try:
+        await asyncio.wait([offer, written], return_when=asyncio.FIRST_COMPLETED)
+        if offer.done() and not offer.cancelled() and offer.result():
+            return []
+        return await written
+    finally:
+        written.cancel()
+        await asyncio.gather(written, return_exceptions=True)
+
+
+def size_of(changes: Iterable[Change]) -> int:
+    """Bytes of a message that carries the changes, about; never less."""
+    return sum(
+        [
+            _ROW_BYTES + len(one.key) + (0 if isinstance(one, Removal) else len(one.value))
+            for one in changes
+        ]
+    )
+
+
+def _without(answer: Answer, void: set[bytes]) -> Answer:
+    rows = {key: value for key, value in answer.rows.items() if key not in void}
+    return answer._replace(rows=rows)
+
+
+def _sent(changes: Sequence[Change]) -> list[tuple[bytes, ...]]:
+    return [tuple(change) for change in changes]
+
+
+def _on_time(late: list[Late]) -> bool:
+    return not late
+
+
+def _fail(asked: Round, late: Sequence[Late] = ()) -> NoReturn:
+    error = asked.error()
+    if isinstance(error, CallerError):
+        raise error
+    if asked.failed_with(VersioningChanged):
+        raise VersioningChanged
+    for node in asked.failed_with(StaleLayout):
+        raise Stale(node)
+    for kind in (Undecided, BucketClosing):
+        if asked.failed_with(kind):
+            raise kind
+    if late:
+        raise WrittenLate(max(stamp_of(each.newest).clock for each in late))
+    raise error
+
+
+def _parts(rows: Iterable[Update], carried: Mapping[bytes, list[Update]]) -> Iterable[list[Update]]:
+    """Bounded messages that carry the rows; what must come with a row is in the same one."""
+    part: list[Update] = []
+    size = 0
+    for row in rows:
+        if row.key not in carried:
+            continue
+        together = [row, *carried[row.key]]
+        more = size_of(together)
+        if part and size + more > _REPAIR_BYTES_MAX:
+            yield part
+            part, size = [], 0
+        part += together
+        size += more
+    if part:
+        yield part

@@ -1,0 +1,198 @@
+"""An offline look at the data directories: whether they are the right ones, which blocks are there
+and, if wanted, whether each is what its name says.
+
+Reads only, but for `set_aside`. Knows nothing of objects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final
+
+import zstandard
+
+from garage_lite.core.block.format import (
+    LEAVES_PER_FOLDER,
+    BlockName,
+    content,
+    folder_path,
+    leaf_of,
+    leaf_path,
+    parse_name,
+)
+from garage_lite.core.block.markers import (
+    MARKER_NAME,
+    DataDirectory,
+    Found,
+    Remembered,
+    recognise,
+)
+from garage_lite.core.block.placement import ID_BYTES
+from garage_lite.core.disk.block.directories import TEMPORARY
+from garage_lite.core.disk.lsm.recovery import read_whole
+from garage_lite.core.errors import BlockCorrupt, DataDirError
+from garage_lite.core.findings import Findings
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Files, OpenMode
+
+CORRUPT_MAX: Final = 100_000
+"""Corrupt files that are remembered; where there are more, the disk is done for."""
+_MARKER_BYTES_MAX: Final = 4096
+_HEX: Final = frozenset("0123456789abcdef")
+
+
+class BlockCheck:
+    """The block files of some data directories."""
+
+    def __init__(
+        self, files: Files, directories: Sequence[DataDirectory], findings: Findings
+    ) -> None:
+        self._files = files
+        self._paths = [directory.path.rstrip("/") or "/" for directory in directories]
+        self._wanted = [
+            DataDirectory(path, each.capacity, each.read_only)
+            for path, each in zip(self._paths, directories, strict=True)
+        ]
+        self._findings = findings
+        self._decompressor = zstandard.ZstdDecompressor()
+        self.corrupt: dict[str, BlockHash] = {}
+        """By path: files that do not hold what their names say."""
+        self.counted = 0
+        self.verified_bytes = 0
+
+    def check_markers(self, remembered: Mapping[bytes, Remembered]) -> None:
+        """Whether each directory is the one that this node knows."""
+        try:
+            recognise(self._wanted, [self._look(p) for p in self._paths], remembered, _no_id)
+        except DataDirError as error:
+            self._findings.damage("data directory", ", ".join(self._paths), error.message)
+
+    def _look(self, path: str) -> Found:
+        marker = f"{path}/{MARKER_NAME}"
+        try:
+            if not self._files.exists(marker):
+                return Found(self._files.exists(path), None)
+            file = self._files.open(marker, OpenMode.READ)
+            try:
+                return Found(True, file.read_at(0, _MARKER_BYTES_MAX).decode(errors="replace"))
+            finally:
+                file.close()
+        except OSError as error:
+            raise DataDirError(f"{marker} can't be read: {error}") from error
+
+    def has(self, block: BlockHash) -> bool:
+        """Whether a file of the block is here that was not found corrupt."""
+        return any(path not in self.corrupt for path in self._present(block))
+
+    def is_corrupt(self, block: BlockHash) -> bool:
+        """Whether the only files of it here are corrupt, or were set aside."""
+        if self.has(block):
+            return False
+        aside = (BlockName(block, zst, corrupted=True) for zst in (False, True))
+        set_aside = any(
+            self._files.exists(name.path_in(path)) for name in aside for path in self._paths
+        )
+        return set_aside or any(True for _ in self._present(block))
+
+    def _present(self, block: BlockHash) -> Iterator[str]:
+        for directory in self._paths:
+            for zst in (False, True):
+                path = BlockName(block, zst).path_in(directory)
+                if self._files.exists(path):
+                    yield path
+
+    def walk(
+        self,
+        needed: Callable[[BlockHash], bool],
+        verify: bool,
+        progress: Callable[[int], None],
+    ) -> list[BlockHash]:
+        """Look at every file; `verify`: at its content too. `needed`: whether this node has a use
+        for a block. Returns the blocks of which there are files without a use, and of which some
+        file is corrupt; `progress` is told how many files were looked at."""
+        look_again: dict[BlockHash, None] = {}
+        for directory in self._paths:
+            try:
+                for path, name in self._block_files(directory):
+                    if self._check(path, name, needed, verify) and len(look_again) < CORRUPT_MAX:
+                        look_again[name.block] = None
+                    self.counted += 1
+                    progress(self.counted)
+                self._check_temporary(directory)
+            except OSError as error:
+                self._findings.damage("data directory", directory, f"it can't be read: {error}")
+        return list(look_again)
+
+    def _check(
+        self, path: str, name: BlockName, needed: Callable[[BlockHash], bool], verify: bool
+    ) -> bool:
+        """Whether the block should be looked at by the running node."""
+        if name.corrupted:
+            self._findings.note("block file", path, "set aside before: it was corrupt")
+            return not self.has(name.block)
+        if verify and not self._is_good(path, name):
+            return True
+        if needed(name.block):
+            return False
+        self._findings.note("block file", path, "nothing uses it: the node removes it in time")
+        return True
+
+    def _is_good(self, path: str, name: BlockName) -> bool:
+        try:
+            stored = read_whole(self._files, path)
+            self.verified_bytes += len(stored)
+            content(name, stored, self._decompressor)
+        except OSError as error:
+            self._findings.damage("block file", path, f"it can't be read: {error}")
+        except BlockCorrupt:
+            self._findings.damage("block file", path, "it does not hold what its name says")
+        else:
+            return True
+        if len(self.corrupt) < CORRUPT_MAX:
+            self.corrupt[path] = name.block
+        return False
+
+    def _check_temporary(self, directory: str) -> None:
+        temporary = f"{directory}/{TEMPORARY}"
+        names = self._files.names(temporary) if self._files.exists(temporary) else []
+        if names:
+            self._findings.note("block file", temporary, f"{len(names)} unfinished (a power cut)")
+
+    def _block_files(self, directory: str) -> Iterator[tuple[str, BlockName]]:
+        for folder in self._folders(directory):
+            first = folder * LEAVES_PER_FOLDER
+            for last in self._folders(folder_path(directory, first)):
+                leaf = leaf_path(directory, first + last)
+                for text in self._files.names(leaf):
+                    name = parse_name(text)
+                    if name is None:
+                        self._findings.note("block file", f"{leaf}/{text}", "it is no block's")
+                    elif leaf_of(name.block) != first + last:
+                        self._findings.damage("block file", f"{leaf}/{text}", "in a wrong folder")
+                    else:
+                        yield f"{leaf}/{text}", name
+
+    def _folders(self, path: str) -> list[int]:
+        names = self._files.names(path) if self._files.exists(path) else []
+        return [int(n[:2], 16) for n in names if len(n) == 3 and _HEX.issuperset(n[:2])]
+
+    def set_aside(self) -> list[str]:
+        """Give corrupt files the names of such, but for those in read-only directories; what was
+        done, in words. Raises OSError."""
+        done = []
+        fixed = tuple(f"{each.path}/" for each in self._wanted if each.read_only)
+        for path, block in self.corrupt.items():
+            if path.startswith(fixed):
+                continue
+            directory, _, text = path.rpartition("/")
+            name = parse_name(text)
+            assert name is not None and name.block == block
+            target = name._replace(corrupted=True).file_name()
+            self._files.rename(path, f"{directory}/{target}")
+            self._files.sync_directory(directory)
+            done.append(f"{path} was set aside as {target}")
+        return done
+
+
+def _no_id() -> bytes:
+    return bytes(ID_BYTES)

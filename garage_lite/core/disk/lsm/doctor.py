@@ -1,0 +1,328 @@
+"""An offline look at a metadata directory: what is sound, what is not, and all rows that are.
+
+Reads only. Where the store refuses to open, or answers "unknown", this goes on with what is there
+and says so. Memory: the rows of the log, as in a running node; segments are streamed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from garage_lite.core.disk.fs.bad_sectors import read_around
+from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_NEW, read_whole
+from garage_lite.core.disk.lsm.sstable_files import (
+    ABSENT,
+    SEGMENT_PREFIX,
+    Access,
+    OpenSegment,
+    SegmentSet,
+)
+from garage_lite.core.disk.lsm.wal_writer import (
+    DAMAGED_SUFFIX,
+    LOG_PREFIX,
+    SPARE_PREFIX,
+    number_of,
+    numbered,
+)
+from garage_lite.core.errors import DataDirError, StorageFailed
+from garage_lite.core.findings import Findings
+from garage_lite.core.limits import MIB
+from garage_lite.core.lsm.cache import ByteCache
+from garage_lite.core.lsm.compaction import with_drop
+from garage_lite.core.lsm.doctor import Gap, SegmentCheck, torn_at
+from garage_lite.core.lsm.manifest import Manifest, SegmentEntry, decode_manifest, with_right_bit
+from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
+from garage_lite.core.lsm.merge import live_rows, without_ranges
+from garage_lite.core.lsm.wal import DROP, LogReader
+from garage_lite.core.ports import Files
+
+_CACHE_BYTES: Final = 8 * MIB
+
+
+@dataclass
+class Examined:
+    """What a metadata directory holds. `close` it."""
+
+    files: Files
+    directory: str
+    suffix_bytes: Mapping[int, int]
+    manifest: Manifest
+    """As the log leaves it: with its range drops."""
+    rewrite: bool = False
+    """The manifest on disk is not this one, and no store would open with it."""
+    sequence: int = 0
+    memtable: Memtable = field(default_factory=Memtable)
+    damaged_logs: list[str] = field(default_factory=list)
+    """Names of log files that can't be read whole."""
+    damage: list[str] = field(default_factory=list)
+    """Of the log, in words."""
+    gaps: dict[int, list[Gap]] = field(default_factory=dict)
+    """By the number of each damaged segment."""
+    unsure: list[str] = field(default_factory=list)
+    """What else may have gone, in words."""
+    lost: dict[int, str] = field(default_factory=dict)
+    """Of those that have lost rows, in words."""
+    next_number: int = 1
+    _opened: dict[int, OpenSegment] = field(default_factory=dict)
+    _access: Access = field(
+        default_factory=lambda: Access(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
+    )
+    _view: SegmentSet | None = None
+
+    def get(self, key: bytes) -> bytes | None:
+        """The value of a row. Raises DamagedRow when that can't be told."""
+        value = self.memtable.rows.get(key, ABSENT)
+        if value is ABSENT and self._view is not None:
+            value = self._view.get(key, self._access)
+        return None if value is ABSENT else value
+
+    def with_prefix(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
+        """The rows whose key without its table's suffix is `prefix`, ascending. Raises
+        DamagedRow when that can't be told."""
+        rows: dict[bytes, bytes | None] = {}
+        if self._view is not None:
+            self._view.with_prefix(prefix, self._access, rows)
+        rows.update({key: self.memtable.rows[key] for key in self.memtable.with_prefix(prefix)})
+        length = len(prefix) + self.suffix_bytes.get(prefix[0], 0)
+        return [(k, v) for k, v in sorted(rows.items()) if v is not None and len(k) == length]
+
+    def scan(self, start: bytes, end: bytes | None) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        """The rows of start <= key < end that can be read, ascending, in batches. Where the newest
+        value of a row can't be read, an older one may be met."""
+        segments = [
+            self.rows_of(entry, start, end)
+            for entry in self.manifest.segments
+            if entry.last >= start and (end is None or entry.first < end)
+        ]
+        return live_rows([self.memtable.blocks(start, end), *segments])
+
+    def rows_of(self, entry: SegmentEntry, start: bytes, end: bytes | None) -> Iterator[Batch]:
+        """The rows of a segment that count and can be read."""
+        start = max(start, entry.low)
+        if entry.number not in self.gaps:
+            batches = self._opened[entry.number].blocks(start, end, self._access)
+        else:
+            batches = _within(self._salvaged(entry.number), start, end)
+        return without_ranges(batches, entry.drops) if entry.drops else batches
+
+    def _salvaged(self, number: int) -> Iterator[Batch]:
+        path = numbered(self.directory, SEGMENT_PREFIX, number)
+        try:
+            content, _ = read_around(self.files, path)
+        except OSError:
+            return
+        yield from SegmentCheck(content, number, self.suffix_bytes).rows()
+
+    def look_up(self) -> None:
+        """Open the segments, so that `get` and `scan` find their rows."""
+        entries = self.manifest.segments
+        self._opened = {
+            e.number: OpenSegment(self.files, self.directory, e.number) for e in entries
+        }
+        self._view = SegmentSet(entries, self._opened, self.suffix_bytes)
+
+    def close(self) -> None:
+        for opened in self._opened.values():
+            opened.close()
+
+
+def _within(batches: Iterator[Batch], start: bytes, end: bytes | None) -> Iterator[Batch]:
+    for keys, values in batches:
+        pairs = [
+            (key, value)
+            for key, value in zip(keys, values, strict=True)
+            if key >= start and (end is None or key < end)
+        ]
+        if pairs:
+            yield [key for key, _ in pairs], [value for _, value in pairs]
+
+
+def examine(
+    files: Files, directory: str, suffix_bytes: Mapping[int, int], new_id: bytes, findings: Findings
+) -> Examined:
+    """Check every file of a metadata directory. `new_id`: what the store is called if its manifest
+    is lost. Raises DataDirError when it is no metadata directory or a newer program wrote it,
+    StorageFailed when it can't be listed."""
+    try:
+        names = files.names(directory)
+    except OSError as error:
+        raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
+    manifest, rewrite = _manifest(files, directory, names, new_id, findings)
+    found = Examined(files, directory, suffix_bytes, manifest, rewrite, manifest.sequence)
+    if manifest.store_id == new_id and rewrite:
+        found.unsure = [f"{directory}/{MANIFEST} was lost; the order of the segments was guessed"]
+    found.next_number = _next_number(names, manifest)
+    for line in manifest.damage:
+        findings.note("manifest", f"{directory}/{MANIFEST}", f"known before: {line}")
+    _replay(found, names, findings)
+    for entry in found.manifest.segments:
+        _check_segment(found, entry, names, findings)
+    _leftovers(found, names, findings)
+    found.look_up()
+    return found
+
+
+def _next_number(names: list[str], manifest: Manifest) -> int:
+    numbers = [
+        number
+        for name in names
+        for prefix in (LOG_PREFIX, SPARE_PREFIX, SEGMENT_PREFIX)
+        if (number := number_of(name.removesuffix(DAMAGED_SUFFIX), prefix)) is not None
+    ]
+    return max([manifest.next_number, *[number + 1 for number in numbers]])
+
+
+def _manifest(
+    files: Files, directory: str, names: list[str], new_id: bytes, findings: Findings
+) -> tuple[Manifest, bool]:
+    path = f"{directory}/{MANIFEST}"
+    if MANIFEST in names:
+        try:
+            data = read_whole(files, path)
+            try:
+                return decode_manifest(data), False
+            except StorageFailed:
+                mended = with_right_bit(data)
+                if mended is not None:
+                    manifest = decode_manifest(mended)
+                    findings.damage("manifest", path, "one bit of it has flipped; it can be mended")
+                    return manifest, True
+        except (OSError, StorageFailed, ValueError, TypeError, LookupError) as error:
+            findings.damage("manifest", path, f"it can't be read ({error})")
+        else:
+            findings.damage("manifest", path, "it is damaged")
+    elif any(number_of(name, SEGMENT_PREFIX) or number_of(name, LOG_PREFIX) for name in names):
+        findings.damage("manifest", path, "it is missing")
+    elif any(name != MANIFEST_NEW for name in names):
+        raise DataDirError(f"{directory} holds files but no metadata: it is no metadata directory")
+    else:
+        return Manifest(new_id), False
+    return _rebuilt(files, directory, names, new_id), True
+
+
+def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> Manifest:
+    """A manifest of all segments whose footer can be read. Their age is not in them: a merge makes
+    larger ones of older ones, so larger ones are taken for older, and among similar ones those
+    with a lower number. All records of the log are newer than any segment, or as new."""
+    entries = []
+    for name in names:
+        number = number_of(name, SEGMENT_PREFIX)
+        opened = None if number is None else OpenSegment(files, directory, number)
+        if opened is None or number is None:
+            continue
+        footer = opened.footer
+        opened.close()
+        if footer is not None:
+            size = files.file_size(f"{directory}/{name}")
+            tier = max(0, (size // MIB).bit_length() // 2)
+            entries.append(
+                SegmentEntry(number, number, tier, footer.rows, size, footer.first, footer.last)
+            )
+    entries.sort(key=lambda entry: (entry.tier, -entry.number))
+    return Manifest(new_id, segments=tuple(entries))
+
+
+def _replay(found: Examined, names: list[str], findings: Findings) -> None:
+    """As the store does when it opens, of whatever can be read."""
+    uses = [use for name in names if (use := number_of(name, LOG_PREFIX)) is not None]
+    before = ""
+    for use in uses:
+        path = numbered(found.directory, LOG_PREFIX, use)
+        name = path.rpartition("/")[2]
+        damage = _replay_one(found, path, use, findings)
+        for line in damage:
+            findings.damage("log", path, line)
+            found.damage.append(f"{path}: {line}")
+            found.damaged_logs += [each for each in (before, name) if each]
+        before = name
+    found.damaged_logs = list(dict.fromkeys(found.damaged_logs))
+
+
+def _replay_one(found: Examined, path: str, use: int, findings: Findings) -> list[str]:
+    damage: list[str] = []
+    try:
+        content, holes = read_around(found.files, path)
+    except OSError as error:
+        return [f"it can't be opened ({error})"]
+    reader = LogReader(content, use, holes, found.manifest.sequence)
+    for record in reader:
+        if record.sequence <= found.manifest.sequence:
+            continue
+        if found.unsure and not found.sequence:
+            found.sequence = record.sequence - 1  # where the log begins is not known either
+        if record.sequence > found.sequence + 1 and not reader.damage:
+            missing = f"{found.sequence + 1} to {record.sequence - 1}"
+            damage.append(f"records {missing} are missing")
+        found.sequence = max(found.sequence, record.sequence)
+        if not _apply(found, record.kind, record.rows):
+            damage.append(f"record {record.sequence} holds what are no rows")
+    if reader.damage:
+        damage.append(reader.damage)
+    elif torn_at(content, reader.end, use):
+        where = f"at byte {reader.end}"
+        findings.note("log", path, f"a record {where} was never finished (a power cut)")
+    return damage
+
+
+def _apply(found: Examined, kind: int, rows: list[Any]) -> bool:
+    try:
+        if kind == DROP:
+            for start, end in rows:
+                found.memtable.drop(start, end)
+                segments = with_drop(found.manifest.segments, (start, end))
+                found.manifest = replace(found.manifest, segments=segments)
+        else:
+            size = sum([len(k) + len(v or b"") + ROW_OVERHEAD_BYTES for k, v in rows])
+            found.memtable.update(dict(rows), size)
+    except (TypeError, ValueError):
+        return False
+    return True
+
+
+def _check_segment(
+    found: Examined, entry: SegmentEntry, names: list[str], findings: Findings
+) -> None:
+    path = numbered(found.directory, SEGMENT_PREFIX, entry.number)
+    if path.rpartition("/")[2] not in names:
+        findings.damage("segment", path, f"it is missing, with {entry.rows} rows")
+        found.gaps[entry.number] = [Gap(None, None)]
+        found.lost[entry.number] = f"{path}: its {entry.rows} rows are lost"
+        return
+    try:
+        content, _ = read_around(found.files, path)
+    except OSError as error:
+        findings.damage("segment", path, f"it can't be read ({error})")
+        found.gaps[entry.number] = [Gap(None, None)]
+        found.lost[entry.number] = f"{path}: its {entry.rows} rows are lost"
+        return
+    check = SegmentCheck(content, entry.number, found.suffix_bytes)
+    for _ in check.rows():
+        pass
+    problems = list(check.problems)
+    footer = check.footer
+    known = (entry.rows, entry.first, entry.last)
+    if footer is not None and (footer.rows, footer.first, footer.last) != known:
+        problems.append("it is not the segment that the manifest names")
+    if not problems:
+        return
+    if check.rows_found == entry.rows:
+        check.gaps.clear()
+    lost = max(0, entry.rows - check.rows_found)
+    told = f"{lost} of its {entry.rows} rows are lost" if lost else "all its rows can be read"
+    findings.damage("segment", path, f"{'; '.join(problems[:4])}: {told}")
+    found.gaps[entry.number] = check.gaps
+    if lost:
+        found.lost[entry.number] = f"{path}: {told}"
+
+
+def _leftovers(found: Examined, names: list[str], findings: Findings) -> None:
+    live = {entry.number for entry in found.manifest.segments}
+    for name in names:
+        number = number_of(name, SEGMENT_PREFIX)
+        where = f"{found.directory}/{name}"
+        if name == MANIFEST_NEW or (number is not None and number not in live):
+            findings.note("leftover", where, "no manifest names it: the next start removes it")
+        elif name.endswith(DAMAGED_SUFFIX):
+            findings.note("leftover", where, "set aside before, as it was damaged")

@@ -1,0 +1,169 @@
+"""Make a damaged metadata directory a store again, out of all of it that can be read.
+
+Only adds and sets aside. What a damaged segment still holds goes into a new one in its place; if
+the log is damaged, its sound records become the newest segment; then a manifest of these replaces
+the old one, of which a copy is kept, and says what was lost, so that the node knows at its next
+start that it has to get rows back from its peers. Damaged files end in a folder of their own,
+which no start of the node touches. A crash at any point leaves what was there or the result.
+"""
+
+from __future__ import annotations
+
+import errno
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from garage_lite.core.disk.fs.atomic import make_durably
+from garage_lite.core.disk.fs.bad_sectors import read_around
+from garage_lite.core.disk.lsm.doctor import Examined
+from garage_lite.core.disk.lsm.recovery import MANIFEST, write_manifest
+from garage_lite.core.disk.lsm.sstable_files import (
+    SEGMENT_PREFIX,
+    OpenSegment,
+    SegmentLimits,
+    write_segment,
+)
+from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered
+from garage_lite.core.errors import StorageFailed
+from garage_lite.core.lsm.manifest import Manifest, SegmentEntry
+from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
+from garage_lite.core.lsm.merge import reblock
+from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SegmentBuilder
+from garage_lite.core.ports import Files, OpenMode
+
+SET_ASIDE: Final = "damaged"
+"""The folder, inside the metadata directory, of what was set aside."""
+_NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
+_UNBOUNDED: Final = SegmentLimits(1 << 40, 1 << 60)
+"""What is made is no larger than what it is made of."""
+
+
+def repair(found: Examined, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[str]:
+    """Repair what `examine` found, and write `rows` as the newest; returns what was done, in
+    words: nothing where nothing was to do. Durable on return. Raises StorageFailed; then what was
+    there is as it was, or the repair is done but for files that were to be set aside."""
+    flushed = bool(rows or found.damaged_logs or found.unsure)
+    if not (found.rewrite or found.gaps or flushed):
+        return []
+    try:
+        return _repair(found, rows, flushed)
+    except OSError as error:
+        raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
+
+
+def _repair(found: Examined, rows: Sequence[tuple[bytes, bytes]], flushed: bool) -> list[str]:
+    files, directory = found.files, found.directory
+    numbers = itertools.count(found.next_number)
+    done: list[str] = []
+    segments: list[SegmentEntry] = []
+    for entry in found.manifest.segments:
+        if entry.number not in found.gaps:
+            segments.append(entry)
+            continue
+        made = _segment(found, next(numbers), entry, found.rows_of(entry, b"", None))
+        done.append(_told(entry, made))
+        segments += [made] if made is not None else []
+    sequence = found.manifest.sequence
+    if flushed:
+        size = sum([len(k) + len(v) + ROW_OVERHEAD_BYTES for k, v in rows])
+        found.memtable.update(dict(rows), size)
+        number = next(numbers)
+        new = SegmentEntry(number, number, 0, 0, 0, b"", b"")
+        made = _segment(found, number, new, found.memtable.blocks(b"", None))
+        segments = [*([made] if made is not None else []), *segments]
+        sequence = found.sequence + bool(rows)
+        done.append(f"the {len(found.memtable)} rows of the log were written to a segment")
+    files.sync_directory(directory)
+    damage = [*found.manifest.damage, *found.damage, *found.lost.values(), *found.unsure]
+    if found.rewrite and MANIFEST in files.names(directory):
+        _copy_manifest(found, next(numbers))
+    manifest = Manifest(
+        found.manifest.store_id,
+        sequence,
+        next(numbers),
+        tuple(dict.fromkeys(damage)),
+        tuple(segments),
+    )
+    bad = [numbered("", SEGMENT_PREFIX, number)[1:] for number in found.gaps]
+    bad = [name for name in (*bad, *found.damaged_logs) if files.exists(f"{directory}/{name}")]
+    linked = [name for name in bad if _link_aside(files, directory, name)]
+    write_manifest(files, directory, manifest)
+    done.append("a new manifest was written")
+    for name in bad:
+        if name in linked:
+            files.remove(f"{directory}/{name}")
+        else:
+            files.rename(f"{directory}/{name}", _aside(directory, name))
+        done.append(f"{name} was set aside in {directory}/{SET_ASIDE}")
+    if bad:
+        files.sync_directory(f"{directory}/{SET_ASIDE}")
+        files.sync_directory(directory)
+    return done
+
+
+def _told(entry: SegmentEntry, made: SegmentEntry | None) -> str:
+    kept = 0 if made is None else made.rows
+    return f"{kept} rows of segment {entry.number:016x} that count were written to a new one"
+
+
+def _segment(
+    found: Examined, number: int, model: SegmentEntry, batches: Iterator[Batch]
+) -> SegmentEntry | None:
+    """A durable segment of some rows that stands where `model` stood; None: there were no rows."""
+    files, directory = found.files, found.directory
+    builder = SegmentBuilder(number, found.suffix_bytes)
+    blocks = reblock(batches, BLOCK_ROWS, BLOCK_BYTES)
+    steps = write_segment(files, directory, builder, number, blocks, _UNBOUNDED)
+    for _ in steps:
+        pass
+    if not builder.rows:
+        return None
+    opened = OpenSegment(files, directory, number)
+    opened.close()
+    if opened.damage:
+        raise OSError(errno.EIO, f"what was just written can't be read: {opened.damage}")
+    return replace(
+        model,
+        number=number,
+        rows=builder.rows,
+        size=builder.size,
+        first=builder.first,
+        last=builder.last,
+    )
+
+
+def _copy_manifest(found: Examined, number: int) -> None:
+    """Keep the damaged manifest."""
+    files, directory = found.files, found.directory
+    data, _ = read_around(files, f"{directory}/{MANIFEST}")
+    make_durably(files, f"{directory}/{SET_ASIDE}")
+    file = files.open(_aside(directory, f"{MANIFEST}-{number:016x}"), OpenMode.CREATE)
+    try:
+        file.write_at(0, [data])
+        file.sync()
+    finally:
+        file.close()
+    files.sync_directory(f"{directory}/{SET_ASIDE}")
+
+
+def _aside(directory: str, name: str) -> str:
+    return f"{directory}/{SET_ASIDE}/{name}{DAMAGED_SUFFIX}"
+
+
+def _link_aside(files: Files, directory: str, name: str) -> bool:
+    """Give a file its name among those set aside while it keeps its own, so that it has one at
+    every moment; False where the file system has no links."""
+    make_durably(files, f"{directory}/{SET_ASIDE}")
+    target = _aside(directory, name)
+    try:
+        if files.exists(target):  # from a repair that did not come to its end
+            files.remove(target)
+        files.link(f"{directory}/{name}", target)
+        files.sync_directory(f"{directory}/{SET_ASIDE}")
+    except OSError as error:
+        if error.errno not in _NO_LINKS:
+            raise
+        return False
+    return True

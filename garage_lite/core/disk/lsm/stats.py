@@ -1,0 +1,103 @@
+"""How long the metadata log takes to make records durable, and how many share a write.
+
+About how many rows of each table a store holds, without counting them.
+
+A table is the first byte of its rows' keys. Segments never change, so what was found of one is
+kept; rows that newer ones replace, and deletions, count until a merge has removed them.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, deque
+from typing import Final
+
+from garage_lite.core.disk.lsm.live_files import Tiers
+from garage_lite.core.disk.lsm.memtables import Memory
+from garage_lite.core.disk.lsm.sstable_files import Access, OpenSegment
+from garage_lite.core.errors import DamagedRow
+from garage_lite.core.lsm.memtable import Memtable
+from garage_lite.core.metrics import Histogram
+
+_KEPT: Final = 512
+
+
+class CommitTimes:
+    """Of one store, since it was opened."""
+
+    def __init__(self) -> None:
+        self.times = Histogram()
+        """From the start of each write of some records to their being durable."""
+        self.records = 0
+        self._last: deque[tuple[int, int]] = deque(maxlen=_KEPT)
+
+    def written(self, took_us: int, records: int) -> None:
+        self.times.observe(took_us)
+        self.records += records
+        self._last.append((took_us, records))
+
+    def percentile_us(self, percent: int) -> int:
+        """Of the last writes; 0 where there was none."""
+        times = sorted([time for time, _ in self._copied()]) or [0]
+        return times[len(times) * percent // 100]
+
+    @property
+    def records_a_write(self) -> float:
+        """Of the last writes."""
+        last = self._copied()
+        return sum([records for _, records in last]) / max(1, len(last))
+
+    def _copied(self) -> list[tuple[int, int]]:
+        """Other threads ask, too, while commits go on."""
+        return list(self._last)
+
+
+class RowEstimate:
+    """Of one store."""
+
+    def __init__(self, memory: Memory, tiers: Tiers, access: Access) -> None:
+        self._memory = memory
+        self._tiers = tiers
+        self._access = access
+        self._segments: dict[int, Counter[int]] = {}
+        """By number."""
+
+    def by_table(self) -> Counter[int]:
+        """Rows by first byte; a damaged segment counts for nothing."""
+        found = _in_memory(self._memory.active)
+        if self._memory.frozen is not None:
+            found += _in_memory(self._memory.frozen.table)
+        opened = self._tiers.opened
+        self._segments = {n: c for n, c in self._segments.items() if n in opened}
+        for number, segment in list(opened.items()):
+            if number not in self._segments:
+                try:
+                    self._segments[number] = _in_segment(segment, self._access)
+                except DamagedRow:
+                    continue
+            found += self._segments[number]
+        return found
+
+
+def _in_memory(table: Memtable) -> Counter[int]:
+    keys = table.keys()
+    found: Counter[int] = Counter()
+    at = 0
+    while at < len(keys):
+        first = keys[at][0]
+        end = bisect_left(keys, bytes((first + 1,)), at) if first < 0xFF else len(keys)
+        found[first] = end - at
+        at = end
+    return found
+
+
+def _in_segment(segment: OpenSegment, access: Access) -> Counter[int]:
+    footer = segment.known
+    found: Counter[int] = Counter()
+    below = 0
+    for first in range(footer.first[0], footer.last[0] + 1):
+        end = segment.rows_below(bytes((first + 1,)), access) if first < 0xFF else footer.rows
+        if end > below:
+            found[first] = end - below
+            below = end
+    return found

@@ -1,0 +1,106 @@
+"""What has happened: conditions as they begin and end, each told once. Pure.
+
+Each node keeps a log of its own, which all nodes read. What is open is what began in any log and
+ended in none: so a node that takes over from a dead reporter repeats nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any, Final
+
+from garage_lite.core.health.conditions import MOMENTARY, OF_OTHERS, Condition, Kind, Observed
+
+EVENTS_MAX: Final = 100
+"""Kept by each node."""
+MOMENTS_MS: Final = 24 * 3_600_000
+"""What is noticed again and again is told once a day."""
+
+
+class Turn(Enum):
+    BEGUN = "begun"
+    ENDED = "ended"
+    NOTICED = "noticed"
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    at_ms: int
+    turn: Turn
+    about: Condition
+
+    def told(self) -> list[Any]:
+        """As it is stored."""
+        about = self.about
+        return [self.at_ms, self.turn.value, about.kind.value, about.node, about.detail]
+
+
+def read_events(stored: Any) -> list[Event]:
+    """What `told` gave; what a newer version may have added is passed over."""
+    events = []
+    for each in stored if isinstance(stored, list) else []:
+        match each:
+            case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
+                try:
+                    about = Condition(Kind(kind), node, detail)
+                    events.append(Event(at_ms, Turn(turn), about))
+                except ValueError:
+                    continue
+    return events
+
+
+def still_open(events: Iterable[Event]) -> dict[str, Event]:
+    """By key, what began and has not ended, over the logs of all nodes."""
+    last: dict[str, Event] = {}
+    for event in sorted(events, key=lambda event: (event.at_ms, event.turn.value)):
+        last[event.about.key] = event
+    return {key: event for key, event in last.items() if event.turn is Turn.BEGUN}
+
+
+def news(
+    now: Sequence[Condition], events: Sequence[Event], now_ms: int, seen: Observed
+) -> list[Event]:
+    """What this node has to tell. `now`: what is wrong by its own judgement; `events`: the logs of
+    all nodes."""
+    opened = still_open(events)
+    present = {condition.key for condition in now}
+    found = []
+    for condition in now:
+        if condition.kind in MOMENTARY:
+            if _is_worth_telling(condition, events, now_ms):
+                found.append(Event(now_ms, Turn.NOTICED, condition))
+        elif condition.key not in opened and condition.kind not in seen.left_to_others:
+            found.append(Event(now_ms, Turn.BEGUN, condition))
+    for key, event in opened.items():
+        about_others = event.about.kind in OF_OTHERS
+        is_mine = seen.is_reporter if about_others else event.about.node == seen.me
+        if is_mine and key not in present:
+            found.append(Event(max(now_ms, event.at_ms + 1), Turn.ENDED, event.about))
+    return found
+
+
+def _is_worth_telling(condition: Condition, events: Sequence[Event], now_ms: int) -> bool:
+    """Whether there are more than were told, and the last ones were told a day ago."""
+    before = [event for event in events if event.about.key == condition.key]
+    if not before:
+        return True
+    last = max(before, key=lambda event: event.at_ms)
+    grown = condition.detail.get("count", 0) > last.about.detail.get("count", 0)
+    return bool(grown and now_ms - last.at_ms >= MOMENTS_MS)
+
+
+def kept(events: Sequence[Event]) -> list[Event]:
+    """A node's own log within its bound: the oldest go first, but for what is still open."""
+    if len(events) <= EVENTS_MAX:
+        return list(events)
+    opened = {id(event) for event in still_open(events).values()}
+    surplus = len(events) - EVENTS_MAX
+    rest = []
+    for event in events:
+        if surplus and id(event) not in opened:
+            surplus -= 1
+            continue
+        rest.append(event)
+    return rest[-EVENTS_MAX:]

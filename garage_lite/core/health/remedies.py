@@ -1,0 +1,204 @@
+"""What can be done when something broke: for each kind of trouble what happened, what is safe, and
+the actions, as data that a page or a command line shows and carries out. Pure.
+
+An action names the operations of the Admin API that do it, in their order, with their parameters;
+`"$name"` in them is for the person to fill in. One that can't be done now says why not. Removing
+anything is always an action of its own, never a step of another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from typing import Any, NamedTuple
+
+from garage_lite.core.health.conditions import Condition, Kind
+
+
+class Call(NamedTuple):
+    """An operation of the Admin API."""
+
+    operation: str
+    parameters: dict[str, Any]
+
+
+class Refusal(Enum):
+    """Why an action can't be done now."""
+
+    TOO_FEW_NODES = "too_few_nodes"
+    """Fewer than there are copies would be left."""
+    NO_OTHER_NODE = "no_other_node"
+    """No node without a role is connected that could take the place."""
+    CHANGE_RUNNING = "change_running"
+    """The last change of the layout is not finished."""
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    name: str
+    calls: tuple[Call, ...] = ()
+    """None: something to do by hand, which its text explains."""
+    asks_for: tuple[str, ...] = ()
+    """What a person fills in."""
+    refusal: Refusal | None = None
+    is_final: bool = False
+    """Whether it can't be taken back."""
+
+
+class Safety(NamedTuple):
+    """How all that is stored stands, now."""
+
+    copies: int
+    """That there should be."""
+    least: int
+    """Living copies of what has the fewest."""
+    writable: bool
+    readable: bool
+
+
+class RoleOf(NamedTuple):
+    """A node's place in the layout."""
+
+    node: str
+    name: str
+    zone: str
+    capacity: int | None
+    tags: tuple[str, ...]
+    is_up: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """What advice depends on."""
+
+    safety: Safety
+    roles: tuple[RoleOf, ...]
+    spare: tuple[tuple[str, str], ...]
+    """(id, name) of the nodes that are connected and have no role."""
+    layout_version: int
+    change_running: bool
+    """Whether more than one version of the layout is active."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trouble:
+    condition: Condition
+    since_ms: int
+    safety: Safety
+    actions: tuple[Action, ...] = field(default=())
+
+
+def troubles(open_now: Sequence[tuple[Condition, int]], situation: Situation) -> list[Trouble]:
+    """Advice on each condition that lasts, given with the time at which it began."""
+    return [
+        Trouble(condition, since_ms, situation.safety, tuple(_actions(condition, situation)))
+        for condition, since_ms in open_now
+    ]
+
+
+def _actions(condition: Condition, situation: Situation) -> Iterator[Action]:
+    match condition.kind:
+        case Kind.NODE_OFF:
+            yield from _node_off(condition.node, _unhindered(situation))
+        case Kind.LAYOUT_STUCK:
+            yield from _layout_stuck(condition.node, _unhindered(situation))
+        case Kind.DISK_FAILED:
+            repair = Call(
+                "LaunchRepairOperation", {"node": condition.node, "body": {"repairType": "blocks"}}
+            )
+            yield Action("restart")
+            yield Action("replace_disk")
+            yield Action("fetch_blocks", (repair,))
+        case Kind.METADATA_FAILED:
+            yield Action("restart")
+            yield Action("restore_kit")
+            yield from _replacements(condition.node, situation)
+        case Kind.METADATA_DAMAGED:
+            yield Action("doctor")
+        case Kind.BLOCKS_MISSING:
+            yield Action("bring_back")
+            yield Action("see_hurt_files")
+            yield Action("store_again")
+        case Kind.DISK_LOW | Kind.DISK_FULL:
+            yield Action("see_buckets")
+            yield Action("set_quota")
+            yield Action("expire_old")
+            yield Action("add_node")
+        case Kind.CLOCK_WRONG:
+            yield Action("set_clock")
+
+
+def _unhindered(situation: Situation) -> Situation:
+    """For a node that is off: no change of the layout that it has a part in ends before it is out
+    of the layout, so to wait for that end would be to wait for ever."""
+    return replace(situation, change_running=False)
+
+
+def _node_off(node: str, situation: Situation) -> Iterator[Action]:
+    yield Action("wait")
+    yield Action(
+        "new_address",
+        (Call("ConnectClusterNodes", {"nodes": [f"{node}@$address"]}),),
+        asks_for=("address",),
+    )
+    yield Action("restore_kit")
+    yield from _replacements(node, situation)
+    yield from _removal(node, situation)
+    yield Action("shut_out", (Call("RemoveClusterNode", {"id": node}),), is_final=True)
+
+
+def _removal(node: str, situation: Situation) -> Iterator[Action]:
+    """None for a node that has no role any more."""
+    if all(role.node != node for role in situation.roles):
+        return
+    storing = [role for role in situation.roles if role.capacity is not None]
+    left = sum(role.node != node for role in storing)
+    refusal = None
+    if any(role.node == node for role in storing) and left < situation.safety.copies:
+        refusal = Refusal.TOO_FEW_NODES
+    yield _changing("remove_node", [{"id": node, "remove": True}], situation, refusal)
+
+
+def _replacements(node: str, situation: Situation) -> Iterator[Action]:
+    """Another node takes the place, the zone and the size of this one."""
+    old = next((role for role in situation.roles if role.node == node), None)
+    if old is None:
+        return
+    if not situation.spare:
+        yield Action("other_node", refusal=Refusal.NO_OTHER_NODE)
+    for spare, name in situation.spare:
+        changes: list[dict[str, Any]] = [
+            {"id": spare, "zone": old.zone, "capacity": old.capacity, "tags": list(old.tags)},
+            {"id": node, "remove": True},
+        ]
+        yield _changing("replace_node", changes, situation, None, by=name or spare[:16])
+
+
+def _changing(
+    name: str,
+    changes: list[dict[str, Any]],
+    situation: Situation,
+    refusal: Refusal | None,
+    by: str = "",
+) -> Action:
+    """A change of the layout: staged, shown, and applied once a person has seen what it moves."""
+    if refusal is None and situation.change_running:
+        refusal = Refusal.CHANGE_RUNNING
+    calls = (
+        Call("UpdateClusterLayout", {"roles": changes}),
+        Call("PreviewClusterLayoutChanges", {}),
+        Call("ApplyClusterLayout", {"version": situation.layout_version + 1}),
+    )
+    return Action(f"{name}:{by}" if by else name, calls if refusal is None else (), (), refusal)
+
+
+def _layout_stuck(node: str, situation: Situation) -> Iterator[Action]:
+    """To speak for a node helps only once it has no part in the newest layout."""
+    yield Action("wait")
+    removal = tuple(_removal(node, situation))
+    yield from removal
+    ways = {"give_up_data": True} if removal else {"skip_dead": False, "give_up_data": True}
+    for name, allow in ways.items():
+        body = {"version": situation.layout_version, "allowMissingData": allow}
+        yield Action(name, (Call("ClusterLayoutSkipDeadNodes", body),), is_final=True)

@@ -1,0 +1,250 @@
+"""What an offline check finds in the bytes of the metadata: segments and log files.
+
+Everything here is arithmetic on bytes that may hold anything: nothing raises for what it reads,
+and what is sound is found wherever it stands. Must not know where the bytes come from.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+from zlib import crc32
+
+import msgpack
+import zstandard
+
+from garage_lite.core.errors import DamagedRow
+from garage_lite.core.lsm.bloom import key_hash, probe
+from garage_lite.core.lsm.memtable import Batch
+from garage_lite.core.lsm.sstable import PLACE, TRAILER_BYTES, Footer, decode_footer, decode_trailer
+from garage_lite.core.lsm.wal import PAGE_BYTES
+from garage_lite.core.ports import Buffer
+
+_BLOCK_MARK: Final = re.compile(rb"\x01\x28\xb5\x2f\xfd|\x00\x93")
+"""How what follows a block's checksum begins: with a zstd frame, or with an array of three."""
+_MARK_BYTES: Final = 5
+_WINDOW_BYTES: Final = 1 << 20
+"""Searched at once where blocks can't be read."""
+_CRC_BYTES: Final = 4
+_PIECE_BYTES: Final = 32 * 1024
+_BLOCK_BYTES_MAX: Final = 4 << 20
+"""No block is longer: one row of a whole transaction, and some."""
+
+
+# --- segments
+
+
+class FoundBlock(NamedTuple):
+    offset: int
+    end: int
+    keys: list[bytes]
+    """The keys of rows, or of an index its strings."""
+    values: Any
+    """Of rows a tuple, of an index the bytes of its places."""
+
+
+def block_at(view: memoryview, offset: int) -> FoundBlock | None:
+    """The block that begins at `offset` of a segment; None: no sound one does. How long it is,
+    only what is in it says."""
+    begin = offset + _CRC_BYTES + 1
+    if begin >= len(view):
+        return None
+    found = _unzipped(view, begin) if view[begin - 1] == 1 else _unpacked_plain(view, begin)
+    if found is None:
+        return None
+    content, end = found
+    crc = int.from_bytes(view[offset : offset + _CRC_BYTES], "little")
+    if crc32(view[offset + _CRC_BYTES : end], offset & 0xFFFFFFFF) != crc:
+        return None
+    try:
+        prefix, suffixes, values = content
+        keys = [prefix + suffix for suffix in suffixes]
+    except (TypeError, ValueError):
+        return None
+    return FoundBlock(offset, end, keys, values) if keys else None
+
+
+def _unzipped(view: memoryview, begin: int) -> tuple[Any, int] | None:
+    stream = zstandard.ZstdDecompressor().decompressobj()
+    plain: list[bytes] = []
+    try:
+        for start in range(begin, min(len(view), begin + _BLOCK_BYTES_MAX), _PIECE_BYTES):
+            piece = view[start : start + _PIECE_BYTES]
+            plain.append(stream.decompress(piece))
+            if stream.eof:
+                end = start + len(piece) - len(stream.unused_data)
+                content = msgpack.unpackb(b"".join(plain), raw=False, use_list=False)
+                return content, end
+    except (zstandard.ZstdError, ValueError, msgpack.UnpackException):
+        pass
+    return None
+
+
+def _unpacked_plain(view: memoryview, begin: int) -> tuple[Any, int] | None:
+    unpacker = msgpack.Unpacker(raw=False, use_list=False, max_buffer_size=_BLOCK_BYTES_MAX)
+    try:
+        for start in range(begin, min(len(view), begin + _BLOCK_BYTES_MAX), _PIECE_BYTES):
+            unpacker.feed(view[start : start + _PIECE_BYTES])
+            try:
+                content = unpacker.unpack()
+            except msgpack.OutOfData:
+                continue
+            return content, begin + unpacker.tell()
+    except (ValueError, msgpack.UnpackException):
+        pass
+    return None
+
+
+def _next_block(view: memoryview, after: int) -> FoundBlock | None:
+    """The first sound block that begins beyond `after`."""
+    for start in range(after + 1, len(view), _WINDOW_BYTES):
+        window = bytes(view[start : start + _WINDOW_BYTES + _CRC_BYTES + _MARK_BYTES])
+        for mark in _BLOCK_MARK.finditer(window, _CRC_BYTES):
+            found = block_at(view, start + mark.start() - _CRC_BYTES)
+            if found is not None:
+                return found
+    return None
+
+
+class Gap(NamedTuple):
+    """Rows with after < key < before can't be told; None: no bound."""
+
+    after: bytes | None
+    before: bytes | None
+
+
+class SegmentCheck:
+    """Everything that can be said of a segment's bytes: run through `rows`, then read the rest."""
+
+    def __init__(self, data: Buffer, number: int, suffix_bytes: Mapping[int, int]) -> None:
+        self._view = memoryview(data)
+        self._suffix_bytes = suffix_bytes
+        self.problems: list[str] = []
+        """What is wrong, in words."""
+        self.gaps: list[Gap] = []
+        """Where rows may be missing."""
+        self.rows_found = 0
+        self.first: bytes | None = None
+        self.last: bytes | None = None
+        self.footer = self._read_footer(number)
+        self._words, self._word_count = self._read_filter()
+        self._hidden = 0
+        self._indexes: list[FoundBlock] = []
+        self._waiting: list[FoundBlock] = []
+        """Blocks whose index has not come yet."""
+
+    def _read_footer(self, number: int) -> Footer | None:
+        view = self._view
+        try:
+            length, crc = decode_trailer(bytes(view[-TRAILER_BYTES:]))
+            start = max(0, len(view) - TRAILER_BYTES - length)
+            return decode_footer(bytes(view[start : start + length]), crc, number)
+        except (DamagedRow, ValueError, TypeError, IndexError, msgpack.UnpackException):
+            self.problems.append("its footer can't be read")
+            return None
+
+    def _read_filter(self) -> tuple[memoryview | None, int]:
+        footer = self.footer
+        if footer is None:
+            return None, 0
+        raw = self._view[footer.bloom_offset : footer.bloom_offset + 8 * footer.bloom_words]
+        if crc32(raw) != footer.bloom_crc or len(raw) != 8 * footer.bloom_words or not raw:
+            self.problems.append("its bloom filter is damaged")
+            return None, 0
+        return raw.cast("Q"), footer.bloom_words
+
+    def rows(self) -> Iterator[Batch]:
+        """The rows of every sound block, ascending."""
+        end = len(self._view) if self.footer is None else self.footer.bloom_offset
+        view = self._view[:end]
+        offset, lost = 0, False
+        while offset < end:
+            found = block_at(view, offset)
+            if found is None:
+                if self.footer is not None and end - offset < 8 and not any(view[offset:]):
+                    break
+                found = _next_block(view, offset)
+                if found is None:
+                    lost = True
+                    if self.footer is not None:
+                        self.problems.append(f"the bytes from {offset} to {end} can't be read")
+                    break
+                self.problems.append(f"the bytes from {offset} to {found.offset} can't be read")
+                self._waiting.clear()
+                lost = True
+            offset = found.end
+            if isinstance(found.values, bytes):
+                self._met_index(found)
+                continue
+            batch = self._met_rows(found, lost)
+            if batch is not None:
+                lost = False
+                yield batch
+        self._finish(lost)
+
+    def _met_rows(self, found: FoundBlock, lost: bool) -> Batch | None:
+        keys, values = found.keys, found.values
+        ascending = all(one < other for one, other in zip(keys, keys[1:], strict=False))
+        if len(keys) != len(values) or not ascending or (self.last or b"") >= keys[0]:
+            self.problems.append(f"the rows of the block at byte {found.offset} are out of order")
+            return None
+        if lost:
+            self.gaps.append(Gap(self.last, keys[0]))
+        self.first = keys[0] if self.first is None else self.first
+        self.last = keys[-1]
+        self.rows_found += len(keys)
+        self._waiting.append(found)
+        if self._words is not None:
+            for key in keys:
+                position, mask = probe(key_hash(key, self._suffix_bytes))
+                self._hidden += self._words[position * self._word_count >> 32] & mask != mask
+        return keys, list(values)
+
+    def _met_index(self, found: FoundBlock) -> None:
+        """An index names the blocks since the one before it, and parts their keys."""
+        blocks, self._waiting = self._waiting, []
+        self._indexes.append(found)
+        places = b"".join(PLACE.pack(b.offset, b.end - b.offset) for b in blocks)
+        if not self.gaps and not self.problems and places != found.values:
+            self.problems.append(f"the index at byte {found.offset} does not name its blocks")
+            return
+        if len(blocks) == len(found.keys) and any(
+            string > block.keys[0] for string, block in zip(found.keys, blocks, strict=True)
+        ):
+            self.problems.append(f"the index at byte {found.offset} hides rows")
+
+    def _finish(self, lost: bool) -> None:
+        footer = self.footer
+        if self._hidden:
+            self.problems.append(f"its bloom filter hides {self._hidden} rows")
+        if lost:
+            self.gaps.append(Gap(self.last, None))
+        if footer is None:
+            return
+        if self.rows_found == footer.rows:
+            self.gaps.clear()  # what could not be read were no rows
+        elif not self.gaps:
+            self.problems.append(f"it holds {self.rows_found} rows, and should {footer.rows}")
+            self.gaps.append(Gap(None, None))
+        tops = tuple(index.keys[0] for index in self._indexes)
+        places = b"".join(PLACE.pack(i.offset, i.end - i.offset) for i in self._indexes)
+        if not self.problems and (tops != footer.tops or places != footer.places):
+            self.problems.append("its footer does not name its indexes")
+
+    @property
+    def sound(self) -> bool:
+        return not self.problems
+
+
+# --- the log
+
+
+def torn_at(data: Buffer, end: int, use: int) -> bool:
+    """Whether a record of this use was begun at `end`, where the last sound one ends, or on the
+    page after it: the torn tail that a power cut leaves."""
+    view = memoryview(data)
+    for offset in {end, end + -end % PAGE_BYTES}:
+        if view[offset + 8 : offset + 16] == use.to_bytes(8, "little"):
+            return True
+    return False

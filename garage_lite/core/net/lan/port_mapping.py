@@ -1,0 +1,156 @@
+"""The router of this network, asked to let calls in, and asked again before that ends."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from garage_lite.core.errors import BadContent, Unavailable
+from garage_lite.core.wire.discovery.port_mapping import (
+    ANSWER_BYTES_MAX,
+    ROUTER_PORT,
+    Mapping,
+    OtherProtocol,
+    pcp_request,
+    pmp_address_request,
+    pmp_request,
+    read_pcp,
+    read_pmp,
+    read_pmp_address,
+)
+
+log = logging.getLogger("garage_lite.core.cluster.router")
+T = TypeVar("T")
+
+MAPPED_SECONDS: Final = 7200
+FIRST_WAIT_SECONDS: Final = 0.25
+"""Doubled with each try (RFC 6886, 3.1)."""
+TRIES: Final = 5
+LOOK_SECONDS: Final = 10.0
+AGAIN_SECONDS: Final = 600.0
+"""After a failure."""
+
+
+class NoRouter(Unavailable):
+    """The router does not answer: it knows neither PCP nor NAT-PMP, or they are switched off."""
+
+
+class _Ear(asyncio.DatagramProtocol):
+    def __init__(self) -> None:
+        self.heard: asyncio.Queue[bytes] = asyncio.Queue(16)
+
+    def datagram_received(self, data: bytes, addr: object) -> None:
+        with contextlib.suppress(asyncio.QueueFull):
+            self.heard.put_nowait(data[:ANSWER_BYTES_MAX])
+
+    def error_received(self, exc: Exception) -> None:
+        """A port that is closed answers so; the next try tells."""
+
+
+class Router:
+    """One gateway."""
+
+    def __init__(self, host: str, nonce: bytes, port: int = ROUTER_PORT) -> None:
+        """`nonce`: NONCE_BYTES random ones, the same for as long as this node may want to change
+        what was granted."""
+        self._place, self._nonce = (host, port), nonce
+
+    async def map(self, port: int, seconds: int = MAPPED_SECONDS) -> Mapping:
+        """Have a TCP port let in, for a while. Raises NoRouter, RouterRefused."""
+        loop = asyncio.get_running_loop()
+        transport, ear = await loop.create_datagram_endpoint(_Ear, remote_addr=self._place)
+        try:
+            own_host = str(transport.get_extra_info("sockname")[0])
+            request = pcp_request(own_host, port, seconds, self._nonce)
+            try:
+                return await self._ask(
+                    transport, ear, request, lambda data: read_pcp(data, port, self._nonce)
+                )
+            except OtherProtocol:
+                ask = pmp_request(port, seconds)
+                mapping = await self._ask(transport, ear, ask, lambda data: read_pmp(data, port))
+                host = await self._ask(transport, ear, pmp_address_request(), read_pmp_address)
+                return mapping._replace(host=host)
+        finally:
+            transport.close()
+
+    async def _ask(
+        self,
+        transport: asyncio.DatagramTransport,
+        ear: _Ear,
+        request: bytes,
+        read: Callable[[bytes], T],
+    ) -> T:
+        """The first answer that is one. Raises NoRouter, RouterRefused, OtherProtocol."""
+        for attempt in range(TRIES):
+            transport.sendto(request)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_WAIT_SECONDS * 2**attempt):
+                    while True:
+                        data = await ear.heard.get()
+                        try:
+                            return read(data)
+                        except OtherProtocol:
+                            raise
+                        except BadContent as error:
+                            log.debug("from the router: %s", error.message)
+        raise NoRouter
+
+
+class PortKeeper:
+    """Keeps a port open while somebody wants that."""
+
+    def __init__(self, router: Callable[[], Router | None], port: Callable[[], int | None]) -> None:
+        """`router`: that of the network as it is now; `port`: the one to keep open."""
+        self._router, self._port = router, port
+        self._task: asyncio.Task[None] | None = None
+        self._due = 0.0
+        """When to ask again, by the event loop's clock."""
+        self.mapping: Mapping | None = None
+        """What is granted now."""
+
+    def start(self, wanted: Callable[[], bool]) -> None:
+        """Ask, and ask again before it ends, for as long as it is `wanted`."""
+        self._task = asyncio.create_task(self._keep(wanted))
+
+    async def stop(self) -> None:
+        """Ask no more; what is granted stays until it ends: the node may be back by then."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    async def open(self) -> Mapping:
+        """Ask now. Raises Unavailable."""
+        router, port = self._router(), self._port()
+        if router is None or port is None:
+            raise NoRouter("This network has no router that could be asked.")
+        self.mapping = None
+        try:
+            mapping = await router.map(port)
+        except OSError as error:
+            raise NoRouter(f"The router can't be asked: {error.strerror}.") from error
+        self._due = asyncio.get_running_loop().time() + mapping.seconds / 2
+        self.mapping = mapping
+        return mapping
+
+    async def close(self) -> None:
+        """Have what is open closed, as far as the router listens."""
+        granted, self.mapping = self.mapping, None
+        router, port = self._router(), self._port()
+        if granted is not None and router is not None and port is not None:
+            with contextlib.suppress(Unavailable, OSError):
+                await router.map(port, 0)
+
+    async def _keep(self, wanted: Callable[[], bool]) -> None:
+        while True:
+            now = asyncio.get_running_loop().time()
+            if wanted() and now >= self._due:
+                self._due = now + AGAIN_SECONDS
+                try:
+                    await self.open()
+                except Unavailable as error:
+                    log.warning("The router does not let other nodes in: %s", error.message)
+            await asyncio.sleep(LOOK_SECONDS)

@@ -1,0 +1,274 @@
+"""Who may be a peer here, and the invitations that let new nodes in. Kept on disk.
+
+The rules are core/wire/members.py's; this keeps the entries and the open invitations durable and
+says of each key what it may do. An invitation's secret is not kept: only the network key that is
+derived from it, with which the port answers whoever holds the secret (core/wire/join_string.py).
+It is used up by the first node that joins with it; that same node may try again until it expires,
+for its connection may break at the wrong moment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, Protocol
+
+import msgpack
+
+from garage_lite.core.errors import Forbidden, InvalidArgument, StorageFailed
+from garage_lite.core.ids import NodeId
+from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.frames import WireDamaged
+from garage_lite.core.wire.members import Members, Mode, Standing, read_members
+from garage_lite.core.wire.pairing.invitation import (
+    SECRET_BYTES,
+    Invitation,
+    invitation_id,
+    network_key,
+)
+
+INVITATIONS_MAX: Final = 16
+"""Open at once: each costs every stranger's handshake one more HMAC."""
+CLOSED_SECONDS: Final = 7 * 24 * 3600
+"""For so long one that has expired or was revoked is known, so that a latecomer is told that."""
+EXPIRY_SECONDS_MAX: Final = 30 * 24 * 3600
+_MEMBERS: Final = "members"
+_INVITATIONS: Final = "invitations"
+
+
+class Memory(Protocol):
+    """Where small state is kept; NodeState is one."""
+
+    def get(self, name: str) -> bytes | None: ...
+
+    async def set(self, name: str, value: bytes | None) -> None:
+        """Durable on return."""
+        ...
+
+
+class NotAdmitted(Forbidden):
+    """This node is not admitted to the cluster."""
+
+
+class InvitationExpired(NotAdmitted):
+    """The invitation has expired or was revoked."""
+
+
+class InvitationUsed(NotAdmitted):
+    """The invitation was used by another node."""
+
+
+class Removed(Forbidden):
+    """This node was removed from the cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenInvitation:
+    """An invitation that can still be used."""
+
+    network_key: bytes = field(repr=False)
+    expires_us: int
+    joined: NodeId | None = None
+    """Who has used it, and may again."""
+
+    @property
+    def id(self) -> str:
+        """Names it to people; opens nothing."""
+        return invitation_id(self.network_key)
+
+
+class Admission:
+    """One for the node. Nobody but the configured nodes is known before `load`."""
+
+    def __init__(
+        self, me: NodeId, mode: Mode, configured: Collection[NodeId], clock: Clock, entropy: Entropy
+    ) -> None:
+        self.mode = Mode.EXPLICIT if mode is Mode.RESTORED else mode
+        self._is_restored = mode is Mode.RESTORED
+        self.refused = 0
+        """Nodes and strangers, since the start."""
+        self.members = Members()
+        self._me = me
+        self._configured = frozenset(configured)
+        self._clock = clock
+        self._entropy = entropy
+        self._memory: Memory | None = None
+        self._open: list[OpenInvitation] = []
+        self._editing = asyncio.Lock()
+        self._listeners: list[Callable[[], None]] = []
+
+    async def load(self, memory: Memory) -> None:
+        """Read what was kept. Raises StorageFailed if it can't be read: a removal that is
+        forgotten would let the removed in again."""
+        self._memory = memory
+        try:
+            self.members = read_members(_unpacked(memory.get(_MEMBERS)))
+            self._open = [OpenInvitation(*each) for each in _unpacked(memory.get(_INVITATIONS))]
+        except (WireDamaged, TypeError, ValueError) as error:
+            raise StorageFailed("the list of the cluster's members is damaged") from error
+        if self.mode is Mode.EXPLICIT and self.members.standing(self._me) is None:
+            await self._change(self.members.with_standing(self._me, Standing.ADMITTED))
+
+    def on_change(self, listener: Callable[[], None]) -> None:
+        """`listener()` runs after each change of the members."""
+        self._listeners.append(listener)
+
+    # --- judging
+
+    def admits(self, node: NodeId) -> bool:
+        knows_nobody = self._is_restored and self.members.entries.keys() <= {self._me}
+        mode = Mode.SECRET if knows_nobody else self.mode
+        return self.members.admits(node, mode, self._configured)
+
+    def check(self, node: NodeId) -> None:
+        """Raises Removed or NotAdmitted, in plain words for that node."""
+        if self.admits(node):
+            return
+        self.refused += 1
+        name = node.hex()[:16]
+        if self.members.standing(node) is Standing.REMOVED:
+            raise Removed(f"node {name} was removed from the cluster and stays shut out")
+        raise NotAdmitted(
+            f'node {name} is not admitted: this cluster has rpc_admission = "explicit".'
+            " Invite it (`garage-lite node invite`), or admit it by `garage-lite node connect`"
+        )
+
+    def check_not_removed(self, node: NodeId) -> None:
+        """Raises Removed, in plain words for the administrator."""
+        if self.members.standing(node) is Standing.REMOVED:
+            raise Removed(
+                f"node {node.hex()[:16]} was removed from the cluster: let it in again by"
+                " `garage-lite node admit`"
+            )
+
+    def check_stranger(self, node: NodeId) -> None:
+        """Whether a key that is no peer may call this node's operations, as a command line does:
+        by the secret, or in an explicit cluster by this node's own key or an admitted one."""
+        if node == self._me:
+            return
+        try:
+            self.check(node)
+        except NotAdmitted as error:
+            raise NotAdmitted(
+                'this cluster has rpc_admission = "explicit": a command must show the node\'s own'
+                " key. Run it on the node's machine, as a user who may read its node_key"
+            ) from error
+
+    # --- changing
+
+    async def admit(self, node: NodeId) -> None:
+        """Admit a key by name, for ever; also one that was removed."""
+        async with self._editing:
+            await self._change(self.members.with_standing(node, Standing.ADMITTED))
+
+    async def remove(self, node: NodeId) -> None:
+        """Shut a key out, on every node. Raises InvalidArgument for this node itself."""
+        if node == self._me:
+            raise InvalidArgument("a node can't remove itself: do it on another node")
+        async with self._editing:
+            await self._change(self.members.with_standing(node, Standing.REMOVED))
+
+    async def merge(self, other: Members) -> bool:
+        """Join what an admitted peer knows. Whether there was news."""
+        async with self._editing:
+            merged = self.members.merge(other)
+            news = merged is not self.members
+            await self._change(merged)
+            return news
+
+    async def _change(self, members: Members) -> None:
+        if members is self.members:
+            return
+        await self._keep(_MEMBERS, members.told())
+        self.members = members
+        for listener in self._listeners:
+            listener()
+
+    async def _keep(self, name: str, value: list[Any]) -> None:
+        if self._memory is not None:
+            packed: bytes = msgpack.packb(value, use_bin_type=True)
+            await self._memory.set(name, packed)
+
+    # --- invitations
+
+    async def invite(self, addresses: Collection[TcpAddress], seconds: int) -> Invitation:
+        """A new invitation, good for `seconds` and one node. Raises InvalidArgument."""
+        if not 0 < seconds <= EXPIRY_SECONDS_MAX:
+            raise InvalidArgument("an invitation is valid for a second to 30 days")
+        if not addresses:
+            raise InvalidArgument(
+                "this node does not know at which address others reach it: set rpc_public_addr"
+            )
+        secret = self._entropy.token(SECRET_BYTES)
+        expires_us = self._clock.now_us() + seconds * 1_000_000
+        async with self._editing:
+            if len(self.invitations()) >= INVITATIONS_MAX:
+                raise InvalidArgument(f"there are {INVITATIONS_MAX} open invitations already")
+            await self._keep_open([*self._known(), OpenInvitation(network_key(secret), expires_us)])
+        return Invitation(self._me, secret, tuple(addresses), expires_us // 1_000_000)
+
+    def invitations(self) -> list[OpenInvitation]:
+        """Those that are good now."""
+        now_us = self._clock.now_us()
+        return [each for each in self._open if each.expires_us > now_us]
+
+    def _known(self) -> list[OpenInvitation]:
+        """Those, and those that were good until lately."""
+        now_us = self._clock.now_us()
+        closed = [
+            each
+            for each in self._open
+            if now_us - CLOSED_SECONDS * 1_000_000 < each.expires_us <= now_us
+        ]
+        closed.sort(key=lambda each: each.expires_us)
+        return [*closed[-INVITATIONS_MAX:], *self.invitations()]
+
+    async def revoke(self, beginning: str) -> OpenInvitation:
+        """Take back the invitation whose id begins so: durable on return, and nobody joins by it
+        any more. Who has joined by it stays. Raises InvalidArgument."""
+        async with self._editing:
+            still_open = self.invitations()
+            found = [each for each in still_open if beginning and each.id.startswith(beginning)]
+            if len(found) != 1:
+                how_many = "no open invitation has" if not found else "several invitations have"
+                raise InvalidArgument(f"{how_many} an id that begins with {beginning[:32]!r}")
+            revoked = replace(found[0], expires_us=self._clock.now_us())
+            others = [each for each in self._known() if each is not found[0]]
+            await self._keep_open([revoked, *others])
+            return found[0]
+
+    def network_keys(self) -> list[bytes]:
+        """Of the invitations that are good now, or were until lately: those only open the ear of
+        who says so."""
+        return [each.network_key for each in self._known()]
+
+    def check_invited(self, key: bytes, joiner: NodeId) -> OpenInvitation:
+        """The invitation by which this node may join now. Raises NotAdmitted, Removed."""
+        found = next((each for each in self.invitations() if each.network_key == key), None)
+        if found is None:
+            raise InvitationExpired("the invitation has expired or was revoked")
+        if found.joined not in (None, joiner):
+            raise InvitationUsed("the invitation was used by another node: ask for a new one")
+        if self.members.standing(joiner) is Standing.REMOVED:
+            raise Removed("this node's key was removed from the cluster: it needs a new one")
+        return found
+
+    async def redeem(self, key: bytes, joiner: NodeId) -> None:
+        """Admit the node that joins with an invitation. Raises NotAdmitted or Removed."""
+        async with self._editing:
+            found = self.check_invited(key, joiner)
+            others = [each for each in self._known() if each is not found]
+            await self._keep_open([*others, replace(found, joined=joiner)])
+            await self._change(self.members.with_standing(joiner, Standing.ADMITTED))
+
+    async def _keep_open(self, invitations: list[OpenInvitation]) -> None:
+        stored = [[each.network_key, each.expires_us, each.joined] for each in invitations]
+        await self._keep(_INVITATIONS, stored)
+        self._open = invitations
+
+
+def _unpacked(row: bytes | None) -> list[Any]:
+    found: list[Any] = msgpack.unpackb(row, raw=False) if row else []
+    return found

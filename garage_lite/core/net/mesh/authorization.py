@@ -1,0 +1,75 @@
+"""What one incoming link may call: nothing, the operations, or all that a peer may.
+
+A link begins as a stranger's. Its greeting, if that is accepted, makes it a peer's. A link made
+with an invitation's secret may join, and nothing else.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any, Final
+
+from garage_lite.core.errors import AccessDenied
+from garage_lite.core.net.mesh.admission import Admission
+from garage_lite.core.net.rpc.session import JSON_API, Handler, Request
+from garage_lite.core.net.rpc.transport import Link
+from garage_lite.core.wire.hello import Greeting, read_greeting
+
+HELLO: Final = "mesh/hello"
+LOOK: Final = "mesh/look"
+JOIN: Final = "mesh/join"
+ALARM: Final = "mesh/alarm"
+
+
+class Door(Mapping[str, Handler]):
+    """The handlers for one incoming link, as they are at each call."""
+
+    def __init__(
+        self,
+        link: Link,
+        network_key: bytes,
+        handlers: Mapping[str, Handler],
+        admission: Admission,
+        welcome: Callable[[Link, Greeting], Awaitable[Any]],
+        invited: Mapping[str, Callable[[Link], Awaitable[Any]]],
+    ) -> None:
+        """`invited`: what a link made with an invitation may call."""
+        self._link = link
+        self._handlers = handlers
+        self._admission = admission
+        self._welcome = welcome
+        self._for_invited = invited
+        self._invited = not hmac.compare_digest(link.network_key, network_key)
+        self._is_peer = False
+
+    def __getitem__(self, endpoint: str) -> Handler:
+        if self._invited:
+            answer = self._for_invited.get(endpoint)
+            return self._refuse if answer is None else lambda _: answer(self._link)
+        if endpoint == HELLO:
+            return self._greet
+        if self._is_peer:
+            return self._handlers[endpoint]
+        return self._operate if endpoint == JSON_API else self._refuse
+
+    def __iter__(self) -> Iterator[str]:
+        return iter((HELLO, JSON_API))
+
+    def __len__(self) -> int:
+        return 2
+
+    async def _greet(self, request: Request) -> Any:
+        if self._is_peer:
+            raise AccessDenied("this link was greeted already")
+        answer = await self._welcome(self._link, read_greeting(request.payload))
+        self._is_peer = True
+        return answer
+
+    async def _operate(self, request: Request) -> Any:
+        self._admission.check_stranger(request.peer)
+        return await self._handlers[JSON_API](request)
+
+    async def _refuse(self, request: Request) -> Any:
+        self._admission.check(request.peer)
+        raise AccessDenied("greet first")

@@ -1,0 +1,190 @@
+"""Joining a cluster by an invitation: the side of the node that wants in.
+
+It finds the inviting node at one of the addresses of the join string, proves that it has the
+string's secret, and is told what the cluster's nodes must know. Nothing is kept here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any, Final, NamedTuple, TypeVar
+
+from garage_lite.core.errors import Unavailable
+from garage_lite.core.net.mesh.admission import InvitationExpired, InvitationUsed, Removed
+from garage_lite.core.net.mesh.authorization import JOIN, LOOK
+from garage_lite.core.net.rpc.identity import NodeKey
+from garage_lite.core.net.rpc.session import RpcClient
+from garage_lite.core.net.rpc.transport import OtherVersion, Refused, Unreachable
+from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.wire.address import Peer, TcpAddress, parse_peer
+from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.core.wire.pairing.invitation import Invitation, network_key
+
+T = TypeVar("T")
+
+CALL_SECONDS: Final = 20.0
+PEERS_MAX: Final = 16
+"""Taken of those that the cluster names; gossip brings the rest."""
+_NAME_CHARS_MAX: Final = 253
+
+
+class JoinFault(Enum):
+    """Why a node can't join."""
+
+    EXPIRED = "expired"
+    USED = "used"
+    REMOVED = "removed"
+    OTHER_NODE = "other_node"
+    """Who answers there does not have the key that the string names: another machine has the
+    address now, or somebody is in between."""
+    VERSION = "version"
+    UNREACHABLE = "unreachable"
+    REFUSED = "refused"
+
+
+class JoinFailed(Unavailable):
+    """This node can't join the cluster."""
+
+    def __init__(self, fault: JoinFault, message: str) -> None:
+        super().__init__(message)
+        self.fault = fault
+
+
+class Sight(NamedTuple):
+    """What the inviting node tells before one joins."""
+
+    address: TcpAddress
+    """Where it answered."""
+    hostname: str
+    version: str
+    nodes: int
+    """That it is linked with, itself among them."""
+    skew_us: int
+    """How far its clock is ahead of this one's."""
+
+
+@dataclass(frozen=True, slots=True)
+class Enrolled:
+    """What a node of the cluster must know."""
+
+    rpc_secret: str = field(repr=False)
+    rpc_admission: str
+    peers: list[str]
+
+
+_FAULTS: Final = {
+    InvitationExpired.__name__: JoinFault.EXPIRED,
+    InvitationUsed.__name__: JoinFault.USED,
+    Removed.__name__: JoinFault.REMOVED,
+    "NoSuchEndpoint": JoinFault.VERSION,
+}
+"""By the code of the inviting node's answer."""
+_REASONS: Final = (
+    (OtherVersion, JoinFault.VERSION, "The inviting node runs another version"),
+    (
+        Refused,
+        JoinFault.OTHER_NODE,
+        "Who answers there is not the inviting node, or has never heard of this invitation",
+    ),
+)
+
+
+async def look(invitation: Invitation, key: NodeKey, clock: Clock, entropy: Entropy) -> Sight:
+    """Ask the inviting node what awaits this one, and use up nothing. Raises JoinFailed."""
+
+    async def ask(client: RpcClient, address: TcpAddress) -> Sight:
+        begun_us = clock.now_us()
+        answer = await client.call(LOOK, None, timeout=CALL_SECONDS)
+        return _read_sight(answer, address, (begun_us + clock.now_us()) // 2)
+
+    return await _at_any_address(invitation, key, entropy, ask)
+
+
+async def enrol(invitation: Invitation, key: NodeKey, entropy: Entropy) -> Enrolled:
+    """Become a node of the cluster, as far as the others are concerned. Asked at all addresses at
+    once, for asking twice does no harm. Raises JoinFailed."""
+
+    async def ask(client: RpcClient, address: TcpAddress) -> Enrolled:
+        answer = await client.call(JOIN, None, timeout=CALL_SECONDS)
+        return _read_enrolled(answer, Peer(invitation.inviter, address))
+
+    return await _at_any_address(invitation, key, entropy, ask)
+
+
+async def _at_any_address(
+    invitation: Invitation,
+    key: NodeKey,
+    entropy: Entropy,
+    ask: Callable[[RpcClient, TcpAddress], Awaitable[T]],
+) -> T:
+    """The first answer. An address that leads nowhere counts only if all do."""
+
+    async def at(address: TcpAddress) -> T:
+        inviter = Peer(invitation.inviter, address)
+        try:
+            async with RpcClient(inviter, network_key(invitation.secret), entropy, key) as client:
+                return await ask(client, address)
+        except PeerFailed as error:
+            fault = _FAULTS.get(error.code, JoinFault.REFUSED)
+            raise JoinFailed(fault, f"The node refuses: {error.message}.") from error
+
+    tasks = [asyncio.create_task(at(address)) for address in invitation.addresses]
+    failures: list[Unreachable] = []
+    try:
+        for done in asyncio.as_completed(tasks):
+            try:
+                return await done
+            except Unreachable as error:
+                failures.append(error)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    raise _nowhere(failures)
+
+
+def _nowhere(failures: list[Unreachable]) -> JoinFailed:
+    """What is wrong if no address led to the inviting node: the one that came nearest tells."""
+    reasons = "; ".join(error.message for error in failures)
+    for kind, fault, text in _REASONS:
+        if any(isinstance(error, kind) for error in failures):
+            return JoinFailed(fault, f"{text}: {reasons}")
+    return JoinFailed(JoinFault.UNREACHABLE, f"The inviting node can't be reached: {reasons}")
+
+
+def _unreadable() -> JoinFailed:
+    return JoinFailed(JoinFault.VERSION, "The node's answer can't be read.")
+
+
+def _read_sight(answer: Any, address: TcpAddress, now_us: int) -> Sight:
+    match answer:
+        case {"now_us": int() as theirs_us, "nodes": int() as nodes, "facts": dict() as facts}:
+            hostname = version = ""
+            match facts.get("status"):
+                case {"hostname": str() as hostname, "garageVersion": str() as version}:
+                    pass
+            name = hostname[:_NAME_CHARS_MAX]
+            return Sight(address, name, version[:64], nodes, theirs_us - now_us)
+    raise _unreadable()
+
+
+def _read_enrolled(answer: Any, inviter: Peer) -> Enrolled:
+    match answer:
+        case {
+            "rpc_secret": str() as secret,
+            "rpc_admission": "secret" | "explicit" as admission,
+            "peers": list() as peers,
+        } if _is_secret(secret):
+            try:
+                named = [str(parse_peer(str(peer))) for peer in peers[:PEERS_MAX]]
+            except ValueError as error:
+                raise _unreadable() from error
+            return Enrolled(secret, admission, list(dict.fromkeys([str(inviter), *named])))
+    raise _unreadable()
+
+
+def _is_secret(text: str) -> bool:
+    return len(text) == 64 and all(letter in "0123456789abcdef" for letter in text)

@@ -1,0 +1,182 @@
+"""The partition keys of a bucket, and what each holds.
+
+Each owner counts what it holds, in the record of every change; the counters of one bucket are in
+all partitions. A reader asks every owner and takes the greatest number of those that now own the
+partition key.
+
+    k2v/index: [layout version, bucket id, start, end, rows at most]
+               -> [[partition key, counters, ...], reach | nil]     end may be nil
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from heapq import merge
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.errors import InvalidArgument, StorageFailed
+from garage_lite.core.ids import BUCKET_ID_BYTES, PARTITIONS, BucketId, NodeId
+from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
+from garage_lite.core.model.k2v import Counts, highest
+from garage_lite.core.model.rowkeys import Table, after_prefix, k2v_partition_key_of, k2v_prefix
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.store.k2v.fan_out import Asking
+from garage_lite.core.store.k2v.ranges import PARTITION_KEYS, Range, rows_between
+from garage_lite.core.table.schema import Update, View
+
+INDEX: Final = "k2v/index"
+CALL_SECONDS: Final = 10.0
+ROWS_MAX: Final = 1000
+"""In one answer."""
+_OWN_KEY: Final = 34
+_TURN_SCANS: Final = 16
+"""Partitions looked into before others get a turn of the event loop."""
+
+
+class IndexPage(NamedTuple):
+    """What one owner answers."""
+
+    counts: dict[bytes, Counts]
+    """By partition key, ascending."""
+    reach: bytes | None
+    """Up to which partition key these are all; None: to the end."""
+
+
+class Index:
+    """Serves at the cluster's endpoints from now on."""
+
+    def __init__(self, view: View, tables: Tables, layout: ClusterLayout, cluster: Cluster) -> None:
+        """`view`: durable rows."""
+        self._view = view
+        self._tables = tables
+        self._layout = layout
+        self._cluster = cluster
+        self._asking = Asking(tables, layout, cluster)
+        cluster.endpoints.serve(INDEX, self._on_index)
+
+    async def entries(
+        self, bucket: BucketId, wanted: Range, told: Sequence[Update] = ()
+    ) -> AsyncGenerator[tuple[bytes, Counts], None]:
+        """The partition keys of a range that have items, ascending. In a cluster each owner is
+        `told` some rows before it answers. Raises QuorumNotReached."""
+        after: bytes | None
+        after, end = wanted.bounds(PARTITION_KEYS)
+        while after is not None:
+            pages = await self._pages(bucket, after, end, told)
+            reaches = [page.reach for page in pages.values() if page.reach is not None]
+            reach = min(reaches, default=None)
+            names = sorted({name for page in pages.values() for name in page.counts})
+            for name in names:
+                if reach is not None and name > reach:
+                    break
+                counts = highest(self._of_owners(bucket, name, pages))
+                if counts.entries:
+                    yield name, counts
+            after = None if reach is None else PARTITION_KEYS.whole(reach) + b"\x00"
+
+    async def _pages(
+        self, bucket: BucketId, start: bytes, end: bytes | None, told: Sequence[Update]
+    ) -> dict[NodeId, IndexPage]:
+        if self._tables.alone:
+            return {self._cluster.node: await self.page(bucket, start, end)}
+
+        async def question(node: NodeId, version: int) -> IndexPage:
+            if told:
+                await self._tables.tell(node, told)
+            if node == self._cluster.node:
+                self._refuse_unsure(bucket)
+                return await self.page(bucket, start, end)
+            payload = [version, bucket, start, end, ROWS_MAX]
+            reply = await self._cluster.call(node, INDEX, payload, timeout=CALL_SECONDS)
+            return _answered(reply.payload)
+
+        return await self._asking.ask(
+            lambda lookup: [lookup.read_set(partition) for partition in range(PARTITIONS)],
+            question,
+        )
+
+    def _of_owners(
+        self, bucket: BucketId, name: bytes, pages: dict[NodeId, IndexPage]
+    ) -> list[Counts]:
+        found = {node: page.counts[name] for node, page in pages.items() if name in page.counts}
+        if self._tables.alone:
+            return list(found.values())
+        readers = self._layout.lookup.read_set(k2v_prefix(bucket, name)[1])
+        owners = readers.nodes if readers is not None else ()
+        return [Counts(), *(counts for node, counts in found.items() if node in owners)]
+
+    # --- here
+
+    async def page(
+        self, bucket: BucketId, start: bytes, end: bytes | None, most: int = ROWS_MAX
+    ) -> IndexPage:
+        """What this node has counted, in order, as much as fits an answer."""
+        found: dict[bytes, Counts] = {}
+        size = 0
+        scans = []
+        for partition in range(PARTITIONS):
+            base = bytes((Table.K2V_COUNTER, partition)) + bucket
+            rows = _rows(self._view, *rows_between(base, start, end))
+            if (first := next(rows, None)) is not None:
+                scans.append(chain([first], rows))
+            if partition % _TURN_SCANS == 0:
+                await asyncio.sleep(0)
+        last: bytes | None = None
+        for own, key, value in merge(*scans):
+            if len(found) >= most or size >= ROWS_ANSWER_BYTES_MAX:
+                return IndexPage(found, last)
+            last = k2v_partition_key_of(key)
+            found[last] = Counts.decode(value)
+            size += len(own) + len(value)
+        return IndexPage(found, None)
+
+    async def _on_index(self, request: Request) -> list[Any]:
+        match request.payload:
+            case [
+                int() as version,
+                bytes() as bucket,
+                bytes() as start,
+                bytes() | None as end,
+                int(most),
+                *_,
+            ]:
+                if len(bucket) != BUCKET_ID_BYTES or not 0 < most <= ROWS_MAX:
+                    raise InvalidArgument("a peer asked for what is no index")
+                self._layout.refuse_stale(request.peer, version)
+                self._refuse_unsure(BucketId(bucket))
+                page = await self.page(BucketId(bucket), start, end, most)
+                flat = [each for name, c in page.counts.items() for each in (name, c.encode())]
+                return [flat, page.reach]
+        raise InvalidArgument("a peer asked for what is no index")
+
+    def _refuse_unsure(self, bucket: BucketId) -> None:
+        """Raises Recovering while rows that this node has counted once may be missing."""
+        for partition in self._layout.lookup.partitions_of(self._cluster.node):
+            self._tables.rows.readable(bytes((Table.K2V_ITEM, partition)) + bucket)
+
+
+def any_counted(view: View, bucket: BucketId) -> bool:
+    """Whether this node counts any item of the bucket; takes some milliseconds."""
+    bases = (bytes((Table.K2V_COUNTER, partition)) + bucket for partition in range(PARTITIONS))
+    rows = chain.from_iterable(_rows(view, base, after_prefix(base)) for base in bases)
+    return any(Counts.decode(value).entries for _, _, value in rows)
+
+
+def _rows(view: View, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
+    """Rows by what follows table, partition and bucket."""
+    for keys, values in view.scan(start, end):
+        for key, value in zip(keys, values, strict=True):
+            yield key[_OWN_KEY:], key, value
+
+
+def _answered(payload: Any) -> IndexPage:
+    match payload:
+        case [list() as flat, bytes() | None as reach, *_]:
+            pairs: Sequence[tuple[bytes, bytes]] = list(zip(flat[::2], flat[1::2], strict=True))
+            return IndexPage({name: Counts.decode(value) for name, value in pairs}, reach)
+    raise StorageFailed("a peer answered with what is no index")

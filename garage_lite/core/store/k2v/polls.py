@@ -1,0 +1,295 @@
+"""Polls: wait until an item, or anything in a range of items, is newer than a client has seen.
+
+For a range every owner says what it holds that the client's marker does not cover, and up to which
+time its own stamps are all among that; so the marker stays small (core/model/k2v_marker.py). What
+is answered is at a write quorum before: no later read goes back behind it.
+
+    k2v/news: [layout version, start, end, marker, after]
+              -> [id, time, [row key, value, ...], reach | nil]
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from typing import Any, Final, NamedTuple, TypeVar
+
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.errors import InvalidArgument, StorageFailed, Unavailable
+from garage_lite.core.ids import NodeId
+from garage_lite.core.limits import (
+    K2V_POLLS_MAX,
+    ROWS_ANSWER_BYTES_MAX,
+    TRANSACTION_BYTES_MAX,
+)
+from garage_lite.core.model.k2v import Context, Item, Marker
+from garage_lite.core.model.rowkeys import Table, k2v_prefix_of
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.store.k2v.fan_out import GRACE_SECONDS, Asking
+from garage_lite.core.store.k2v.ranges import SORT_KEYS, Range, Room, Rooms, rows_between
+from garage_lite.core.store.k2v.subscriptions import Changes
+from garage_lite.core.store.k2v.writes import Stamping, Stamps
+from garage_lite.core.table.schema import Update, View
+
+NEWS: Final = "k2v/news"
+CALL_SECONDS: Final = 10.0
+RETRY_SECONDS: Final = 2.0
+
+T = TypeVar("T")
+
+
+class News(NamedTuple):
+    """What one owner holds that the marker does not cover, or a part of it."""
+
+    stamps: Stamps
+    rows: dict[bytes, bytes]
+    reach: bytes | None
+    """Up to which row key that is all; None: to the end."""
+
+
+class Seen(NamedTuple):
+    """What a poll of a range found."""
+
+    items: dict[bytes, Item]
+    """By sort key, ascending: those in which there is something new."""
+    marker: Marker
+
+
+class Polls:
+    """Serves at the cluster's endpoints from now on."""
+
+    def __init__(
+        self,
+        view: View,
+        tables: Tables,
+        layout: ClusterLayout,
+        cluster: Cluster,
+        stamping: Stamping,
+        changes: Changes,
+        rooms: Rooms,
+    ) -> None:
+        """`view`: durable rows."""
+        self._view = view
+        self._tables = tables
+        self._layout = layout
+        self._cluster = cluster
+        self._stamping = stamping
+        self._changes = changes
+        self._rooms = rooms
+        self._asking = Asking(tables, layout, cluster)
+        self._polls: dict[asyncio.Event, None] = {}
+        self._over = False
+        cluster.endpoints.serve(NEWS, self._on_news)
+
+    async def item(self, key: bytes, seen: Context, seconds: float) -> Item | None:
+        """The item of this row key as soon as there is something in it that was not seen; None
+        when the time is over. Raises QuorumNotReached, Unavailable (too many polls wait)."""
+
+        async def look() -> Item | None:
+            row = await self._tables.get(key)
+            item = None if row is None else Item.decode(row)
+            return item if item is not None and item.newer_than(seen) else None
+
+        return await self._until(key, look, seconds)
+
+    async def range(
+        self, prefix: bytes, wanted: Range, marker: Marker | None, seconds: float
+    ) -> Seen | None:
+        """What is new in a range of the items with this common start, as soon as there is any
+        (without a marker at once); None when the time is over. Raises as `item`, InvalidArgument
+        where the answer would be too big."""
+        bounds = rows_between(prefix, *wanted.bounds(SORT_KEYS))
+
+        async def look() -> Seen | None:
+            with ExitStack() as rooms:
+                seen = await self._look(prefix, bounds, marker or Marker(), rooms)
+            return seen if marker is None or seen.items else None
+
+        return await self._until(prefix, look, seconds)
+
+    def end(self) -> None:
+        """Let every poll end now, as if its time were over."""
+        self._over = True
+        for event in self._polls:
+            event.set()
+
+    async def _until(
+        self, key: bytes, look: Callable[[], Awaitable[T | None]], seconds: float
+    ) -> T | None:
+        """What `look` finds, as soon as it is something. It is tried again when it fails, but not
+        the first time: then the client had better ask another node."""
+        loop = asyncio.get_running_loop()
+        until = loop.time() + seconds
+        with self._polling(key) as event:
+            found = await look()
+            while found is None and not self._over:
+                try:
+                    async with asyncio.timeout_at(until):
+                        await event.wait()
+                        event.clear()
+                        found = await self._look_again(look)
+                except TimeoutError:
+                    return None
+            return found
+
+    async def _look_again(self, look: Callable[[], Awaitable[T | None]]) -> T | None:
+        while True:
+            try:
+                return await look()
+            except Unavailable:
+                await asyncio.sleep(RETRY_SECONDS)
+
+    @contextmanager
+    def _polling(self, key: bytes) -> Iterator[asyncio.Event]:
+        if len(self._polls) >= K2V_POLLS_MAX:
+            raise Unavailable("Too many requests wait for changes at this node.")
+        with self._changes.watched(key, self._owners(key)) as event:
+            self._polls[event] = None
+            try:
+                yield event
+            finally:
+                del self._polls[event]
+
+    def _owners(self, key: bytes) -> Sequence[NodeId]:
+        if self._tables.alone:
+            return ()
+        return list(
+            dict.fromkeys(
+                node for one in self._layout.lookup.write_sets(key[1]) for node in one.nodes
+            )
+        )
+
+    # --- ranges
+
+    async def _look(
+        self, prefix: bytes, bounds: tuple[bytes, bytes], marker: Marker, rooms: ExitStack
+    ) -> Seen:
+        packed = marker.encode()
+
+        def room() -> Room:
+            """Of what one owner says."""
+            return rooms.enter_context(self._rooms.room())
+
+        if self._tables.alone:
+            news = {self._cluster.node: await self._all_here(bounds, packed, room())}
+        else:
+
+            async def question(node: NodeId, version: int) -> News:
+                if node == self._cluster.node:
+                    return await self._all_here(bounds, packed, room())
+                return await self._all_of(node, version, bounds, packed, room())
+
+            news = await self._asking.ask(
+                lambda lookup: [lookup.read_set(prefix[1])], question, grace=GRACE_SECONDS
+            )
+        rows = _joined(news)
+        await self._keep(rows, news)
+        at = len(prefix)
+        found = {key[at:]: item for key, item in sorted(rows.items())}
+        new = {name: item for name, item in found.items() if not marker.covers(name, item.context)}
+        clocks = {one.stamps.id: one.stamps.time for one in news.values() if one.stamps.id}
+        return Seen(new, marker.after(new, clocks))
+
+    async def _keep(self, rows: Mapping[bytes, Item], news: Mapping[NodeId, News]) -> None:
+        """Bring to a write quorum what is not known to be there."""
+        lacking: list[Update] = []
+        size = 0
+        for key, item in rows.items():
+            row = item.encode()
+            if all(one.rows.get(key) == row for one in news.values()):
+                continue
+            if lacking and size + len(row) > TRANSACTION_BYTES_MAX // 2:
+                await self._tables.write(lacking, new=False)
+                lacking, size = [], 0
+            lacking.append(Update(key, row))
+            size += len(row) + len(key)
+        if lacking and not self._tables.alone:
+            await self._tables.write(lacking, new=False)
+
+    async def _all_here(self, bounds: tuple[bytes, bytes], marker: bytes, room: Room) -> News:
+        self._readable(bounds[0])
+        return await _whole(lambda after: self._news(bounds, marker, after), room)
+
+    async def _all_of(
+        self, node: NodeId, version: int, bounds: tuple[bytes, bytes], marker: bytes, room: Room
+    ) -> News:
+        async def ask(after: bytes) -> News:
+            payload = [version, *bounds, marker, after]
+            reply = await self._cluster.call(node, NEWS, payload, timeout=CALL_SECONDS)
+            return _answered(reply.payload)
+
+        return await _whole(ask, room)
+
+    # --- here
+
+    async def _news(self, bounds: tuple[bytes, bytes], packed: bytes, after: bytes) -> News:
+        """A part of what this node holds, from `after` on."""
+        stamps = self._stamping.stamps()  # first: what is stamped later may be missing below
+        marker = Marker.decode(packed)
+        start, end = max(bounds[0], after), bounds[1]
+        at = len(k2v_prefix_of(bounds[0]))
+        rows: dict[bytes, bytes] = {}
+        size = 0
+        for keys, values in self._view.scan(start, end):
+            for key, value in zip(keys, values, strict=True):
+                if not marker.covers(key[at:], Item.decode(value).context):
+                    rows[key] = value
+                    size += len(key) + len(value)
+                    if size >= ROWS_ANSWER_BYTES_MAX:
+                        return News(stamps, rows, key)
+            await asyncio.sleep(0)
+        return News(stamps, rows, None)
+
+    def _readable(self, key: bytes) -> None:
+        """Raises Recovering while items may be missing here."""
+        if not self._tables.alone:
+            self._tables.rows.readable(key)
+
+    async def _on_news(self, request: Request) -> list[Any]:
+        match request.payload:
+            case [
+                int() as version,
+                bytes() as start,
+                bytes() as end,
+                bytes() as marker,
+                bytes() as after,
+                *_,
+            ] if start[:1] == bytes((Table.K2V_ITEM,)) and len(start) > 34:
+                self._layout.refuse_stale(request.peer, version)
+                self._tables.rows.readable(start)
+                news = await self._news((start, end), marker, after)
+                flat = [each for row in news.rows.items() for each in row]
+                return [*news.stamps, flat, news.reach]
+        raise InvalidArgument("a peer asked for what are no news")
+
+
+async def _whole(part: Callable[[bytes], Awaitable[News]], room: Room) -> News:
+    """All parts as one. The stamps are those before the first."""
+    first = news = await part(b"")
+    rows: dict[bytes, bytes] = {}
+    while True:
+        room.take(sum([len(key) + len(value) for key, value in news.rows.items()]))
+        rows.update(news.rows)
+        if news.reach is None:
+            return News(first.stamps, rows, None)
+        news = await part(news.reach + b"\x00")
+
+
+def _joined(news: Mapping[NodeId, News]) -> dict[bytes, Item]:
+    joined: dict[bytes, Item] = {}
+    for one in news.values():
+        for key, value in one.rows.items():
+            item = Item.decode(value)
+            joined[key] = joined[key].merge(item) if key in joined else item
+    return joined
+
+
+def _answered(payload: Any) -> News:
+    match payload:
+        case [int() as identity, int() as time, list() as flat, bytes() | None as reach, *_]:
+            rows = dict(zip(flat[::2], flat[1::2], strict=True))
+            return News(Stamps(identity, time), rows, reach)
+    raise StorageFailed("a peer answered with what are no news")

@@ -1,0 +1,305 @@
+"""Writes of K2V items: an owner gives each its dot, then brings it to a write quorum.
+
+The node that is asked stamps itself where it holds the item, else it hands the writes to the
+nearest owner. A dot is never used twice: the counter is in the record of what it stamped, before
+any other node hears of it, and the id under which a node stamps is drawn anew whenever rows may
+have been lost here. The whole item travels on, so whoever learns of a dot learns of every earlier
+one of that id.
+
+    k2v/insert: [bucket id, [[row key, value | nil, [id, time, ...]], ...]] -> nil
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core import errors
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.codec import decode, encode, row_decoder
+from garage_lite.core.disk.replica import Replica
+from garage_lite.core.errors import (
+    BucketClosing,
+    CallerError,
+    EntityTooLarge,
+    InvalidArgument,
+    QuorumNotReached,
+    Unavailable,
+)
+from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, NodeId
+from garage_lite.core.limits import K2V_ITEM_BYTES_MAX, K2V_VALUE_BYTES_MAX
+from garage_lite.core.model.k2v import DOTS_MAX, TIME_MAX, Context, Item
+from garage_lite.core.model.rowkeys import KEY_END, Table, local_row
+from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.store.catalog.bucket_deletion import end_abandoned
+from garage_lite.core.table.preconditions import Check, bucket_exists, check_all
+from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.wire.mux import PeerFailed
+
+INSERT: Final = "k2v/insert"
+CALL_SECONDS: Final = 5.0
+"""Then the next owner is asked: what was stamped twice reads as one value."""
+WRITES_MAX: Final = 256
+"""In one message, and in one record."""
+BATCH_BYTES_MAX: Final = 512 * 1024
+PARTITIONS_AT_ONCE: Final = 8
+_FUTURE_US: Final = 366 * 86_400_000_000
+"""A context that is further ahead of all clocks than this was made up."""
+_STAMPS: Final = local_row(Table.NODE, b"k2v stamps")
+_TAG: Final = 1
+
+
+class Write(NamedTuple):
+    """One write of an item. Value None deletes."""
+
+    key: bytes
+    """Of the item's row."""
+    value: bytes | None
+    seen: Context
+
+
+class Stamps(NamedTuple):
+    """Under which id this node stamps, and the last time it gave out."""
+
+    id: int
+    time: int
+
+    def encode(self) -> bytes:
+        return encode(_TAG, list(self))
+
+    @classmethod
+    @row_decoder
+    def decode(cls, data: bytes) -> Stamps:
+        identity, time = decode(data, _TAG)
+        return cls(identity, time)
+
+
+class Stamping:
+    """Serves at the cluster's endpoints from now on."""
+
+    def __init__(
+        self,
+        replica: Replica,
+        tables: Tables,
+        layout: ClusterLayout,
+        cluster: Cluster,
+        recovering: Recovering,
+    ) -> None:
+        self._replica = replica
+        self._tables = tables
+        self._layout = layout
+        self._cluster = cluster
+        self._recovering = recovering
+        self._id: int | None = None
+        self._round = recovering.round
+        cluster.endpoints.serve(INSERT, self._on_insert)
+
+    async def insert(self, bucket: BucketId, writes: Sequence[Write]) -> None:
+        """All durable at a write quorum on return; writes of one item in the order given.
+
+        Raises NoSuchBucket, BucketClosing, EntityTooLarge, DiskFull, QuorumNotReached: then some
+        may be done.
+        """
+        partitions: dict[int, list[Write]] = {}
+        for write in writes:
+            self._check(write)
+            partitions.setdefault(write.key[1], []).append(write)
+        turns = asyncio.Semaphore(PARTITIONS_AT_ONCE)
+
+        async def write_one(partition: int, its: list[Write]) -> None:
+            async with turns:
+                if self._tables.alone or self._layout.lookup.holds(self._cluster.node, partition):
+                    await self.stamp(bucket, its)
+                else:
+                    for part in _messages(its):
+                        await self._hand_over(bucket, partition, part)
+
+        outcomes = await asyncio.gather(
+            *(write_one(*each) for each in partitions.items()), return_exceptions=True
+        )
+        try:
+            for outcome in outcomes:
+                if outcome is not None:
+                    raise outcome
+        except BucketClosing:
+            await end_abandoned(self._tables, bucket)
+            raise
+
+    def stamps(self) -> Stamps:
+        """As they are durable: every dot of this id up to that time is."""
+        stored = self._replica.durable.get(_STAMPS)
+        known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
+        return known if known.id == self._identity(known) else Stamps(0, 0)
+
+    def _check(self, write: Write) -> None:
+        if write.value is not None and len(write.value) > K2V_VALUE_BYTES_MAX:
+            raise EntityTooLarge(f"A value may have {K2V_VALUE_BYTES_MAX} bytes at most.")
+        ahead = max(self._tables.clock.now_us(), self._tables.newest_stamp) + _FUTURE_US
+        if any(time > ahead for time in write.seen.values()):
+            raise errors.InvalidToken
+
+    # --- here
+
+    async def stamp(self, bucket: BucketId, writes: Sequence[Write]) -> None:
+        """As `insert`, at this node, which holds the items."""
+        rest = list(writes)
+        while rest:
+            rest = rest[await self._stamp_some(bucket, rest) :]
+
+    async def _stamp_some(self, bucket: BucketId, writes: Sequence[Write]) -> int:
+        """The first of the writes, as many as fit one record; how many."""
+        checks = [bucket_exists(bucket)]
+        changes: list[Change] = []
+        done = 0
+
+        def guard() -> None:
+            nonlocal done
+            check_all(checks, self._replica.latest, alone=alone)
+            stored = self._replica.latest.get(_STAMPS)
+            done, stamps, rows = self._stamped(writes, stored)
+            changes.extend(Update(key, item.encode()) for key, item in rows.items())
+            changes.append(Update(_STAMPS, stamps.encode()))
+
+        deletes = all(write.value is None for write in writes)
+        with self._layout.writing():
+            alone = self._tables.alone
+            await self._replica.apply(changes, self._tables.now_ms(), guard, deletes, alone=alone)
+        if not alone:
+            await self._spread(changes[:-1], checks, deletes)
+        return done
+
+    async def _spread(
+        self, changes: Sequence[Change], checks: Sequence[Check], deletes: bool
+    ) -> None:
+        await self._tables.write(changes, checks=checks, deletes_only=deletes, new=False)
+
+    def _stamped(
+        self, writes: Sequence[Write], stored: bytes | None
+    ) -> tuple[int, Stamps, dict[bytes, Item]]:
+        """How many were stamped, the stamps after them, the items. Raises EntityTooLarge."""
+        known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
+        identity = self._identity(known)
+        time = known.time if known.id == identity else 0
+        rows: dict[bytes, Item] = {}
+        size = done = 0
+        for write in writes:
+            item = rows.get(write.key) or self._item(write.key)
+            own = item.writes.get(identity)
+            time = max(self._tables.clock.now_us(), time + 1, own.newest + 1 if own else 0)
+            seen = dict(write.seen)
+            if identity in seen:
+                seen[identity] = min(seen[identity], time - 1)
+            new = item.written(identity, time, write.value, seen)
+            more = len(new.encode())
+            if (rows and size + more > BATCH_BYTES_MAX) or done == WRITES_MAX:
+                break
+            _check_room(item, new, more, identity)
+            rows[write.key] = new
+            size += more
+            done += 1
+        return done, Stamps(identity, time), rows
+
+    def _item(self, key: bytes) -> Item:
+        row = self._replica.latest.get(key)
+        return Item() if row is None else Item.decode(row)
+
+    def _identity(self, known: Stamps) -> int:
+        lost = self._recovering.round != self._round
+        if self._id is None and known.id and self._recovering.why is None and not lost:
+            self._id = known.id
+        if self._id is None or lost:
+            self._round = self._recovering.round
+            self._id = int.from_bytes(self._tables.entropy.token(8)) or 1
+        return self._id
+
+    # --- elsewhere
+
+    async def _hand_over(self, bucket: BucketId, partition: int, writes: Sequence[Write]) -> None:
+        readers = self._layout.lookup.read_set(partition)
+        failed: Exception = QuorumNotReached("no cluster layout was applied yet")
+        payload = [bucket, [[w.key, w.value, list(chain(*w.seen.items()))] for w in writes]]
+        for node in self._by_promise(readers.nodes if readers is not None else ()):
+            try:
+                await self._cluster.call(node, INSERT, payload, timeout=CALL_SECONDS)
+            except (Unavailable, PeerFailed) as error:
+                if isinstance(error, PeerFailed) and error.code == BucketClosing.__name__:
+                    raise BucketClosing from error
+                if isinstance(error, PeerFailed) and (refusal := _refusal(error)) is not None:
+                    raise refusal from error
+                failed = error
+            else:
+                return
+        raise QuorumNotReached(f"no owner took the writes ({failed})") from failed
+
+    def _by_promise(self, nodes: Iterable[NodeId]) -> list[NodeId]:
+        cluster = self._cluster
+        return sorted(nodes, key=lambda node: (not cluster.is_up(node), cluster.round_trip(node)))
+
+    async def _on_insert(self, request: Request) -> None:
+        match request.payload:
+            case [bytes() as bucket, list() as sent, *_] if 0 < len(sent) <= WRITES_MAX:
+                writes = [_received(bucket, one) for one in sent]
+                partition = writes[0].key[1]
+                if any(write.key[1] != partition for write in writes):
+                    raise InvalidArgument("a peer sent items of several partitions")
+                if not self._layout.lookup.holds(self._cluster.node, partition):
+                    raise Unavailable("this node does not hold the items")
+                await self.stamp(BucketId(bucket), writes)
+                return
+        raise InvalidArgument("a peer sent what are no items")
+
+
+def _check_room(old: Item, new: Item, size: int, identity: int) -> None:
+    """Raises EntityTooLarge where an item would grow beyond what can be written."""
+    too_much = size > K2V_ITEM_BYTES_MAX or new.bytes_of(identity) > K2V_VALUE_BYTES_MAX + 16
+    if too_much and size > len(old.encode()):
+        raise EntityTooLarge(
+            "This item holds too many concurrent values: read it, and write with the causality"
+            " token that comes with them."
+        )
+
+
+def _messages(writes: Sequence[Write]) -> Iterable[list[Write]]:
+    part: list[Write] = []
+    size = 0
+    for write in writes:
+        more = len(write.key) + len(write.value or b"") + 20 * len(write.seen)
+        if part and (size + more > BATCH_BYTES_MAX or len(part) == WRITES_MAX):
+            yield part
+            part, size = [], 0
+        part.append(write)
+        size += more
+    if part:
+        yield part
+
+
+def _received(bucket: bytes, sent: Any) -> Write:
+    """Raises InvalidArgument."""
+    match sent:
+        case [bytes() as key, bytes() | None as value, list() as dots]:
+            numbers = all(type(number) is int and 0 <= number < 1 << 64 for number in dots)
+            context = dict(zip(dots[::2], dots[1::2], strict=False))
+            if (
+                len(bucket) == BUCKET_ID_BYTES
+                and key[:1] == bytes((Table.K2V_ITEM,))
+                and key[2:34] == bucket
+                and KEY_END in key[34:]
+                and numbers
+                and len(dots) == 2 * len(context) <= 2 * DOTS_MAX
+                and all(time <= TIME_MAX for time in context.values())
+            ):
+                return Write(key, value, context)
+    raise InvalidArgument("a peer sent what is no item")
+
+
+def _refusal(error: PeerFailed) -> CallerError | None:
+    """What the owner refuses for good, by its name."""
+    kind = getattr(errors, error.code, None)
+    if isinstance(kind, type) and issubclass(kind, CallerError):
+        return kind(str(error))
+    return None

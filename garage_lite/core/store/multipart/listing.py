@@ -1,0 +1,166 @@
+"""ListParts and ListMultipartUploads: pages of what is being uploaded."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_prefix,
+    part_number_of,
+    parts_prefix,
+    upload_id_of,
+    upload_name_of,
+)
+from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.store.listing.key_range import Window, first_at
+from garage_lite.core.table.prefix_skip import Fold
+
+_UPLOAD_ID_BYTES: Final = 16
+_SPARE_ROWS: Final = 100
+"""Rows asked of the replicas beyond the items of a page: some don't count."""
+
+
+@dataclass(slots=True)
+class PartsPage:
+    upload: Upload
+    parts: list[tuple[int, Part]] = field(default_factory=list)
+    next_marker: int | None = None
+    """None: there is nothing more."""
+
+
+class UploadEntry(NamedTuple):
+    key: bytes
+    upload_id: VersionId
+    upload: Upload
+
+
+class UploadMark(NamedTuple):
+    """Where a page ended: an upload of a key, or (without upload id) a key or common prefix."""
+
+    key: bytes
+    upload_id: VersionId | None = None
+
+
+@dataclass(slots=True)
+class UploadsPage:
+    """Uploads by key, then by upload id; common prefixes sorted; together at most the limit."""
+
+    entries: list[UploadEntry] = field(default_factory=list)
+    prefixes: list[bytes] = field(default_factory=list)
+    next: UploadMark | None = None
+
+
+async def list_parts(
+    tables: Tables,
+    bucket: BucketId,
+    upload_id: VersionId,
+    page: PartsPage,
+    marker: int,
+    limit: int,
+) -> None:
+    """Fill `page` with the parts numbered above `marker`, newest upload of each number."""
+    prefix = parts_prefix(bucket, upload_id)
+    start = prefix + (marker + 1).to_bytes(2, "big")
+    last = marker
+    async for keys, values in tables.scan(start, after_prefix(prefix)):
+        for key, value in zip(keys, values, strict=True):
+            number = part_number_of(key)
+            if number == last:
+                continue
+            if len(page.parts) >= limit:
+                page.next_marker = last
+                return
+            page.parts.append((number, Part.decode(value)))
+            last = number
+
+
+async def list_uploads(
+    tables: Tables,
+    bucket: BucketId,
+    prefix: bytes,
+    delimiter: bytes,
+    after: UploadMark | None,
+    limit: int,
+) -> UploadsPage:
+    """The open uploads of a bucket after a mark."""
+    window = Window(Table.UPLOAD, bucket, prefix, delimiter, _UPLOAD_ID_BYTES)
+    page = UploadsPage()
+    inclusive = after is not None and after.upload_id is not None
+    start = window.start(after.key if after else b"", inclusive=inclusive)
+    if limit <= 0:
+        return page
+    if not delimiter or tables.alone:
+        resume: bytes | None = start
+        while resume is not None and page.next is None:
+            resume = await _fill_here(tables, page, window, resume, after, limit)
+        return page
+    fold, most = Fold(len(prefix), delimiter, False), limit + _SPARE_ROWS
+    while start < window.end and page.next is None:
+        for run in await tables.folded(start, window.end, fold, most):
+            if start < run.first or page.next is not None:
+                break
+            start = run.past
+            at = 0
+            while past := _fill(page, window, run.keys[at:], run.values[at:], after, limit):
+                start = max(start, past)
+                at = first_at(run.keys, past, at)
+    return page
+
+
+async def _fill_here(
+    tables: Tables,
+    page: UploadsPage,
+    window: Window,
+    start: bytes,
+    after: UploadMark | None,
+    limit: int,
+) -> bytes | None:
+    """Read on from a row; returns where to seek to, if there may be more."""
+    async for keys, values in tables.scan(start, window.end):
+        resume = _fill(page, window, keys, values, after, limit)
+        if resume is not None or page.next is not None:
+            return resume
+    return None
+
+
+def _fill(
+    page: UploadsPage,
+    window: Window,
+    keys: list[bytes],
+    values: list[bytes],
+    after: UploadMark | None,
+    limit: int,
+) -> bytes | None:
+    """Take rows; returns where to seek to when a common prefix was met."""
+    for key, value in zip(keys, values, strict=True):
+        name, upload_id = upload_name_of(key), upload_id_of(key)
+        if (
+            after is not None
+            and name == after.key
+            and upload_id <= (after.upload_id or b"\xff" * 17)
+        ):
+            continue
+        upload = Upload.decode(value)
+        if upload.state is not UploadState.OPEN:
+            continue
+        if len(page.entries) + len(page.prefixes) >= limit:
+            page.next = _last_item(page)
+            return None
+        group = window.fold(name)
+        if group is not None:
+            page.prefixes.append(group)
+            return window.past_group(group)
+        page.entries.append(UploadEntry(name, upload_id, upload))
+    return None
+
+
+def _last_item(page: UploadsPage) -> UploadMark:
+    """The greatest item of a page: prefixes and keys interleave in byte order."""
+    prefix = page.prefixes[-1] if page.prefixes else b""
+    if page.entries and page.entries[-1].key > prefix:
+        return UploadMark(page.entries[-1].key, page.entries[-1].upload_id)
+    return UploadMark(prefix)

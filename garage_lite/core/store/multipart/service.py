@@ -1,0 +1,325 @@
+"""The verbs of multipart uploads: create, put a part, complete, abort, list.
+
+The data of a part is a run of blocks of its own (`writing.py`); its row makes it part of the
+upload. Completion is in `completion.py`, listing in `upload_pages.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from garage_lite.core.crdt import LwwMap
+from garage_lite.core.errors import (
+    BucketClosing,
+    InvalidArgument,
+    NoSuchUpload,
+    NotAllowedHere,
+    Undecided,
+)
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
+from garage_lite.core.limits import LIST_KEYS_MAX
+from garage_lite.core.lsm.cache import ByteCache
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
+from garage_lite.core.model.rowkeys import (
+    Stamp,
+    after_prefix,
+    object_prefix,
+    part_number_prefix,
+    part_row,
+    stamp_of,
+    upload_row,
+)
+from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.store.catalog.bucket_deletion import end_abandoned
+from garage_lite.core.store.multipart.complete import (
+    CompleteRequest,
+    CompleteResult,
+    complete,
+    stored_upload,
+)
+from garage_lite.core.store.multipart.listing import (
+    PartsPage,
+    UploadMark,
+    UploadsPage,
+    list_parts,
+    list_uploads,
+)
+from garage_lite.core.store.multipart.part_copy import SharedRange
+from garage_lite.core.store.objects.checksums import MD5, combines
+from garage_lite.core.store.objects.requests import Body
+from garage_lite.core.store.objects.sse_c import (
+    Cipher,
+    CustomerKey,
+    cipher_for,
+    etag_of,
+    new_encryption,
+)
+from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.table.preconditions import Check, Rule, bucket_exists
+from garage_lite.core.table.schema import Update
+
+_KNOWN_BYTES: Final = 256 * 1024
+"""Of uploads, as they are when they begin: some hundreds."""
+_SETTLE_TRIES_MAX: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class CreateRequest:
+    bucket: Bucket
+    key: bytes
+    initiator: str
+    """Access key id."""
+    headers: tuple[tuple[str, str], ...] = ()
+    customer_key: CustomerKey | None = None
+    checksum_algorithm: str | None = None
+    checksum_type: ChecksumType | None = None
+    """None: what S3 takes by default for the algorithm."""
+    registers: LwwMap[Any] = LwwMap()
+    """As `Upload.registers`."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartRequest:
+    bucket: Bucket
+    key: bytes
+    upload_id: VersionId
+    number: int
+    body: Body | SharedRange
+    customer_key: CustomerKey | None = None
+
+
+def upload_id_from(text: str) -> VersionId:
+    """An upload id as clients write it (32 hex digits). Raises NoSuchUpload."""
+    try:
+        upload_id = bytes.fromhex(text)
+    except ValueError:
+        raise NoSuchUpload from None
+    if len(upload_id) != VERSION_ID_BYTES:
+        raise NoSuchUpload
+    return VersionId(upload_id)
+
+
+def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> ChecksumType | None:
+    """The type of an upload's checksum. Raises InvalidArgument for a pair S3 does not know:
+    SHA and MD5 are composite only, CRC64NVME of the full object only."""
+    if algorithm is None:
+        if wanted is not None:
+            raise NotAllowedHere("A checksum type needs a checksum algorithm.")
+        return None
+    if wanted is None:
+        full = algorithm == "CRC64NVME"
+        return ChecksumType.FULL_OBJECT if full else ChecksumType.COMPOSITE
+    if wanted is ChecksumType.FULL_OBJECT and not combines(algorithm):
+        raise InvalidArgument(f"The FULL_OBJECT checksum type cannot be used with {algorithm}.")
+    if wanted is ChecksumType.COMPOSITE and algorithm == "CRC64NVME":
+        raise InvalidArgument(f"The COMPOSITE checksum type cannot be used with {algorithm}.")
+    return wanted
+
+
+def _part_cipher(
+    encryption: Encryption | None, key: CustomerKey | None, data: DataId
+) -> Cipher | None:
+    """As `cipher_for`, in the words that S3 has for a part that does not go with its upload."""
+    try:
+        return cipher_for(encryption, key, data)
+    except NotAllowedHere as error:
+        if encryption is None:
+            problem = (
+                "The multipart upload initiate did not request encryption. Please resend the "
+                "request without sending encryption parameters."
+            )
+        elif key is None:
+            problem = (
+                "The multipart upload initiate requested encryption. Subsequent part requests "
+                "must include the appropriate encryption parameters."
+            )
+        else:
+            raise
+        raise NotAllowedHere(problem) from error
+
+
+class Uploads:
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._tables = storage.tables
+        self._known = ByteCache[Upload](_KNOWN_BYTES)
+        """By row: whether it still takes parts this does not say, all else never changes."""
+
+    async def create(self, request: CreateRequest) -> tuple[VersionId, Upload]:
+        """Begin an upload; its id will be that of the version it becomes.
+        Raises NoSuchBucket and BucketClosing, in a cluster."""
+        entropy = self._tables.entropy
+        upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
+        key = request.customer_key
+        encryption = new_encryption(key, entropy) if key is not None else None
+        upload = Upload(
+            UploadState.OPEN,
+            self._tables.now_ms(),
+            request.initiator,
+            ObjectMeta(request.headers, None, encryption),
+            request.checksum_algorithm,
+            checksum_type_of(request.checksum_algorithm, request.checksum_type),
+            registers=request.registers,
+        )
+        row = upload_row(request.bucket.id, request.key, upload_id)
+        checks = () if self._tables.alone else [bucket_exists(request.bucket.id)]
+        try:
+            await self._tables.write([Update(row, upload.encode())], checks=checks)
+        except BucketClosing:
+            await end_abandoned(self._tables, request.bucket.id)
+            raise
+        self._know(row, upload)
+        return upload_id, upload
+
+    async def find(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> Upload:
+        """An upload that takes parts. Raises NoSuchUpload."""
+        row = upload_row(bucket, key, upload_id)
+        upload = await stored_upload(self._tables, row)
+        if upload.state is not UploadState.OPEN:
+            raise NoSuchUpload
+        self._know(row, upload)
+        return upload
+
+    def _know(self, row: bytes, upload: Upload) -> None:
+        if self._known.get(row) is None:
+            self._known.put(row, upload, len(row) + len(upload.encode()))
+
+    @contextlib.asynccontextmanager
+    async def _found(
+        self, request: PartRequest
+    ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload], asyncio.Task[int]]]:
+        """The upload, a look whether it is open, and one for `_newest_clock`: where this node knows
+        the upload, they go on beside what is done with it. Raises NoSuchUpload."""
+        bucket, key, upload_id = request.bucket.id, request.key, request.upload_id
+        above = asyncio.create_task(self._newest_clock(bucket, upload_id, request.number))
+        looking = asyncio.create_task(self.find(bucket, key, upload_id))
+        try:
+            known = self._known.get(upload_row(bucket, key, upload_id))
+            yield known or await looking, looking, above
+        finally:
+            looking.cancel()
+            above.cancel()
+            await asyncio.gather(looking, above, return_exceptions=True)
+
+    async def _newest_clock(self, bucket: BucketId, upload_id: VersionId, number: int) -> int:
+        """Of the part of this number that a quorum has now, or 0: the node that took it may have a
+        clock that is ahead of this one's."""
+        if not self._tables.alone:
+            prefix = part_number_prefix(bucket, upload_id, number)
+            async for keys, _ in self._tables.scan(prefix, after_prefix(prefix)):
+                if keys:
+                    return stamp_of(keys[0]).clock
+        return 0
+
+    async def put_part(self, request: PartRequest) -> Part:
+        """Store a part, in place of one with the same number; durable on return.
+
+        Raises NoSuchUpload, also where the upload ended meanwhile, and as
+        `Objects.put`: then nothing of this part is left behind.
+        """
+        async with self._found(request) as (upload, looking, above):
+            return await self._put_part(request, upload, looking, above)
+
+    async def _put_part(
+        self,
+        request: PartRequest,
+        upload: Upload,
+        looking: asyncio.Task[Upload],
+        above: asyncio.Task[int],
+    ) -> Part:
+        bucket, upload_id = request.bucket.id, request.upload_id
+        data = DataId(self._tables.entropy.token(VERSION_ID_BYTES))
+        encryption = upload.meta.encryption
+        cipher = _part_cipher(encryption, request.customer_key, data)
+        algorithm = upload.checksum_algorithm
+        body, checksum = request.body, None
+        digests = {algorithm} if algorithm else set()
+        if not isinstance(body, SharedRange):
+            digests |= body.digests
+        async with self._storage.attempt(bucket, data, digests, cipher) as attempt:
+            if isinstance(body, SharedRange):
+                results = await body.fill(attempt, digests)
+                await looking
+            else:
+                while chunk := await body.read():
+                    await attempt.add(chunk)
+                    if looking.done():
+                        looking.result()
+                results = await attempt.end()
+                await looking
+                checksum = body.finish(attempt.size, results)
+            if algorithm is not None:
+                if checksum is not None and checksum.algorithm != algorithm:
+                    raise NotAllowedHere(
+                        "Checksum Type mismatch occurred, expected checksum Type: "
+                        f"{algorithm.lower()}, actual checksum Type: {checksum.algorithm.lower()}"
+                    )
+                checksum = Checksum(algorithm, results[algorithm])
+            etag = etag_of(results[MD5], request.customer_key)
+            part = Part(data, attempt.size, etag, self._tables.now_ms(), checksum)
+            stamp = Stamp(self._tables.stamp(await above), 0, VersionId(data))
+            row = part_row(bucket, upload_id, request.number, stamp)
+            is_open = Check(Rule.UPLOAD_OPEN, upload_row(bucket, request.key, upload_id))
+            await attempt.commit([Update(row, part.encode())], checks=[is_open])
+        return part
+
+    async def complete(self, request: CompleteRequest) -> CompleteResult:
+        """See `completion.complete`."""
+        return await complete(self._storage, request)
+
+    async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
+        """End an upload; its parts go. Raises NoSuchUpload, where it was completed too."""
+        for _ in range(_SETTLE_TRIES_MAX):
+            try:
+                await self._abort(bucket, key, upload_id)
+                return
+            except Undecided:
+                # A completion was begun: which of the two it is, is known once that is settled.
+                await self._tables.registers.settle(object_prefix(bucket, key))
+        await self._abort(bucket, key, upload_id)
+
+    async def _abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
+        row = upload_row(bucket, key, upload_id)
+        stored = await self._tables.get_latest(row)
+        upload = Upload.decode(stored) if stored is not None else None
+        if upload is None or upload.state is UploadState.REMOVED:
+            raise NoSuchUpload
+        for event in ("fence", "remove"):
+            upload = upload.after(event)
+            if upload is None:
+                raise NoSuchUpload
+            await self._tables.write(
+                [Update(row, upload.encode())],
+                checks=[Check(Rule.NOT_COMPLETED, row)],
+                deletes_only=True,
+            )
+
+    async def list_parts(
+        self,
+        bucket: BucketId,
+        key: bytes,
+        upload_id: VersionId,
+        marker: int = 0,
+        limit: int = LIST_KEYS_MAX,
+    ) -> PartsPage:
+        """The parts numbered above `marker`. Raises NoSuchUpload."""
+        page = PartsPage(await self.find(bucket, key, upload_id))
+        await list_parts(self._tables, bucket, upload_id, page, marker, limit)
+        return page
+
+    async def list_uploads(
+        self,
+        bucket: BucketId,
+        *,
+        prefix: bytes = b"",
+        delimiter: bytes = b"",
+        after: UploadMark | None = None,
+        limit: int = LIST_KEYS_MAX,
+    ) -> UploadsPage:
+        """The open uploads of a bucket, from after a mark."""
+        return await list_uploads(self._tables, bucket, prefix, delimiter, after, limit)

@@ -1,0 +1,386 @@
+"""Deleting keys and versions, many in one write.
+
+Deleting the current version of a key writes a marker that removes or hides what is below it. A
+node alone looks first whether there is something to remove; in a cluster that would cost a round
+trip, so the marker is written blindly and forgotten later. A deletion of one version by its id
+looks it up, for its row must say what it was.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.quorum_io import WrittenLate
+from garage_lite.core.errors import (
+    CallerError,
+    InvalidArgument,
+    PreconditionFailed,
+    QuorumNotReached,
+    VersioningChanged,
+)
+from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
+from garage_lite.core.model.rowkeys import STAMP_BYTES, Stamp, object_prefix, object_row
+from garage_lite.core.store.objects.commit import (
+    FLOORS,
+    Outdated,
+    Overtaken,
+    Place,
+    as_before,
+    as_changed,
+    decoded,
+    finished,
+    known_by,
+    row_of,
+    was_taken,
+    with_id,
+)
+from garage_lite.core.store.objects.requests import WriteCondition, check_write
+from garage_lite.core.table.cas import removing
+from garage_lite.core.table.preconditions import Check, versioning_known
+from garage_lite.core.table.schema import Change, Update, View
+from garage_lite.core.table.version_history import rows_that_decide
+
+_BATCH_KEYS: Final = 64
+"""Keys deleted in one record: decided and planned at one go, so few enough that others need not
+wait, and far below TRANSACTION_BYTES_MAX even for the longest keys (a marker, what that removes,
+a reminder to forget: 4 rows of up to 2.2 KiB each)."""
+_LOOKUPS_MAX: Final = 64
+"""Versions looked up at once in a cluster."""
+
+_NO_STAMPS: Final[Mapping[int, Stamp]] = MappingProxyType({})
+
+Rows = list[tuple[bytes, bytes]]
+
+
+class DeleteKey(NamedTuple):
+    key: bytes
+    version_id: str | None = None
+    condition: WriteCondition | None = None
+
+
+class DeleteResult(NamedTuple):
+    """What became of a key. All defaults: nothing was there, or nothing a client knows of."""
+
+    version_id: str | None = None
+    """The version that was removed, or the delete marker that was made; None: unversioned."""
+    delete_marker: bool = False
+    """Whether `version_id` is a delete marker, made or removed."""
+
+
+_NOTHING_TO_TELL: Final = DeleteResult()
+
+Results = list[DeleteResult | CallerError]
+
+
+class _NothingThere(CallerError):
+    """There is nothing to delete, which is no error."""
+
+
+async def delete_many(tables: Tables, bucket: Bucket, keys: Sequence[DeleteKey]) -> Results:
+    """Delete several keys; the result of each, in order. Durable on return. In a cluster all
+    batches are under way at once."""
+    batches = [keys[at : at + _BATCH_KEYS] for at in range(0, len(keys), _BATCH_KEYS)]
+    deletion = _Deletion(tables, bucket)
+    if tables.alone:
+        return [result for batch in batches for result in await deletion.by_looking(batch)]
+
+    async def in_turn(turn: int, batch: Sequence[DeleteKey]) -> Results:
+        # One in each turn of the event loop: the first is on its way while the next are made, and
+        # other requests get between them.
+        for _ in range(turn):
+            await asyncio.sleep(0)
+        return await deletion.in_cluster(batch)
+
+    done = await asyncio.gather(*(in_turn(*one) for one in enumerate(batches)))
+    return [result for results in done for result in results]
+
+
+class _Deletion:
+    """One request to delete keys of a bucket."""
+
+    def __init__(self, tables: Tables, bucket: Bucket) -> None:
+        self._tables = tables
+        self._bucket = bucket
+        self._versioning = Versioning(bucket.versioning.value)
+        removes = FLOORS[self._versioning] is not Floor.NONE
+        self._checks: Sequence[Check] = (versioning_known(bucket),) if removes else ()
+        self._lookups = asyncio.Semaphore(_LOOKUPS_MAX)
+
+    async def _changed(self) -> _Deletion:
+        """The same by the versioning that the bucket has now."""
+        return _Deletion(self._tables, await as_changed(self._tables, self._bucket))
+
+    # --- on a node alone
+
+    async def by_looking(self, keys: Sequence[DeleteKey]) -> Results:
+        """Unconditional deletes are ordered by their stamp; what was decided on a condition is
+        decided again when something came between."""
+        while True:
+            view = self._tables.latest()
+            changes: list[Update] = []
+            results: Results = []
+            judged: dict[bytes, Rows] = {}
+            for wanted in keys:
+                prefix = object_prefix(self._bucket.id, wanted.key)
+                named = row_of(prefix, wanted.version_id or "")
+                found = view.get(named[0]) if named and wanted.condition is None else None
+                # Whether it exists its row says, however many there are above it.
+                rows = [(named[0], found)] if found else rows_that_decide(view, prefix, named)
+                if wanted.condition is not None:
+                    judged[prefix] = rows_that_decide(view, prefix)
+                try:
+                    update, result = self._decide(wanted, prefix, rows)
+                except CallerError as error:
+                    results.append(error)
+                    continue
+                results.append(result)
+                if update is not None:
+                    changes.append(update)
+            if not changes:
+                await self._tables.barrier()
+                return results
+
+            def check(judged: dict[bytes, Rows] = judged, view: View = view) -> None:
+                if any(rows_that_decide(view, p) != rows for p, rows in judged.items()):
+                    raise Overtaken
+
+            try:
+                await self._tables.write(
+                    changes, check if judged else None, checks=self._checks, deletes_only=True
+                )
+            except Overtaken:
+                continue
+            except VersioningChanged:
+                return await (await self._changed()).by_looking(keys)
+            return results
+
+    def _decide(
+        self, wanted: DeleteKey, prefix: bytes, rows: Rows
+    ) -> tuple[Update | None, DeleteResult]:
+        versions = decoded(rows)
+        alive = survivors(versions)
+        self._check(wanted, alive)
+        if wanted.version_id is not None:
+            return _removal(wanted.version_id, prefix, rows)
+        if self._versioning is Versioning.OFF and not (alive and alive[0].has_data):
+            return None, DeleteResult()
+        marker = self._marker(versions[0].stamp.clock if versions else 0)
+        return Update(object_row(prefix, marker.stamp), marker.encode()), self._hidden_by(marker)
+
+    def _check(self, wanted: DeleteKey, alive: Sequence[ObjectVersion]) -> None:
+        current = alive[0] if alive else None
+        hidden = current is not None and not current.has_data and not current.is_tombstone
+        if hidden and wanted.condition is not None and wanted.condition.if_match is not None:
+            raise PreconditionFailed(condition="If-Match")
+        check_write(wanted.condition, current)
+
+    def _marker(self, above: int = 0, replaces: Stamp | None = None) -> ObjectVersion:
+        clock = self._tables.stamp(above)
+        return ObjectVersion(
+            stamp=Stamp(clock, 0, VersionId(self._tables.entropy.token(VERSION_ID_BYTES))),
+            kind=Kind.DELETE_MARKER,
+            mtime_ms=self._tables.now_ms(),
+            null=self._versioning is not Versioning.ENABLED,
+            floor=FLOORS[self._versioning],
+            replaces=replaces,
+        )
+
+    def _hidden_by(self, marker: ObjectVersion) -> DeleteResult:
+        if self._versioning is Versioning.OFF:
+            return _NOTHING_TO_TELL
+        return DeleteResult(marker.version_id, delete_marker=True)
+
+    # --- in a cluster
+
+    async def in_cluster(self, keys: Sequence[DeleteKey]) -> Results:
+        """Markers are one write, removals of single versions another beside it; what has a
+        condition is decided key by key."""
+        results: Results = [DeleteResult()] * len(keys)
+        current: list[int] = []
+        named: list[int] = []
+        judged: list[int] = []
+        for index, wanted in enumerate(keys):
+            if wanted.condition is not None:
+                judged.append(index)
+            elif wanted.version_id is not None:
+                named.append(index)
+            else:
+                current.append(index)
+        await asyncio.gather(
+            self._mark([(index, keys[index].key) for index in current], results),
+            self._remove([(index, keys[index]) for index in named], results),
+            *(self._mark_if(index, keys[index], results) for index in judged),
+        )
+        return results
+
+    async def _mark(
+        self,
+        keys: list[tuple[int, bytes]],
+        results: Results,
+        sent: Mapping[int, Stamp] = _NO_STAMPS,
+    ) -> None:
+        """`sent`: the stamps of markers that a few replicas may have taken, and are void."""
+        if not keys:
+            return
+        changes = []
+        markers = []
+        for index, key in keys:
+            marker = self._marker(replaces=sent.get(index))
+            markers.append((index, key, marker))
+            row = object_row(object_prefix(self._bucket.id, key), marker.stamp)
+            changes.append(Update(row, marker.encode()))
+            results[index] = self._hidden_by(marker)
+        try:
+            await self._tables.write(changes, checks=self._checks, deletes_only=True)
+        except WrittenLate as late:
+            finishing = (self._finish(*one, late.clock, results) for one in markers)
+            await asyncio.gather(*finishing)
+        except VersioningChanged:
+            if sent:
+                raise
+            await self._mark_again(
+                keys, results, {index: marker.stamp for index, _, marker in markers}
+            )
+
+    async def _finish(
+        self, index: int, key: bytes, marker: ObjectVersion, clock: int, results: Results
+    ) -> None:
+        prefix = object_prefix(self._bucket.id, key)
+        try:
+            async with self._lookups:
+                end = await finished(self._tables, prefix, marker, (), clock, self._checks)
+        except Outdated:
+            if marker.replaces is not None:
+                raise
+            await self._mark_again([(index, key)], results, {index: marker.stamp})
+            return
+        results[index] = self._hidden_by(end)
+
+    async def _mark_again(
+        self, keys: list[tuple[int, bytes]], results: Results, sent: Mapping[int, Stamp]
+    ) -> None:
+        """By the versioning that the bucket has now, but for what was taken before it changed."""
+
+        async def taken(index: int, key: bytes) -> bool:
+            async with self._lookups:
+                prefix = object_prefix(self._bucket.id, key)
+                return await was_taken(self._tables, prefix, sent[index])
+
+        now = await self._changed()
+        before = _Deletion(self._tables, as_before(now._bucket))
+        were = await asyncio.gather(*(taken(*one) for one in keys))
+        await asyncio.gather(
+            before._mark([one for one, was in zip(keys, were, strict=True) if was], results, sent),
+            now._mark([one for one, was in zip(keys, were, strict=True) if not was], results, sent),
+        )
+
+    async def _remove_if(
+        self, index: int, wanted: DeleteKey, version_id: str, results: Results
+    ) -> None:
+        """Its row is looked up before, for it may be far below those that are decided on."""
+        prefix = object_prefix(self._bucket.id, wanted.key)
+        named = row_of(prefix, version_id)
+        below: list[ObjectVersion] = []
+        chosen: list[ObjectVersion] = []
+
+        def choose(alive: Sequence[ObjectVersion]) -> ObjectVersion | None:
+            self._check(wanted, alive)
+            found = known_by((*alive, *below), version_id)
+            chosen[:] = [] if found is None else [found]
+            return found
+
+        name = self._tables.entropy.token(STAMP_BYTES)
+        try:
+            async with self._lookups:
+                if named:
+                    below = survivors(decoded(await self._tables.versions(prefix, named)))
+                refusal = await self._tables.registers.decide(
+                    prefix, removing(prefix, name, choose)
+                )
+        except CallerError as error:
+            refusal = error
+        is_marker = any(not version.has_data for version in chosen)
+        results[index] = refusal or DeleteResult(version_id, is_marker)
+
+    async def _mark_if(self, index: int, wanted: DeleteKey, results: Results) -> None:
+        if wanted.version_id is not None:
+            await self._remove_if(index, wanted, wanted.version_id, results)
+            return
+        prefix = object_prefix(self._bucket.id, wanted.key)
+
+        def judging(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
+            self._check(wanted, alive)
+            if self._versioning is Versioning.OFF and not (alive and alive[0].has_data):
+                raise _NothingThere
+
+        checks = self._checks
+        place = Place(self._tables, prefix, self._marker(), _no_riders, checks)
+        try:
+            async with self._lookups:
+                results[index] = self._hidden_by(await place.if_allowed(judging))
+        except _NothingThere:
+            results[index] = DeleteResult()
+        except Outdated:
+            await (await self._changed())._mark_if(index, wanted, results)
+        except CallerError as error:
+            results[index] = error
+
+    async def _at_one_look(self, keys: Sequence[DeleteKey]) -> dict[bytes, Rows]:
+        """By object prefix, as far as one question tells: the rows that the version ids need."""
+        if len(keys) < 2:
+            return {}
+        prefixes, rows = [], []
+        for wanted in keys:
+            prefix = object_prefix(self._bucket.id, wanted.key)
+            if named := row_of(prefix, wanted.version_id or ""):
+                rows += named
+            else:
+                prefixes.append(prefix)
+        try:
+            return await self._tables.named(self._bucket.id, prefixes, rows)
+        except (InvalidArgument, QuorumNotReached):
+            return {}  # older nodes refuse it; if it was anything else, the next question says so
+
+    async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
+        known = await self._at_one_look([wanted for _, wanted in keys])
+
+        async def look_up(prefix: bytes, named: list[bytes]) -> Rows:
+            async with self._lookups:
+                found = await self._tables.get(named[0]) if named else None
+                # What is not met may be undecided.
+                return [(named[0], found)] if found else await self._tables.versions(prefix, named)
+
+        async def removal_of(index: int, wanted: DeleteKey) -> Update | None:
+            prefix = object_prefix(self._bucket.id, wanted.key)
+            version_id = wanted.version_id or ""
+            named = row_of(prefix, version_id)
+            if prefix in known:
+                rows = [row for row in known[prefix] if not named or row[0] in named]
+            else:
+                rows = await look_up(prefix, named)
+            removal, results[index] = _removal(version_id, prefix, rows)
+            return removal
+
+        found = await asyncio.gather(*(removal_of(index, wanted) for index, wanted in keys))
+        changes = [removal for removal in found if removal is not None]
+        if changes:
+            await self._tables.write(changes, deletes_only=True, new=False)
+
+
+def _no_riders(stamp: Stamp) -> Sequence[Change]:
+    return ()
+
+
+def _removal(version_id: str, prefix: bytes, rows: Rows) -> tuple[Update | None, DeleteResult]:
+    version = with_id(rows, version_id)
+    if version is None:
+        return None, DeleteResult(version_id)
+    gone = version.gone().encode()
+    row = Update(object_row(prefix, version.stamp), gone)
+    return row, DeleteResult(version_id, not version.has_data)

@@ -1,0 +1,126 @@
+"""Small objects on a node alone, where nothing is to be decided: their stamps place them.
+
+Most of what such a put costs is spent on its write, not on its rows: the bucket's check and
+counter, a record of the log, the counts. So under load those that come for one bucket in one
+turn of the event loop share a write: they would wait for the same sync anyway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.errors import DamagedRow, VersioningChanged
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import Checksum, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
+from garage_lite.core.store.objects.commit import FLOORS, acting_on
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.table.schema import Update
+
+FEW_PUTS: Final = 4
+"""While no more are under way each writes by itself: a group of one or two costs more."""
+GROUP_PUTS_MAX: Final = 32
+GROUPS_MAX: Final = 16
+"""A group outlives clients that go away, so behind a disk that stalls they could pile up. Beyond
+this each put writes by itself, and ends with its client."""
+
+Small = tuple[PutRequest, bytes, bytes, Checksum | None]
+"""A request, its verified content, the MD5 of that, and its additional checksum."""
+_Outcome = asyncio.Future[ObjectVersion | None]
+_Group = list[tuple[Small, _Outcome]]
+_INLINE: Final = Kind.INLINE
+
+
+class PlainPuts:
+    """Writes the small objects of one node."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        self._under_way = 0
+        self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
+        self._groups: set[asyncio.Task[None]] = set()
+
+    async def put(self, small: Small) -> ObjectVersion | None:
+        """The version, durable and current; None: nothing was written, and this put is not plain
+        after all or must be tried by itself. Raises as `Tables.write` and `Tables.stamp`."""
+        bucket = small[0].bucket
+        self._under_way += 1
+        try:
+            group = self._group_for(bucket) if self._under_way > FEW_PUTS else None
+            if group is None:
+                return (await self._write(bucket, [small]))[0]
+            outcome: _Outcome = asyncio.get_running_loop().create_future()
+            group.append((small, outcome))
+            return await outcome
+        finally:
+            self._under_way -= 1
+
+    def _group_for(self, bucket: Bucket) -> _Group | None:
+        """One takes puts until its task has its first turn. None: there are too many."""
+        known, group = self._open.get(bucket.id, (None, []))
+        if known is bucket and len(group) < GROUP_PUTS_MAX:
+            return group
+        if len(self._groups) >= GROUPS_MAX:
+            return None
+        group = []
+        self._open[bucket.id] = bucket, group
+        task = asyncio.create_task(self._put_group(bucket, group))
+        self._groups.add(task)
+        task.add_done_callback(self._groups.discard)
+        return group
+
+    async def _put_group(self, bucket: Bucket, group: _Group) -> None:
+        self._open.pop(bucket.id, None)
+        try:
+            versions = await self._write(bucket, [small for small, _ in group])
+        except Exception as error:
+            for _, outcome in group:
+                if not outcome.done():
+                    outcome.set_exception(error)
+        except BaseException:
+            for _, outcome in group:
+                outcome.cancel()
+            raise
+        else:
+            for (_, outcome), version in zip(group, versions, strict=True):
+                if not outcome.done():
+                    outcome.set_result(version)
+
+    async def _write(self, bucket: Bucket, puts: Sequence[Small]) -> Sequence[ObjectVersion | None]:
+        """Stamped only now: a conditional write that was decided while they waited, without
+        seeing them, must lie below them."""
+        tables = self._tables
+        if not tables.alone:
+            return [None] * len(puts)
+        floor, now_ms, bucket_id = FLOORS[bucket.versioning.value], tables.now_ms(), bucket.id
+        null = bool(floor)
+        ids = tables.entropy.token(VERSION_ID_BYTES * len(puts))
+        versions, rows, at = [], [], 0
+        for request, content, md5, checksum in puts:
+            version_id = VersionId(ids[at : (at := at + VERSION_ID_BYTES)])
+            stamp = Stamp(tables.stamp(), 0, version_id)
+            version = ObjectVersion(
+                stamp,
+                _INLINE,
+                now_ms,
+                len(content),
+                md5,
+                null=null,
+                floor=floor,
+                meta=ObjectMeta(request.headers, checksum),
+                registers=request.registers,
+            )
+            versions.append(version)
+            rows.append(
+                Update(object_row(object_prefix(bucket_id, request.key), stamp), version.encode())
+            )
+            rows.append(Update(inline_row(bucket_id, version_id), content))
+        try:
+            await tables.write(rows, checks=acting_on(bucket))
+        except (VersioningChanged, DamagedRow):  # damage is a matter of one key, not of them all
+            return [None] * len(puts)
+        return versions

@@ -1,0 +1,84 @@
+"""Argon2id (RFC 9106): hashes that cost whoever guesses 16 MiB and a moment for each guess.
+
+One at a time, in a thread, its memory taken from the budget of clients' bodies: however many ask,
+a node never needs more. Knows nothing of what is hashed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar
+
+from nacl.exceptions import CryptoError
+from nacl.pwhash import argon2id
+
+from garage_lite.core.errors import StorageFailed, TooBusy
+from garage_lite.core.limits import KIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
+from garage_lite.core.store.objects.memory_budget import Budget
+
+T = TypeVar("T")
+
+PASSES: Final = 2
+PASSES_MAX: Final = 8
+_FORM: Final = re.compile(r"\$argon2id\$v=19\$m=(\d{1,9}),t=(\d{1,4}),p=1\$[A-Za-z0-9+/$]{1,90}")
+
+
+class SlowHash:
+    """Makes and checks hashes in PHC form. Both raise TooBusy where too many wait."""
+
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._turn = asyncio.Lock()
+        self._running: set[asyncio.Task[object]] = set()
+
+    async def make(self, secret: bytes, passes: int = PASSES) -> str:
+        """The hash of `secret` with a fresh salt."""
+        return await self._in_turn(partial(_made, secret, passes))
+
+    async def matches(self, secret: bytes, hashed: str) -> bool:
+        """Whether `hashed` is of `secret`. Raises StorageFailed unless it is a hash of at most
+        our cost: a row from elsewhere must not decide how much memory is used."""
+        form = _FORM.fullmatch(hashed)
+        if form is None or int(form[1]) * KIB > SLOW_HASH_BYTES or int(form[2]) > PASSES_MAX:
+            raise StorageFailed("a token's hash is of a form that this version does not check")
+        return await self._in_turn(partial(_matches, secret, hashed))
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """What `work` gives, which hashes with at most SLOW_HASH_BYTES of memory."""
+        return await self._in_turn(work)
+
+    async def _in_turn(self, work: Callable[[], T]) -> T:
+        if len(self._running) >= SLOW_HASHES_MAX:
+            raise TooBusy
+        task = asyncio.create_task(self._within_budget(work))
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        # Who asked may leave; the thread goes on, and so does what is accounted for it.
+        return await asyncio.shield(task)
+
+    async def _within_budget(self, work: Callable[[], T]) -> T:
+        async with self._turn:
+            hold = self._budget.hold(lambda: None)
+            try:
+                await hold.take(SLOW_HASH_BYTES, SLOW_HASH_BYTES)
+                borrowed = hold.leave(SLOW_HASH_BYTES)
+            finally:
+                hold.close()
+            try:
+                return await asyncio.to_thread(work)
+            finally:
+                self._budget.give(borrowed)
+
+
+def _made(secret: bytes, passes: int) -> str:
+    return argon2id.str(secret, passes, SLOW_HASH_BYTES).decode("ascii")
+
+
+def _matches(secret: bytes, hashed: str) -> bool:
+    try:
+        return bool(argon2id.verify(hashed.encode("ascii"), secret))
+    except CryptoError:
+        return False

@@ -1,0 +1,266 @@
+"""Being found on the local network, and finding others: multicast DNS (RFC 6762, 6763).
+
+A node claims a host name, `garage.local`, or `garage-2.local` and so on if others have it, and
+offers `_garage-lite._tcp` with a few facts that anybody may know. Claiming is a small machine:
+
+    PROBING   three questions, 250 ms apart: does anybody have this name?    an answer: next name
+    TELLING   two announcements, a second apart
+    SETTLED   answers questions; somebody else uses the name: PROBING again
+
+Pure: messages and the time come in, messages go out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from typing import Final, NamedTuple
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.wire.discovery.dns import (
+    ANY,
+    PTR,
+    SRV,
+    TXT,
+    Message,
+    Name,
+    Question,
+    Record,
+    address_record,
+    host_of,
+    name_bytes,
+    same_name,
+    srv_data,
+    target_of,
+    txt_data,
+    txt_of,
+)
+
+SERVICE: Final[Name] = ("_garage-lite", "_tcp", "local")
+_ALL_SERVICES: Final[Name] = ("_services", "_dns-sd", "_udp", "local")
+PROBES: Final = 3
+PROBE_MS: Final = 250
+TELLINGS: Final = 2
+SECOND_MS: Final = 1000
+HOST_TTL_S: Final = 120
+OTHER_TTL_S: Final = 4500
+LEGACY_TTL_S: Final = 10
+"""For who asks from a port of his own, and will hear of no change."""
+NAMES_MAX: Final = 99
+NEIGHBOURS_MAX: Final = 64
+
+
+class Phase(Enum):
+    PROBING = "probing"
+    TELLING = "telling"
+    SETTLED = "settled"
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """What a node tells everybody around. No secret, and no name of the cluster, is among it."""
+
+    instance: str
+    """Different from that of any other node."""
+    port: int
+    """Of the console."""
+    facts: dict[str, str]
+    hosts: tuple[str, ...]
+    """IP addresses."""
+
+
+class Answer(NamedTuple):
+    """`unicast`: for who asked alone, else for all."""
+
+    message: Message
+    unicast: bool = False
+
+
+class Announcer:
+    """One for the node."""
+
+    def __init__(self, wanted: str, offer: Offer, now_ms: int) -> None:
+        """`wanted`: the host name to have, without `.local`."""
+        self.offer = offer
+        self.phase = Phase.PROBING
+        self.due_ms = now_ms
+        """When `tick` has something to send; not once it has settled."""
+        self._wanted = wanted
+        self._number = 1
+        self._sent = 0
+        """Messages of this phase."""
+        self._answered_ms = now_ms - SECOND_MS
+
+    @property
+    def host(self) -> Name:
+        suffix = "" if self._number == 1 else f"-{self._number}"
+        return (f"{self._wanted}{suffix}", "local")
+
+    def tick(self, now_ms: int) -> list[Message]:
+        """What is to be sent to all now."""
+        if self.phase is Phase.SETTLED or now_ms < self.due_ms:
+            return []
+        self._sent += 1
+        if self.phase is Phase.PROBING and self._sent <= PROBES:
+            self.due_ms = now_ms + PROBE_MS
+            probe = Question(self.host, ANY, unicast=self._sent == 1)
+            return [Message(questions=(probe,), proposed=tuple(self._addresses()))]
+        if self.phase is Phase.PROBING:
+            self.phase, self._sent = Phase.TELLING, 1
+        if self._sent >= TELLINGS:
+            self.phase = Phase.SETTLED
+        self.due_ms = now_ms + SECOND_MS
+        return [self._all()]
+
+    def goodbye(self) -> list[Message]:
+        """So that nobody looks for this node any more."""
+        if self.phase is Phase.PROBING:
+            return []
+        gone = tuple(replace(record, ttl=0) for record in self._records())
+        return [Message(answers=gone, is_answer=True)]
+
+    def changed(self, offer: Offer, now_ms: int) -> None:
+        """There is something else to tell; with other addresses the name is claimed anew."""
+        moved = offer.hosts != self.offer.hosts
+        self.offer = offer
+        if moved:
+            self._claim_again(now_ms)
+        elif self.phase is not Phase.PROBING:
+            self.phase, self._sent, self.due_ms = Phase.TELLING, 0, now_ms
+
+    def received(self, message: Message, now_ms: int, *, legacy: bool = False) -> list[Answer]:
+        """What to answer. `legacy`: it came from another port than that of multicast DNS."""
+        if message.is_answer:
+            if self.is_rival(message):
+                if self.phase is Phase.PROBING:
+                    self._number = self._number % NAMES_MAX + 1
+                self._claim_again(now_ms)
+            return []
+        if self.phase is Phase.PROBING:
+            self._give_way(message, now_ms)
+            return []
+        wanted = [record for record in self._records() if _is_wanted(record, message)]
+        if not wanted:
+            return []
+        if legacy:
+            told = tuple(replace(each, unique=False, ttl=LEGACY_TTL_S) for each in wanted)
+            return [Answer(Message(message.questions, told, (), (), True, message.id), True)]
+        if not message.proposed and now_ms - self._answered_ms < SECOND_MS:
+            return []  # all have just heard it
+        self._answered_ms = now_ms
+        more = tuple(record for record in self._records() if record not in wanted)
+        return [Answer(Message(answers=tuple(wanted), more=more, is_answer=True))]
+
+    def is_rival(self, message: Message) -> bool:
+        """Whether somebody says that this host name is at an address that is none of ours."""
+        own = {record.data for record in self._addresses()}
+        return any(
+            record.ttl and host_of(record) and record.data not in own
+            for record in (*message.answers, *message.more)
+            if same_name(record.name, self.host)
+        )
+
+    def _claim_again(self, now_ms: int) -> None:
+        self.phase, self._sent, self.due_ms = Phase.PROBING, 0, now_ms + PROBE_MS
+
+    def _give_way(self, message: Message, now_ms: int) -> None:
+        """Two claim one name at the same moment: whose addresses are greater has it; the other
+        asks again a second later, and then gets an answer (RFC 6762, 8.2)."""
+        theirs = [record for record in message.proposed if same_name(record.name, self.host)]
+        if theirs and _order(theirs) > _order(self._addresses()):
+            self._sent, self.due_ms = 0, now_ms + SECOND_MS
+
+    def _all(self) -> Message:
+        return Message(answers=tuple(self._records()), is_answer=True)
+
+    def _addresses(self) -> Iterator[Record]:
+        for host in self.offer.hosts:
+            yield address_record(self.host, host, HOST_TTL_S)
+
+    def _records(self) -> Iterator[Record]:
+        instance = (self.offer.instance, *SERVICE)
+        yield Record(SERVICE, PTR, name_bytes(instance), OTHER_TTL_S)
+        yield Record(_ALL_SERVICES, PTR, name_bytes(SERVICE), OTHER_TTL_S)
+        yield Record(instance, SRV, srv_data(self.offer.port, self.host), HOST_TTL_S, unique=True)
+        yield Record(instance, TXT, txt_data(self.offer.facts), OTHER_TTL_S, unique=True)
+        yield from self._addresses()
+
+
+def _is_wanted(record: Record, message: Message) -> bool:
+    """Whether a question asks for it that does not know it yet."""
+    asked = any(
+        question.type in (record.type, ANY) and same_name(question.name, record.name)
+        for question in message.questions
+    )
+    return asked and not any(
+        known.data == record.data
+        and known.ttl * 2 >= record.ttl
+        and known.type == record.type
+        and same_name(known.name, record.name)
+        for known in message.answers
+    )
+
+
+def _order(records: Iterable[Record]) -> list[tuple[int, bytes]]:
+    return sorted((record.type, record.data) for record in records)
+
+
+@dataclass(frozen=True, slots=True)
+class Neighbour:
+    """A node that somebody heard on this network. Nothing of it is proved."""
+
+    instance: str
+    name: str
+    """Its host name, without `.local`."""
+    port: int
+    hosts: tuple[str, ...]
+    facts: dict[str, str]
+    until_ms: int = field(compare=False)
+
+
+class Neighbours:
+    """Who was heard. Bounded: who shouts under many names only drives out others."""
+
+    def __init__(self) -> None:
+        self._heard: dict[str, Neighbour] = {}
+
+    @staticmethod
+    def question() -> Message:
+        return Message(questions=(Question(SERVICE, PTR),))
+
+    def received(self, message: Message, now_ms: int) -> None:
+        """Take in what an answer tells of nodes; raises nothing."""
+        if not message.is_answer:
+            return
+        records = (*message.answers, *message.more)
+        for record in records:
+            if record.type == SRV and same_name(record.name[1:], SERVICE):
+                try:
+                    self._take(record, records, now_ms)
+                except GarageLiteError:
+                    continue
+
+    def _take(self, record: Record, records: Sequence[Record], now_ms: int) -> None:
+        instance = record.name[0]
+        if record.ttl == 0:
+            self._heard.pop(instance, None)
+            return
+        port, target = target_of(record)
+        hosts = [host_of(each) for each in records if same_name(each.name, target)]
+        facts: dict[str, str] = {}
+        for each in records:
+            if each.type == TXT and same_name(each.name, record.name):
+                facts = txt_of(each)
+        until_ms = now_ms + 1000 * min(record.ttl, HOST_TTL_S)
+        self._heard.pop(instance, None)
+        self._heard[instance] = Neighbour(
+            instance, target[0] if target else "", port, tuple(filter(None, hosts)), facts, until_ms
+        )
+        if len(self._heard) > NEIGHBOURS_MAX:
+            del self._heard[next(iter(self._heard))]
+
+    def now(self, now_ms: int) -> list[Neighbour]:
+        """Those that were heard lately, by their names."""
+        living = [each for each in self._heard.values() if each.until_ms > now_ms]
+        return sorted(living, key=lambda each: (each.name, each.instance))

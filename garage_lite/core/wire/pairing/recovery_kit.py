@@ -1,0 +1,139 @@
+"""The recovery kit: all that makes a node the node it is, in one small file, sealed by six words.
+
+With it a node whose metadata disk died comes back under its own name, and its peers give it its
+rows again. It holds no data and no object's name.
+
+    lines for people, then
+    GLK1, then in base64, over several lines:
+        msgpack [1, salt (16 B), passes, KiB, box]
+        box = SecretBox, key = Argon2id(phrase, salt), of msgpack of the kit's fields
+
+The fields are a map, so that a newer version may add some. Pure, but slow by design: a tenth of a
+second and KDF_KIB of memory.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+from collections.abc import Callable
+from dataclasses import dataclass, field, fields
+from typing import Any, Final
+
+import msgpack
+from nacl.exceptions import CryptoError
+from nacl.pwhash import argon2id
+from nacl.secret import SecretBox
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
+from garage_lite.core.wire.pairing.wordlist import normal_phrase
+
+MARK: Final = "GLK1"
+KIT_CHARS_MAX: Final = 256 * KIB
+CONFIG_CHARS_MAX: Final = 64 * KIB
+"""Of the configuration that a kit takes along."""
+KDF_PASSES: Final = 6
+KDF_KIB: Final = SLOW_HASH_BYTES // KIB
+_PASSES_MAX: Final = 32
+_VERSION: Final = 1
+_LINE_CHARS: Final = 72
+
+
+class WrongPhrase(InvalidArgument):
+    """These are not the six words of this recovery kit."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryKit:
+    """What a kit holds."""
+
+    made_s: int
+    """Seconds since 1970."""
+    hostname: str
+    cluster: str
+    """What people call the cluster, or ""."""
+    node_key: bytes = field(repr=False)
+    """The node's 64-byte secret key."""
+    rpc_secret: str = field(repr=False)
+    rpc_admission: str
+    peers: list[str]
+    """`<id>@<address>` of the other nodes."""
+    layout_version: int
+    roles: list[list[Any]]
+    """[node, zone, bytes or None of a gateway, [tag, ...]] of each node of the layout."""
+    data_dirs: list[str]
+    config: str = field(repr=False)
+    """Text of garage.toml; "" where there is none."""
+
+
+_TYPES: Final[dict[str, type]] = {
+    "made_s": int,
+    "hostname": str,
+    "cluster": str,
+    "node_key": bytes,
+    "rpc_secret": str,
+    "rpc_admission": str,
+    "peers": list,
+    "layout_version": int,
+    "roles": list,
+    "data_dirs": list,
+    "config": str,
+}
+
+
+def seal(kit: RecoveryKit, phrase: str, title: str, random: Callable[[int], bytes]) -> str:
+    """The kit's file. `title` is for people, and readable by anybody; `random(n)` gives n random
+    bytes."""
+    salt = random(argon2id.SALTBYTES)
+    box = SecretBox(_key(phrase, salt, KDF_PASSES, KDF_KIB))
+    inside = msgpack.packb({each.name: getattr(kit, each.name) for each in fields(kit)})
+    sealed = bytes(box.encrypt(inside, random(SecretBox.NONCE_SIZE)))
+    outside = msgpack.packb([_VERSION, salt, KDF_PASSES, KDF_KIB, sealed])
+    text = base64.b64encode(outside).decode("ascii")
+    lines = [text[at : at + _LINE_CHARS] for at in range(0, len(text), _LINE_CHARS)]
+    return "\n".join((title.strip(), "", MARK, *lines, ""))
+
+
+def unseal(text: str, phrase: str) -> RecoveryKit:
+    """What is in a kit's file. Raises WrongPhrase, or InvalidArgument on what is no kit."""
+    salt, passes, kib, sealed = _outside(text)
+    try:
+        inside = SecretBox(_key(phrase, salt, passes, kib)).decrypt(sealed)
+    except CryptoError as error:
+        raise WrongPhrase from error
+    try:
+        found = msgpack.unpackb(inside, raw=False)
+        known = {name: found[name] for name in _TYPES}
+    except (ValueError, TypeError, LookupError, msgpack.UnpackException) as error:
+        raise InvalidArgument("The recovery kit can't be read.") from error
+    if any(type(known[name]) is not kind for name, kind in _TYPES.items()):
+        raise InvalidArgument("The recovery kit can't be read.")
+    return RecoveryKit(**known)
+
+
+def _outside(text: str) -> tuple[bytes, int, int, bytes]:
+    """Salt, passes, KiB, sealed box. Raises InvalidArgument."""
+    _, mark, rest = text[: KIT_CHARS_MAX + 1].partition(f"\n{MARK}")
+    if not mark or len(text) > KIT_CHARS_MAX:
+        raise InvalidArgument("This is no recovery kit of Garage Lite.")
+    try:
+        found = msgpack.unpackb(base64.b64decode("".join(rest.split()), validate=True))
+    except (ValueError, binascii.Error, msgpack.UnpackException) as error:
+        raise InvalidArgument("The recovery kit is damaged, or a part of it is missing.") from error
+    match found:
+        case [1, bytes() as salt, int() as passes, int() as kib, bytes() as sealed] if (
+            len(salt) == argon2id.SALTBYTES
+            and 0 < passes <= _PASSES_MAX
+            and 8 <= kib <= KDF_KIB
+            and len(sealed) > SecretBox.NONCE_SIZE
+        ):
+            return salt, passes, kib, sealed
+        case [int() as version, *_] if version != _VERSION:
+            raise InvalidArgument("The recovery kit is of a newer version of Garage Lite.")
+    raise InvalidArgument("The recovery kit is damaged, or a part of it is missing.")
+
+
+def _key(phrase: str, salt: bytes, passes: int, kib: int) -> bytes:
+    secret = normal_phrase(phrase).encode()
+    return bytes(argon2id.kdf(SecretBox.KEY_SIZE, secret, salt, passes, kib * KIB))

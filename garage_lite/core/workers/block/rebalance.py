@@ -1,0 +1,147 @@
+"""One-shot walks over the blocks: bring each to its directory, or look at each again.
+
+Both are asked for by an operator (`repair rebalance`, `repair blocks`), run to their end in the
+background, and may be asked for again; a restart forgets them.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Final
+
+from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.resync import Row, resync_rows
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.blocking_io import Copy, UnreadableFolder
+from garage_lite.core.errors import NodeError
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, State, Step
+from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
+
+log = logging.getLogger("garage_lite.core.workers.rebalance")
+
+QUEUE_BLOCKS: Final = 512
+"""Blocks queued in one record: two rows of about 100 bytes each."""
+
+
+async def walk(store: BlockStore) -> AsyncIterator[Copy]:
+    """Every block file of this node, also those set aside. Raises StorageFailed; where a folder
+    can't be read, after all others."""
+    failed: UnreadableFolder | None = None
+    for directory in store.files.directories:
+        found: tuple[int, list[Copy]] | None = (-1, [])
+        while found is not None:
+            number, copies = found
+            for copy in copies:
+                yield copy
+            try:
+                found = await store.files.next_leaf(directory, number + 1)
+            except UnreadableFolder as error:
+                failed, found = error, (error.leaf, [])
+    if failed is not None:
+        raise failed
+
+
+class RebalanceWorker:
+    """Moves blocks to the directories where they belong. One step is one file."""
+
+    name = "Block rebalance worker"
+
+    def __init__(self, store: BlockStore, variables: LiveVariables) -> None:
+        self._store = store
+        self._variables = variables
+        self._walk = walk(store)
+        self._pace = Pace()
+        self.moved = 0
+        self.stayed = 0
+        """Files away from home that could not be moved."""
+
+    async def work(self) -> Step:
+        try:
+            copy = await anext(self._walk, None)
+        except NodeError:
+            self.stayed += 1  # the walk ends here, and with it what is known of the rest
+            raise
+        if copy is None:
+            if not self.stayed:
+                await self._store.files.rebalanced()
+            log.info("rebalance ended: %d blocks moved, %d stay", self.moved, self.stayed)
+            return DONE
+        if copy.name.corrupted or self._store.files.home(copy.name.block) is copy.directory:
+            return BUSY
+        clock = self._store.tables.clock
+        start = clock.monotonic_us()
+        await self._move(copy)
+        rest = self._pace.rest_us(clock.monotonic_us() - start, self._variables[SCRUB_TRANQUILITY])
+        return Step(State.THROTTLED, rest)
+
+    async def _move(self, copy: Copy) -> None:
+        try:
+            moved = await self._store.files.move_home(copy)
+        except NodeError as error:
+            log.warning("rebalance: %s", error.message)
+            moved = False
+        self.moved += moved
+        self.stayed += not moved
+
+    async def wait(self) -> None:
+        return
+
+    def progress(self) -> Progress:
+        lines = [f"{self.moved} blocks moved, {self.stayed} stay where they are"]
+        return Progress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
+
+
+class BlockRepairWorker:
+    """Queues every block that has a reference, then every block that has a file.
+
+    An entry that waits its turn is left alone; one that failed is tried again now. One step is
+    one record.
+    """
+
+    name = "Block repair worker"
+
+    def __init__(
+        self, store: BlockStore, done: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        """`done()`: called at the end, if every block with a reference is durably queued."""
+        self._store = store
+        self._done = done
+        self._met_all_references = False
+        self._blocks = self._all_blocks()
+        self._rows: dict[BlockHash, list[Row]] = {}
+        """Not written yet: a write that failed is tried again."""
+        self.queued = 0
+
+    async def work(self) -> Step:
+        now_us = self._store.tables.clock.now_us()
+        rows = self._rows
+        async for block in self._blocks:
+            entry = self._store.entry(block)
+            if entry is None or entry.errors:
+                rows[block] = resync_rows(block, now_us, 0, entry.dead_us if entry else 0)
+            if len(rows) >= QUEUE_BLOCKS:
+                break
+        if not rows:
+            if self._done is not None and self._met_all_references:
+                await self._done()
+            log.info("repair queued %d blocks to be looked at", self.queued)
+            return DONE
+        await self._store.write([row for pair in rows.values() for row in pair])
+        self.queued += len(rows)
+        self._rows = {}
+        return BUSY
+
+    async def _all_blocks(self) -> AsyncIterator[BlockHash]:
+        async for block in self._store.referenced():
+            yield block
+        self._met_all_references = True
+        async for copy in walk(self._store):
+            yield copy.name.block
+
+    async def wait(self) -> None:
+        return
+
+    def progress(self) -> Progress:
+        return Progress(freeform=[f"{self.queued} blocks queued"])

@@ -1,0 +1,396 @@
+"""Eats the resync queue: fetches blocks that are missing, deletes those nobody refers to, hands
+over those that belong to other nodes now.
+
+The verdicts are `core/block/resync.py`'s; here facts are gathered under the block's lock, files
+touched, and the entry replaced in a write whose guard makes sure that nobody queued the block
+again meanwhile, and that what made it settled is still so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple
+
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.pacing import Cost, Pace, Stride, busy_us
+from garage_lite.core.block.resync import (
+    Action,
+    ResyncEntry,
+    Row,
+    Verdict,
+    after_asking,
+    after_failure,
+    block_of,
+    counts,
+    decide,
+    due_key,
+    due_of,
+    requeued_rows,
+    settled_rows,
+    stale_rows,
+)
+from garage_lite.core.cluster.block.handoff import Owners
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.metrics import Histogram
+from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
+from garage_lite.core.tasks import side_by_side
+from garage_lite.core.workers.runtime.runner import IDLE, Progress, State, Step
+from garage_lite.core.workers.runtime.variables import (
+    RESYNC_TRANQUILITY,
+    RESYNC_WORKER_COUNT,
+    LiveVariables,
+)
+
+log = logging.getLogger("garage_lite.core.workers.resync")
+
+Fetch = Callable[[BlockHash], Awaitable[StoredBlock]]
+"""Get a block, verified, from a peer. Raises BlockMissing if none has it."""
+Offer = Callable[[BlockHash], Awaitable[Owners]]
+"""Send a block to those of its owners that need it; what they have then."""
+Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[Cost]]]
+"""What each of some blocks is expected to take."""
+
+AHEAD_BLOCKS: Final = 128
+"""Read from the queue and estimated at once."""
+POLL_SECONDS: Final = 5.0
+RESCAN_US: Final = 60_000_000
+"""How often the head of the queue is read from its very start."""
+MEASURE_US_MIN: Final = 60_000_000
+MEASURE_SHARE: Final = 500
+"""Counting the queue may take one part in so many of the time."""
+LISTED_MAX: Final = 10_000
+"""Failed blocks shown at once: a lost disk may leave millions."""
+_QUEUE_START: Final = local_row(Table.RESYNC_DUE, b"")
+_ENTRIES_START: Final = local_row(Table.RESYNC, b"")
+_ENTRIES_END: Final = after_prefix(_ENTRIES_START)
+
+
+class _Due(NamedTuple):
+    block: BlockHash
+    due_us: int
+    cost: Cost
+
+
+class Overtaken(Exception):
+    """The block was queued again, or is no longer settled: its entry stays."""
+
+
+class ResyncQueue:
+    """What several resync workers eat from, without meeting."""
+
+    def __init__(self, store: BlockStore, fetch: Fetch, offer: Offer, estimate: Estimate) -> None:
+        self.store = store
+        self.length = 0
+        self.persistent_errors = 0
+        self.looks = Histogram()
+        """How long each look at a block took, since the start."""
+        self.failed = 0
+        """Looks that failed, since the start."""
+        self.received = 0
+        """Blocks fetched from peers, since the start."""
+        self.is_fetching = False
+        """From the first block that was fetched until nothing is due any more."""
+        self._fetch = fetch
+        self._offer = offer
+        self._estimate = estimate
+        self._stride = Stride()
+        self._ahead: deque[_Due] = deque()
+        self._reading = asyncio.Lock()
+        self._done = 0
+        """Blocks dealt with since the queue was measured."""
+        self._due = 0
+        """Blocks that could be dealt with when the queue was measured."""
+        self._per_second = 0.0
+        self._busy: set[BlockHash] = set()
+        self._from = _QUEUE_START
+        self._rescan_us = 0
+        self._measure_us = 0
+        self._measured_us = 0
+        self._wake = asyncio.Event()
+
+    def notify(self) -> None:
+        """Something was queued that is due now."""
+        self._wake.set()
+
+    async def until_due(self) -> None:
+        """Until somebody notifies, or a little while."""
+        try:
+            async with asyncio.timeout(POLL_SECONDS):
+                await self._wake.wait()
+        except TimeoutError:
+            return
+        self._wake.clear()
+
+    async def step(self) -> int:
+        """Deal with the first due blocks that nobody is at, side by side. Returns for how many
+        microseconds that kept line or disk busy; 0 only if none is due."""
+        await self._measure()
+        taken = await self._take()
+        if not taken:
+            self.is_fetching = self.is_fetching and bool(self._busy)
+            return 0
+        clock = self.store.tables.clock
+        begun, failed = clock.monotonic_us(), self.failed
+        try:
+            async for _ in side_by_side(self._look_at, [(one.block, one.due_us) for one in taken]):
+                self._done += 1
+        finally:
+            took_us = clock.monotonic_us() - begun
+            for one in taken:
+                self._busy.discard(one.block)
+                self.looks.observe(took_us)
+        costs = [one.cost for one in taken]
+        self._stride.learn(costs, took_us, failed=self.failed != failed)
+        return max(busy_us(costs, took_us), 1)
+
+    def queued(self, count: int) -> None:
+        """So many blocks were queued at once."""
+        self.length += count
+        self._due += count
+
+    @property
+    def left(self) -> int:
+        """About how many blocks are in the queue."""
+        return max(0, self.length - self._done)
+
+    @property
+    def seconds_left(self) -> int | None:
+        """How long what is due will take at the present pace; None where that can't be said."""
+        left = self._due - self._done
+        return math.ceil(left / self._per_second) if self._per_second and left > 0 else None
+
+    async def _take(self) -> list[_Due]:
+        """Make the blocks of the next step busy."""
+        async with self._reading:
+            if not self._ahead:
+                found = await self._next_due()
+                if not found:
+                    return []
+                costs = await self._estimate(list(found))
+                self._ahead.extend(map(_Due, found, found.values(), costs))
+        count = self._stride.fitting((one.cost for one in self._ahead), len(self._busy))
+        taken = [self._ahead.popleft() for _ in range(count)]
+        self._busy.update(one.block for one in taken)
+        return taken
+
+    async def _next_due(self) -> dict[BlockHash, int]:
+        """Blocks that nobody is at, with when they fell due.
+
+        The scan goes on where the last one was, so as not to meet again all that was removed;
+        now and then, and before it gives up, it begins at the start.
+        """
+        clock = self.store.tables.clock
+        if clock.monotonic_us() >= self._rescan_us:
+            self._from = _QUEUE_START
+        found = await self._scan(clock.now_us())
+        if not found and self._from != _QUEUE_START:
+            self._from = _QUEUE_START
+            found = await self._scan(clock.now_us())
+        return found
+
+    async def _scan(self, now_us: int) -> dict[BlockHash, int]:
+        if self._from == _QUEUE_START:
+            self._rescan_us = self.store.tables.clock.monotonic_us() + RESCAN_US
+        end = due_key(now_us + 1, BlockHash(b""))
+        found: dict[BlockHash, int] = {}
+        for keys, _ in self.store.tables.latest().scan(self._from, end):
+            for key in keys:
+                due_us, block = due_of(key)
+                if block not in self._busy:
+                    self._from = key
+                    found.setdefault(block, due_us)
+                    if len(found) == AHEAD_BLOCKS:
+                        return found
+            await asyncio.sleep(0)
+        return found
+
+    async def _look_at(self, block: BlockHash, due_us: int) -> None:
+        """One block whose turn has come, from facts to the replaced entry."""
+        store = self.store
+        try:
+            async with store.locks.hold(block):
+                entry = store.entry(block)
+                if entry is None or not counts(due_us, entry):
+                    await self._forget(block, due_us, entry)
+                    return
+                verdict = decide(entry, store.facts(block), store.tables.clock.now_us())
+                if verdict.action not in (Action.FETCH, Action.OFFLOAD):
+                    await self._carry_out(block, due_us, entry, verdict)
+                    return
+            if verdict.action is Action.OFFLOAD:
+                await self._hand_over(block, due_us, entry)
+                return
+            stored = await self._found(block)
+            async with store.locks.hold(block):
+                await store.files.put_stored(block, stored, verify=False)
+                await self._replace(block, due_us, entry, None)
+        except NodeError as error:
+            log.warning("block %s: %s", block.hex(), error.message)
+            self.failed += 1
+            await self._failed(block, due_us)
+
+    async def _found(self, block: BlockHash) -> StoredBlock:
+        """From this node's disk, if that reads it again; else from a peer."""
+        try:
+            return await self.store.files.get_stored(block)
+        except StorageFailed:
+            stored = await self._fetch(block)
+        self.received += 1
+        self.is_fetching = True
+        return stored
+
+    async def _hand_over(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:
+        """A block that others own: see that they have it, then let it go."""
+        store = self.store
+        owners = await self._offer(block)
+        async with store.locks.hold(block):
+            facts = store.facts(block)
+            if facts.owner or store.entry(block) != entry:
+                raise Unavailable("the layout changed while the block was handed over")
+            now_us = store.tables.clock.now_us()
+            said, write, read = owners
+            verdict = after_asking(entry, said, write, read, leased=facts.leased, now_us=now_us)
+            if verdict is None:
+                raise Unavailable("too few of the block's owners have it, or answer")
+            await self._carry_out(block, due_us, entry, verdict)
+
+    async def _carry_out(
+        self, block: BlockHash, due_us: int, entry: ResyncEntry, verdict: Verdict
+    ) -> None:
+        """Delete the file if that is the verdict, and replace the entry. Under the lock."""
+        if verdict.action is Action.DELETE:
+            await self.store.files.delete(block)
+        await self._replace(block, due_us, entry, verdict.entry)
+
+    async def _forget(self, block: BlockHash, due_us: int, seen: ResyncEntry | None) -> None:
+        """Drop an index row that stands for nothing, unless it does by now."""
+
+        def guard() -> None:
+            if self.store.entry(block) != seen:
+                raise Overtaken
+
+        await self._write(stale_rows(block, due_us), guard)
+
+    async def _replace(
+        self, block: BlockHash, due_us: int, seen: ResyncEntry, entry: ResyncEntry | None
+    ) -> None:
+        """Put another entry in place of the one seen, or none where the block is settled."""
+        later = seen.due_us > due_us
+
+        def guard() -> None:
+            if self.store.entry(block) != seen:
+                raise Overtaken
+            if entry is None and not later:
+                facts = self.store.facts(block)
+                if facts.owner and facts.live and not facts.present:
+                    raise Overtaken
+
+        if entry is not None:
+            rows = requeued_rows(block, due_us, entry)
+        else:
+            # A later look was asked for too: it stays.
+            rows = stale_rows(block, due_us) if later else settled_rows(block, due_us)
+        await self._write(rows, guard)
+
+    async def _failed(self, block: BlockHash, due_us: int) -> None:
+        store = self.store
+        async with store.locks.hold(block):
+            entry = store.entry(block)
+            if entry is None or not counts(due_us, entry):
+                return
+            await self._replace(
+                block, due_us, entry, after_failure(entry, store.tables.clock.now_us())
+            )
+
+    async def _write(self, rows: list[Row], guard: Callable[[], None]) -> None:
+        try:
+            await self.store.write(rows, guard)
+        except Overtaken:
+            self._from = _QUEUE_START
+
+    async def _measure(self) -> None:
+        """Count the entries, at most once a minute and gently."""
+        clock = self.store.tables.clock
+        start = clock.monotonic_us()
+        if start < self._measure_us:
+            return
+        length = errors = due = 0
+        now_us = clock.now_us()
+        since_us = start - self._measured_us
+        for keys, values in self.store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+            length += len(keys)
+            entries = [ResyncEntry.decode(value) for value in values]
+            errors += sum(entry.errors > 0 for entry in entries)
+            due += sum(entry.due_us <= now_us for entry in entries)
+            await asyncio.sleep(0)
+        self._per_second = self._done * 1_000_000 / since_us if self._measured_us else 0.0
+        self.length, self.persistent_errors, self._due, self._done = length, errors, due, 0
+        self._measured_us = start
+        took = clock.monotonic_us() - start
+        self._measure_us = start + max(MEASURE_US_MIN, took * MEASURE_SHARE)
+
+
+async def failed_entries(
+    store: BlockStore, most: int = LISTED_MAX
+) -> list[tuple[BlockHash, ResyncEntry]]:
+    """The first `most` blocks whose last look failed (`block list-errors`)."""
+    found = []
+    for keys, values in store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+        for key, value in zip(keys, values, strict=True):
+            entry = ResyncEntry.decode(value)
+            if entry.errors:
+                found.append((block_of(key), entry))
+        if len(found) >= most:
+            return found[:most]
+        await asyncio.sleep(0)
+    return found
+
+
+class ResyncWorker:
+    """One of up to eight; those above `resync-worker-count` stay idle."""
+
+    def __init__(self, queue: ResyncQueue, number: int, variables: LiveVariables) -> None:
+        self.name = f"Block resync worker #{number}"
+        self._queue = queue
+        self._number = number
+        self._variables = variables
+        self._pace = Pace()
+
+    async def work(self) -> Step:
+        if self._number > self._variables[RESYNC_WORKER_COUNT]:
+            return IDLE
+        took = await self._queue.step()
+        if not took:
+            return IDLE
+        rest = self._pace.rest_us(took, self._variables[RESYNC_TRANQUILITY])
+        return Step(State.THROTTLED, rest)
+
+    async def wait(self) -> None:
+        if self._number > self._variables[RESYNC_WORKER_COUNT]:
+            await asyncio.sleep(POLL_SECONDS)
+        else:
+            await self._queue.until_due()
+
+    def progress(self) -> Progress:
+        if self._number > self._variables[RESYNC_WORKER_COUNT]:
+            return Progress(freeform=("not in use",))
+        return Progress(
+            tranquility=self._variables[RESYNC_TRANQUILITY],
+            queue_length=self._queue.left,
+            persistent_errors=self._queue.persistent_errors,
+            freeform=_time_left(self._queue.seconds_left),
+        )
+
+
+def _time_left(seconds: int | None) -> tuple[str, ...]:
+    if seconds is None:
+        return ()
+    minutes = -(-seconds // 60)
+    text = f"{minutes} min" if minutes < 120 else f"{-(-minutes // 60)} h"
+    return (f"about {text} left at the present pace",)

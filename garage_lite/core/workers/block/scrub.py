@@ -1,0 +1,241 @@
+"""Reads and verifies every block file, slowly, about once a month; asks after orphans on the way.
+
+The plan (when, where, what an operator may say) is `core/block/scrub.py`'s. What a bad file means
+is the block store's: it is set aside there, and the block queued for healing. A file without a
+live reference, or that other nodes own, and without a resync entry is queued too: a crash between
+a deletion's steps leaves it, or a layout that changed twice in a row, and nothing else would ever
+find it. Last, each block that is referred to is looked for: no walk meets a file that has vanished.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import aclosing
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+
+from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.scrub import (
+    CHECKPOINT_US,
+    RANDOM_BYTES,
+    Phase,
+    ScrubState,
+    first_state,
+)
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.block.blocking_io import Copy, UnreadableFolder
+from garage_lite.core.disk.block.directories import SmallState
+from garage_lite.core.disk.block.files import Checked
+from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, State, Step
+from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
+
+log = logging.getLogger("garage_lite.core.workers.scrub")
+
+POLL_SECONDS: Final = 60.0
+SOUGHT_AT_ONCE: Final = 64
+_ROW: Final = "scrub"
+
+
+class ScrubWorker:
+    """One step is one file, or a look whether some are there."""
+
+    name = "Block scrub worker"
+
+    def __init__(
+        self, store: BlockStore, state: SmallState, variables: LiveVariables, enabled: bool = True
+    ) -> None:
+        self._store = store
+        self._rows = state
+        self._variables = variables
+        self._enabled = enabled
+        self._pace = Pace()
+        self._wake = asyncio.Event()
+        self._batch: list[Copy] = []
+        """What is left of the folder it is in."""
+        self._unreadable = 0
+        self._sought: BlockHash | None = None
+        """The last block that was looked for, once all files are read."""
+        self._checkpoint_us = 0
+        stored = state.get(_ROW)
+        self._kept = stored is not None
+        self.state = (
+            ScrubState.decode(stored) if stored is not None else first_state(*self._now_random())
+        )
+        variables.facts |= {
+            "scrub-corruptions_detected": lambda: str(self.state.corruptions),
+            "scrub-last-completed": lambda: _moment(self.state.completed_us) or "never",
+            "scrub-next-run": lambda: _moment(self.state.due_us) or "now",
+        }
+
+    async def command(self, command: str) -> None:
+        """start, pause, resume or cancel. Raises NotAllowedHere where it makes no sense."""
+        state = self.state.after(command, *self._now_random())
+        if state is None:
+            raise NotAllowedHere(
+                f"scrub can't {command} while it is {self.state.phase.name.lower()}"
+            )
+        if state is self.state:
+            return
+        if command in ("start", "cancel"):
+            self._batch = []
+            self._sought = None
+            self._unreadable = 0
+        await self._keep(state)
+        self._wake.set()
+
+    async def count_damage(self) -> None:
+        """A damaged file was found, by this worker or by somebody's read."""
+        await self._keep(replace(self.state, corruptions=self.state.corruptions + 1))
+
+    async def work(self) -> Step:
+        clock = self._store.tables.clock
+        due = self.state.on_time(clock.now_us())
+        if not self._enabled and self.state.phase is Phase.WAITING:
+            return IDLE  # an operator may still start it
+        if due != self.state or not self._kept:
+            await self._keep(due)
+        if due.phase is not Phase.RUNNING:
+            return IDLE
+        if self._sought is not None:
+            return await self._seek_next()
+        if not self._batch:
+            return await self._next_folder()
+        start = clock.monotonic_us()
+        await self._check_next()
+        if clock.monotonic_us() >= self._checkpoint_us:
+            await self._keep(self.state)
+        took = clock.monotonic_us() - start
+        rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
+        return Step(State.THROTTLED, rest)
+
+    async def wait(self) -> None:
+        try:
+            async with asyncio.timeout(POLL_SECONDS):
+                await self._wake.wait()
+        except TimeoutError:
+            return
+        self._wake.clear()
+
+    def progress(self) -> Progress:
+        state = self.state
+        lines = [f"{state.corruptions} corrupted files found so far"]
+        if self._unreadable:
+            lines.append(f"{self._unreadable} files could not be read in this run")
+        running = state.phase is not Phase.WAITING
+        ids = [directory.id for directory in self._store.files.directories]
+        return Progress(
+            tranquility=self._variables[SCRUB_TRANQUILITY],
+            progress=f"{100 * state.progress(ids):.2f}%" if running else None,
+            freeform=lines,
+        )
+
+    async def _next_folder(self) -> Step:
+        """Go on to the next folder; or to what comes after the last."""
+        state = self.state
+        for directory in self._store.files.directories:
+            if directory.id < state.directory:
+                continue
+            leaf = state.leaf if directory.id == state.directory else 0
+            try:
+                found = await self._store.files.next_leaf(directory, leaf)
+            except UnreadableFolder as error:
+                log.warning("scrub: %s", error.message)
+                self._unreadable += 1
+                if self.state is state:
+                    self.state = replace(state, directory=directory.id, leaf=error.leaf + 1)
+                await self.count_damage()
+                return BUSY
+            if self.state is not state:
+                return BUSY  # a command came meanwhile
+            if found is not None:
+                number, batch = found
+                # A restart reads a folder that is not done again from its start.
+                reached = number if batch else number + 1
+                self.state = replace(state, directory=directory.id, leaf=reached)
+                self._batch = batch
+                return BUSY
+        return await self._seek_next()
+
+    async def _seek_next(self) -> Step:
+        """Queue those of the next blocks that should be here and are not; or end the run."""
+        state, clock = self.state, self._store.tables.clock
+        start, count = clock.monotonic_us(), 0
+        try:
+            async with aclosing(self._store.referenced(self._sought)) as blocks:
+                async for block in blocks:
+                    if self.state is not state:
+                        break
+                    self._sought, count = block, count + 1
+                    await self._seek(block)
+                    if count == SOUGHT_AT_ONCE:
+                        took = clock.monotonic_us() - start
+                        rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
+                        return Step(State.THROTTLED, rest)
+        except DamagedRow as error:  # it may stay so, and must not keep later runs from starting
+            log.warning("scrub: not all blocks were looked for: %s", error.message)
+        if self.state is not state:
+            return BUSY  # a command came meanwhile
+        self._sought = None
+        await self._keep(state.completed(*self._now_random()))
+        log.info(
+            "scrub ended: %d corrupted files found so far, %d could not be read",
+            *(state.corruptions, self._unreadable),
+        )
+        return IDLE
+
+    async def _seek(self, block: BlockHash) -> None:
+        await asyncio.sleep(0)  # each may move a disk's head
+        try:
+            if not self._store.files.has(block):
+                async with self._store.locks.hold(block):
+                    await self._store.heal(block)
+        except StorageFailed as error:
+            log.warning("scrub: %s", error.message)
+
+    async def _check_next(self) -> None:
+        batch = self._batch
+        copy = batch.pop()
+        try:
+            checked = await self._store.files.check(copy)
+        except NodeError as error:
+            self._unreadable += 1
+            log.warning("scrub: %s", error.message)
+            checked = Checked.GONE
+        if checked in (Checked.GOOD, Checked.ASIDE):
+            await self._ask_after_orphan(copy.name.block, checked)
+        if not batch and batch is self._batch:
+            self.state = replace(self.state, leaf=self.state.leaf + 1)
+
+    async def _ask_after_orphan(self, block: BlockHash, checked: Checked) -> None:
+        """Queue a file that nothing refers to; drop a bad one that nobody misses."""
+        async with self._store.locks.hold(block):
+            facts = self._store.facts(block)
+            kept = facts.owner and facts.live
+            if kept or self._store.entry(block) is not None:
+                return
+            if checked is Checked.ASIDE and not facts.present:
+                await self._store.files.delete(block)
+            else:
+                await self._store.look_again(block)
+
+    async def _keep(self, state: ScrubState) -> None:
+        self.state = state
+        self._kept = True
+        self._checkpoint_us = self._store.tables.clock.monotonic_us() + CHECKPOINT_US
+        await self._rows.set(_ROW, state.encode())
+
+    def _now_random(self) -> tuple[int, bytes]:
+        tables = self._store.tables
+        return tables.clock.now_us(), tables.entropy.token(RANDOM_BYTES)
+
+
+def _moment(at_us: int) -> str:
+    """A time as the Admin API writes it; "" for 0."""
+    if not at_us:
+        return ""
+    when = datetime.fromtimestamp(at_us // 1000 / 1000, UTC).replace(tzinfo=None)
+    return when.isoformat(timespec="milliseconds") + "Z"

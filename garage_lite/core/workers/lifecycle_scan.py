@@ -1,0 +1,288 @@
+"""One bucket's rows against its lifecycle rules, a bounded step at a time.
+
+Walks this node's own rows, which cost no network, and has what it finds deleted by
+store/expiry.py. A key with any number of versions is judged as its rows pass by.
+
+Deletions that no client asked for: exactly the version that was judged, or nothing.
+
+What was judged was read from one replica and some time ago. So the current version is deleted on
+the condition that it is still the current one, and the others only after a quorum has said what is
+there by now.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.errors import CallerError, NoSuchUpload
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.lifecycle import (
+    Calendar,
+    KeyJudge,
+    LifecycleDocument,
+    LifecycleRule,
+    Seen,
+    Verdict,
+    rules_for,
+    upload_expiry,
+)
+from garage_lite.core.model.objects import Newer, ObjectVersion, survivors
+from garage_lite.core.model.rowkeys import (
+    STAMP_BYTES,
+    Stamp,
+    Table,
+    after_prefix,
+    escape,
+    in_bucket,
+    object_name_of,
+    object_prefix,
+    object_row,
+    stamp_of,
+    upload_id_of,
+    upload_name_of,
+)
+from garage_lite.core.model.tags import of_registers
+from garage_lite.core.model.uploads import Upload, UploadState
+from garage_lite.core.store.multipart.service import Uploads
+from garage_lite.core.store.objects.commit import decoded
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.table.schema import Update
+from garage_lite.core.tasks import side_by_side
+
+
+async def expire_current(
+    objects: Objects, bucket: Bucket, judged: Sequence[tuple[bytes, ObjectVersion]]
+) -> int:
+    """Delete keys as a client would, each if this version of it is current, with the same tags; how
+    many were."""
+    wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in judged]
+    results = await objects.delete_many(bucket, wanted)
+    return sum(not isinstance(result, CallerError) for result in results)
+
+
+async def remove_noncurrent(
+    tables: Tables, bucket: BucketId, key: bytes, judged: Iterable[ObjectVersion]
+) -> int:
+    """Remove versions of a key for good, those of them that are there, hidden by a newer one, with
+    the same tags; how many."""
+    prefix = object_prefix(bucket, key)
+    wanted = {version.stamp: version.registers for version in judged}
+    rows = await tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
+    hidden = survivors(decoded(rows))[1:]
+    gone = [version for version in hidden if wanted.get(version.stamp) == version.registers]
+    await _remove(tables, prefix, gone)
+    return len(gone)
+
+
+async def remove_lone_marker(tables: Tables, bucket: BucketId, key: bytes, stamp: Stamp) -> bool:
+    """Remove a delete marker if it hides nothing and nothing is above it; whether it was so."""
+    prefix = object_prefix(bucket, key)
+    alive = survivors(decoded(await tables.with_prefix(prefix)))
+    if len(alive) != 1 or alive[0].stamp != stamp or alive[0].has_data:
+        return False
+    await _remove(tables, prefix, alive)
+    return True
+
+
+async def _remove(tables: Tables, prefix: bytes, versions: Sequence[ObjectVersion]) -> None:
+    changes = [
+        Update(object_row(prefix, version.stamp), version.gone().encode()) for version in versions
+    ]
+    if changes:
+        await tables.write(changes, deletes_only=True, new=False)
+
+
+STEP_ROWS: Final = 1000
+STEP_FINDINGS: Final = 100
+"""About so many rows are read, or deletions made, in one step."""
+
+
+class Store(NamedTuple):
+    """What the walk reads and deletes by."""
+
+    tables: Tables
+    objects: Objects
+    uploads: Uploads
+
+
+class Done(NamedTuple):
+    """What one step did."""
+
+    next: bytes | None
+    """From where to go on, after an error or a restart too: a key is judged from its newest
+    version on. None: this was the last row."""
+    expired: int = 0
+    """Versions, hidden or removed, and markers."""
+    aborted: int = 0
+    """Multipart uploads."""
+
+
+class _Key:
+    """The key whose versions are passing by."""
+
+    def __init__(self, stem: bytes, name: bytes, judge: KeyJudge) -> None:
+        self.stem = stem
+        self.name = name
+        self.judge = judge
+        self.newer = Newer()
+        self.newest: Stamp | None = None
+
+
+class _Findings:
+    def __init__(self) -> None:
+        self.current: list[tuple[bytes, ObjectVersion]] = []
+        self.noncurrent: dict[bytes, list[ObjectVersion]] = {}
+        self.markers: list[tuple[bytes, Stamp]] = []
+        self.count = 0
+
+
+def _common(first: bytes, last: bytes) -> bytes:
+    """How both begin; so do all that are between them."""
+    at = 0
+    while at < len(first) and first[at : at + 1] == last[at : at + 1]:
+        at += 1
+    return first[:at]
+
+
+class BucketWalk:
+    """Of one bucket, with the rules it had at the beginning."""
+
+    def __init__(self, store: Store, bucket: Bucket, calendar: Calendar) -> None:
+        self._store = store
+        self._bucket = bucket
+        self._calendar = calendar
+        document: LifecycleDocument = bucket.lifecycle.value
+        self._document = document
+        enabled = [rule for rule in document["rules"] if rule["enabled"]]
+        self._starts = {
+            Table.OBJECT: self._start(Table.OBJECT, enabled),
+            Table.UPLOAD: self._start(
+                Table.UPLOAD, [rule for rule in enabled if "abort_days" in rule]
+            ),
+        }
+        self._key: _Key | None = None
+        self._at = b""
+        """The row among those of `_key` from which to go on."""
+
+    def _start(self, table: Table, rules: Sequence[LifecycleRule]) -> bytes:
+        """What all rows have in common that a rule may be about; nothing if there is no rule."""
+        if not rules:
+            return b""
+        prefixes = [rule.get("prefix", "").encode() for rule in rules]
+        return in_bucket(table, self._bucket.id) + escape(_common(min(prefixes), max(prefixes)))
+
+    async def step(self, at: bytes | None, now_ms: int) -> Done:
+        """Go on from where the step before said (None: from the first row). After an error what
+        that step found is looked for again."""
+        table = Table.UPLOAD if at is not None and at[0] == Table.UPLOAD else Table.OBJECT
+        start = self._starts[table]
+        if start:
+            step = self._uploads if table is Table.UPLOAD else self._objects
+            try:
+                done = await step(max(at or start, start), after_prefix(start), now_ms)
+            except BaseException:
+                self._key = None
+                raise
+            if done.next is not None:
+                return done
+        else:
+            done = Done(None)
+        if table is Table.OBJECT:
+            return done._replace(next=in_bucket(Table.UPLOAD, self._bucket.id))
+        return done
+
+    # --- objects
+
+    async def _objects(self, at: bytes, end: bytes, now_ms: int) -> Done:
+        found = _Findings()
+        rows, more = 0, False
+        if self._key is None or self._key.stem != at:
+            self._key, self._at = None, at
+        for keys, values in self._store.tables.durable().scan(self._at, end):
+            for key, value in zip(keys, values, strict=True):
+                self._look(key, value, now_ms, found)
+                self._at = key + b"\x00"
+            rows += len(keys)
+            more = rows >= STEP_ROWS or found.count >= STEP_FINDINGS
+            if more:
+                break
+        here = self._key.stem if more and self._key is not None else None
+        if here is None:
+            self._end_key(found)
+        return Done(here, await self._delete(found))
+
+    def _look(self, key: bytes, value: bytes, now_ms: int, found: _Findings) -> None:
+        stem = key[:-STAMP_BYTES]
+        if self._key is None or self._key.stem != stem:
+            self._end_key(found)
+            name = object_name_of(key)
+            rules = rules_for(self._document, name)
+            self._key = _Key(stem, name, KeyJudge(rules, now_ms, self._calendar))
+        one = self._key
+        version = ObjectVersion.decode(stamp_of(key), value)
+        if not one.newer.admit(version) or version.is_tombstone:
+            return
+        one.newest = one.newest or version.stamp
+        tags = of_registers(version.registers)
+        seen = Seen(version.size, version.mtime_ms, not version.has_data, tags)
+        verdict = one.judge.judge(seen)
+        if verdict is Verdict.EXPIRE:
+            found.current.append((one.name, version))
+        elif verdict is Verdict.REMOVE:
+            found.noncurrent.setdefault(one.name, []).append(version)
+        found.count += verdict is not Verdict.STAY
+
+    def _end_key(self, found: _Findings) -> None:
+        one, self._key = self._key, None
+        if one is not None and one.newest is not None and one.judge.lone_marker_goes:
+            found.markers.append((one.name, one.newest))
+            found.count += 1
+
+    async def _delete(self, found: _Findings) -> int:
+        tables, bucket = self._store.tables, self._bucket
+        count = 0
+        if found.current:
+            count += await expire_current(self._store.objects, bucket, found.current)
+        noncurrent = [(tables, bucket.id, *one) for one in found.noncurrent.items()]
+        count += sum([gone async for gone in side_by_side(remove_noncurrent, noncurrent)])
+        markers = [(tables, bucket.id, *one) for one in found.markers]
+        count += sum([gone async for gone in side_by_side(remove_lone_marker, markers)])
+        return count
+
+    # --- uploads
+
+    async def _uploads(self, at: bytes, end: bytes, now_ms: int) -> Done:
+        due: list[bytes] = []
+        rows, next_row = 0, None
+        for keys, values in self._store.tables.durable().scan(at, end):
+            due += [
+                key
+                for key, value in zip(keys, values, strict=True)
+                if value and self._is_due(key, Upload.decode(value), now_ms)
+            ]
+            rows += len(keys)
+            if keys and (rows >= STEP_ROWS or len(due) >= STEP_FINDINGS):
+                next_row = keys[-1] + b"\x00"
+                break
+        aborted = 0
+        for key in due:
+            try:
+                await self._store.uploads.abort(
+                    self._bucket.id, upload_name_of(key), upload_id_of(key)
+                )
+                aborted += 1
+            except NoSuchUpload:
+                continue  # it ended by itself meanwhile
+        return Done(next_row, aborted=aborted)
+
+    def _is_due(self, key: bytes, upload: Upload, now_ms: int) -> bool:
+        if upload.state > UploadState.FENCED:
+            return False
+        rules = rules_for(self._document, upload_name_of(key))
+        due = upload_expiry(rules, upload.started_ms, self._calendar)
+        return due is not None and due.at_ms <= now_ms

@@ -1,0 +1,121 @@
+"""All the background workers of a node, and what an operator may ask of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.anti_entropy import TableSync
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.disk.block.directories import BLOCKS_LOST
+from garage_lite.core.ids import BlockHash, NodeId
+from garage_lite.core.quorum import Consistency
+from garage_lite.core.workers.block.drain import DrainWatch
+from garage_lite.core.workers.block.layout_change import BlockMoveWorker
+from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
+from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
+from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
+from garage_lite.core.workers.block.scrub import ScrubWorker
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.core.workers.runtime.variables import (
+    PEER_BANDWIDTH,
+    RESYNC_BANDWIDTH,
+    RESYNC_WORKERS_MAX,
+    LiveVariables,
+)
+from garage_lite.core.workers.table.abandoned_writes import LostDataWorker
+from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.table.cascade import CascadeWorker
+from garage_lite.core.workers.table.paxos_recovery import BallotWorker
+from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
+
+
+class Background:
+    """Made once per run; `start` after everything else, `stop` before the stores close."""
+
+    def __init__(
+        self,
+        store: BlockStore,
+        blocks: Blocks,
+        sync: TableSync,
+        state: NodeState,
+        node: NodeId,
+        boot: bytes,
+        *,
+        layout: ClusterLayout,
+        scrub: bool,
+        minute_of_day: Callable[[int], int],
+    ) -> None:
+        """`minute_of_day(now_us)`: by the clocks of the place, for the hours of a bandwidth."""
+        tables = store.tables
+        self.store = store
+        self._layout = layout
+        self.runner = WorkerRunner(tables.clock)
+        self.variables = LiveVariables(state)
+        self.resync = ResyncQueue(
+            store, blocks.fetcher.fetch, blocks.offload.offer, blocks.costs.of
+        )
+        self.scrub = ScrubWorker(store, state, self.variables, scrub)
+        store.files.on_corrupt = self._corrupt
+
+        def minute() -> int:
+            return minute_of_day(tables.clock.now_us())
+
+        blocks.throttle.rate = self.variables.rate(RESYNC_BANDWIDTH, minute)
+        self.peer_rate = self.variables.rate(PEER_BANDWIDTH, minute)
+        """Bytes per second that may go to other nodes now; 0: no limit."""
+        for number in range(1, RESYNC_WORKERS_MAX + 1):
+            self.runner.add(ResyncWorker(self.resync, number, self.variables))
+        self.runner.add(self.scrub)
+        self.drain = DrainWatch(store, layout)
+        self.runner.add(self.drain)
+        self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
+        self.runner.add(RefCheckWorker(store, layout))
+        self._recovering = sync.recovering
+        self.sync = SyncWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
+        self.runner.add(self.sync)
+        self.runner.add(CascadeWorker(tables, store.leases, sync.cluster.shortest_round_trip))
+        self.runner.add(TombstoneWorker(sync))
+        self.runner.add(LostDataWorker(tables, node, boot))
+        self.runner.add(BallotWorker(tables))
+        if state.get(BLOCKS_LOST):
+            self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
+
+    def start(self) -> None:
+        """As soon as there is a layout. A node without one takes itself for alone, though peers
+        may be sending it rows: its workers would remove for good what takes a quorum to decide."""
+
+        def with_a_layout() -> None:
+            if self._layout.lookup.ready:
+                self.runner.start()
+
+        self._layout.on_change(with_a_layout)
+        with_a_layout()
+
+    async def stop(self) -> None:
+        """Each worker ends the step it is in; late ones are cut off."""
+        await self.runner.stop()
+
+    def sync_tables(self) -> None:
+        """Make the rows of all places the same as those of all peers, now."""
+        self.sync.everything_now()
+
+    def is_recovering(self) -> bool:
+        """Whether some reads are left to other nodes: rows may be missing here."""
+        return bool(self._recovering.left())
+
+    def is_catching_up(self) -> bool:
+        """Whether rows or blocks that this node should hold are still coming: it counts in
+        quorums, and is no whole copy yet."""
+        return self.sync.is_behind or self.resync.is_fetching
+
+    def rebalance(self) -> None:
+        """Move every block to the directory where it belongs."""
+        self.runner.add(RebalanceWorker(self.store, self.variables))
+
+    async def _corrupt(self, block: BlockHash) -> None:
+        await self.store.look_again(block)
+        self.resync.notify()
+        await self.scrub.count_damage()

@@ -1,0 +1,404 @@
+"""Eats cascades: what a removed version, part or upload owned goes, a bounded bite at a time.
+
+The rows of the CASCADE table are put there in the record of the removal itself, so nothing is
+forgotten by a crash; every bite is idempotent, so a bite done twice does no harm.
+
+In a cluster each holder of the removed row has the cascade. It is eaten once the cause is at a
+quorum (reading it brings it there), for all holders by the first of them; the others look a while
+later whether that has been done.
+
+Whether what a cascade is about really goes: its cause is at a quorum, and nothing speaks for it.
+
+A replica that alone knows of a removal could be the one that is wrong: the removal may have failed
+for want of a quorum. Reading rows from a quorum brings what one replica knows to the others; only
+what still holds then is acted upon.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import replace
+from enum import Enum
+from typing import Final
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.disk.block.locks import BlockLeases
+from garage_lite.core.errors import CallerError, DamagedRow, NoSuchUpload, Unavailable
+from garage_lite.core.ids import BucketId, DataId, VersionId
+from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import (
+    BlockRef,
+    Pending,
+    PendingState,
+    decode_page,
+    decode_part_list,
+)
+from garage_lite.core.model.objects import ObjectVersion, survivors
+from garage_lite.core.model.rowkeys import CascadeKind, Table
+from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.tasks import together
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
+
+log = logging.getLogger("garage_lite.core.workers.cascade")
+
+SURE: Final = b"\x01"
+"""The value of a cascade that came of one whose cause was at a quorum; others name a row."""
+
+
+class Verdict(Enum):
+    EAT = "eat"
+    DROP = "drop"
+    """It does not go after all."""
+    WAIT = "wait"
+    """It can't be told now."""
+
+
+async def confirmed(tables: Tables, key: bytes) -> Verdict:
+    """For a cascade row of this node. Raises Unavailable, StorageFailed."""
+    cause = tables.durable().get(key)
+    if cause is None:
+        return Verdict.DROP
+    if tables.alone or cause == SURE:
+        return Verdict.EAT
+    bucket, removed, kind = rowkeys.cascade_of(key)
+    if cause[0] == Table.OBJECT:
+        return await _version(tables, cause, removed)
+    if cause[0] == Table.PENDING:
+        row = await tables.get(cause)
+        gone = row is None or Pending.decode(row).state is PendingState.REMOVED
+        return Verdict.EAT if gone else Verdict.DROP
+    if cause[0] == Table.PART:
+        return await _part(tables, bucket, cause, DataId(removed))
+    return await _upload(tables, bucket, cause, kind)
+
+
+async def decide_fence(tables: Tables, key: bytes) -> Verdict:
+    """End the state of data or an upload that is fenced here: where a quorum holds the fence, it
+    is removed; where so many refuse that none can, what the fence was against has won, and this
+    node's promise is void. Raises StorageFailed."""
+    cause = tables.durable().get(key)
+    row = tables.durable().get(cause) if cause is not None else None
+    if cause is None or row is None:
+        return Verdict.DROP
+    if cause[0] == Table.PENDING:
+        pending = Pending.decode(row)
+        fenced, rule = pending.state is PendingState.FENCED, Rule.NOT_DONE
+        removed = replace(pending, state=PendingState.REMOVED).encode()
+    else:
+        upload = Upload.decode(row)
+        fenced, rule = upload.state is UploadState.FENCED, Rule.NOT_COMPLETED
+        removed = replace(upload, state=UploadState.REMOVED).encode()
+    if not fenced:
+        return Verdict.DROP
+    try:
+        await tables.write([Update(cause, row)], checks=[Check(rule, cause)], deletes_only=True)
+        await tables.write([Update(cause, removed)], deletes_only=True)
+    except CallerError:
+        await tables.unlearn(cause)
+    except Unavailable:
+        return Verdict.WAIT
+    return Verdict.DROP
+
+
+async def settle(tables: Tables, key: bytes) -> None:
+    """Say of the versions that have removed the one which a cascade names that they stay: reading
+    them has brought them to a quorum, so they can't turn out void any more.
+
+    By that each holder drops what they remove. Raises Unavailable, StorageFailed.
+    """
+    cause = tables.durable().get(key)
+    if cause is None or tables.durable().get(cause) is None:
+        return  # another holder has settled it
+    rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
+    sure: list[Update] = []
+    for row, value in rows:
+        version = ObjectVersion.decode(rowkeys.stamp_of(row), value)
+        if row < cause and version.may_be_void:
+            sure.append(Update(row, version._replace(sure=True).encode()))
+    if sure:
+        await tables.write(sure, deletes_only=True, new=False)
+
+
+async def _version(tables: Tables, cause: bytes, removed: bytes) -> Verdict:
+    """The version is no survivor, nor is another that stands on the same data."""
+    rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
+    versions = [ObjectVersion.decode(rowkeys.stamp_of(key), value) for key, value in rows]
+    alive = any(version.id == removed for version in survivors(versions))
+    return Verdict.DROP if alive else Verdict.EAT
+
+
+async def _upload(tables: Tables, bucket: BucketId, cause: bytes, kind: bytes) -> Verdict:
+    row = await tables.get(cause)
+    upload = None if row is None else Upload.decode(row)
+    if kind == CascadeKind.UPLOAD:
+        gone = upload is None or upload.state is UploadState.REMOVED
+        return Verdict.EAT if gone else Verdict.DROP
+    if upload is None or upload.completed is None:
+        return Verdict.EAT
+    # What the version names is kept, so all that it names must be known first.
+    named = await _named(tables, bucket, rowkeys.upload_id_of(cause))
+    if len(named) >= upload.completed.parts:
+        return Verdict.EAT
+    prefix = rowkeys.object_prefix(bucket, rowkeys.upload_name_of(cause))
+    stamp = upload.completed.stamp
+    rows = await tables.versions(prefix, [rowkeys.object_row(prefix, stamp)])
+    versions = [ObjectVersion.decode(rowkeys.stamp_of(key), value) for key, value in rows]
+    met = any(version.stamp >= stamp for version in versions)
+    alive = any(version.id == stamp.id for version in survivors(versions))
+    return Verdict.EAT if met and not alive else Verdict.WAIT
+
+
+async def _part(tables: Tables, bucket: BucketId, cause: bytes, data: DataId) -> Verdict:
+    """Data of a part that a newer one (`cause`) replaced. A completion that names the replaced one
+    and the newer part exclude each other, once that is at a quorum. A part that turned out void
+    replaced nothing."""
+    prefix = cause[: -2 - rowkeys.STAMP_BYTES]
+    upload = VersionId(prefix[-16:])
+    lists = rowkeys.part_lists_prefix(bucket, upload)
+    newer = tables.durable().get(cause)
+    if rows_of_data(tables, cause, data):
+        rows = live_parts(tables, cause)
+        cause, newer = rows[0]
+        if Part.decode(newer).data == data:
+            return Verdict.DROP
+    if newer:
+        try:
+            check = Check(Rule.NOT_LISTED, lists)
+            await tables.write([Update(cause, newer)], checks=[check], deletes_only=True)
+        except NoSuchUpload:
+            named = await _named(tables, bucket, upload)
+            if not named:
+                return Verdict.WAIT
+            return Verdict.DROP if data in named else Verdict.EAT
+    return Verdict.DROP if data in await _named(tables, bucket, upload) else Verdict.EAT
+
+
+def live_parts(tables: Tables, row: bytes) -> list[tuple[bytes, bytes]]:
+    """The rows here of the part number of a part's row, newest first."""
+    number = row[: -rowkeys.STAMP_BYTES]
+    batches = tables.durable().scan(number, rowkeys.after_prefix(number))
+    return [each for batch in batches for each in zip(*batch, strict=True) if each[1]]
+
+
+def rows_of_data(tables: Tables, row: bytes, data: DataId) -> list[bytes]:
+    """Of those the keys of which the part is this data."""
+    return [key for key, value in live_parts(tables, row) if Part.decode(value).data == data]
+
+
+async def _named(tables: Tables, bucket: BucketId, version: VersionId) -> set[DataId]:
+    """The data that the part lists of a version name."""
+    prefix = rowkeys.part_lists_prefix(bucket, version)
+    named: set[DataId] = set()
+    async for _, values in tables.scan(prefix, rowkeys.after_prefix(prefix)):
+        for value in values:
+            named.update(part.data for part in decode_part_list(value))
+    return named
+
+
+BITE_CHANGES: Final = 96
+"""Rows changed per record: what each brings along is worked out in one go, so this bounds how
+long the event loop stands still."""
+AT_ONCE: Final = 8
+AT_ONCE_MAX: Final = 32
+"""In a cluster, where each waits for some round trips: so that over slow links it keeps up with
+clients that overwrite and delete many at once. Bites are some 20 KB."""
+EACH_SECONDS: Final = 0.005
+"""One for so much of a round trip: over short links more would only take clients' processor."""
+LEASE_SECONDS: Final = 5.0
+"""How long to wait before asking again for data that is being read."""
+FOLLOW_US: Final = 30_000_000
+"""How long the first holder has before the others do its work."""
+AGAIN_US: Final = 10_000_000
+"""When to look again at what can't be told now."""
+_START: Final = bytes((Table.CASCADE,))
+_END: Final = bytes((Table.CASCADE + 1,))
+
+
+class CascadeWorker:
+    """One step is one batch of cascades."""
+
+    name = "Cascade worker"
+
+    def __init__(
+        self, tables: Tables, leases: BlockLeases, round_trip: Callable[[], float] = lambda: 0.0
+    ) -> None:
+        """`leases`: data that readers still hold is not eaten before they let go.
+        `round_trip()`: seconds to the nearest peer."""
+        self._round_trip = round_trip
+        self._tables = tables
+        self._leases = leases
+        self._eaten = 0
+        self._waiting = False
+        """Something is left: it is being read, or it is not due."""
+
+    async def work(self) -> Step:
+        self._waiting = False
+        keys = await self._some()
+        if not keys:
+            return IDLE
+        waiting = iter(keys)
+
+        async def eat_some() -> None:
+            for key in waiting:
+                await self._try(key)
+
+        at_once = max(AT_ONCE, int(min(self._round_trip() / EACH_SECONDS, AT_ONCE_MAX)))
+        await together(eat_some() for _ in range(1 if self._tables.alone else at_once))
+        return BUSY
+
+    async def wait(self) -> None:
+        try:
+            async with asyncio.timeout(LEASE_SECONDS if self._waiting else None):
+                await self._tables.wait_for_cascades()
+        except TimeoutError:
+            return
+
+    def progress(self) -> Progress:
+        return Progress(freeform=(f"{self._eaten} since the start",))
+
+    async def _some(self) -> list[bytes]:
+        """Cascades that are due here, earliest first."""
+        now_us = self._tables.clock.now_us()
+        async for keys, _ in self._tables.scan(_START, _END):
+            free = [key for key in keys if self._is_due(key, now_us)]
+            if free:
+                return free
+            self._waiting = self._waiting or bool(keys)
+            if keys and rowkeys.due_us_of(keys[-1]) > now_us:
+                break
+        return []
+
+    def _is_due(self, key: bytes, now_us: int) -> bool:
+        if self._leases.held(rowkeys.cascade_of(key)[1]):
+            return False
+        since_us = now_us - rowkeys.due_us_of(key)
+        return since_us >= FOLLOW_US or (since_us >= 0 and self._tables.leads(_row_of(key)))
+
+    async def _try(self, key: bytes) -> None:
+        try:
+            if rowkeys.cascade_of(key)[2] == CascadeKind.SETTLE:
+                await settle(self._tables, key)
+                verdict = Verdict.DROP
+            elif rowkeys.cascade_of(key)[2] == CascadeKind.FENCE:
+                verdict = await decide_fence(self._tables, key)
+            else:
+                verdict = await confirmed(self._tables, key)
+            if verdict is Verdict.EAT and (self._tables.leads(_row_of(key)) or self._left(key)):
+                await self._eat(key)
+                self._eaten += 1
+                return
+        except (Unavailable, DamagedRow) as error:
+            log.debug("a cascade waits: %s", error)
+            verdict = Verdict.WAIT
+        changes = [Update(key, b"")]
+        if verdict is Verdict.WAIT:
+            later_us = self._tables.clock.now_us() + AGAIN_US
+            cause = self._tables.durable().get(key) or SURE
+            changes.append(Update(rowkeys.cascade_row(*rowkeys.cascade_of(key), later_us), cause))
+        await self._tables.write(changes, deletes_only=True)
+
+    def _left(self, key: bytes) -> bool:
+        """Whether something of what goes may still be there, for all that this node holds.
+
+        Only tombstones show that the work is done. Without any row it may have handed the bucket
+        over to nodes that never saw the cause, and so have no cascade.
+        """
+        bucket, removed, kind = rowkeys.cascade_of(key)
+        start, here = _OWNED[kind](bucket, removed), self._tables.durable()
+        buried = False
+        for _, values in here.scan(start, rowkeys.after_prefix(start)):
+            if any(values):
+                return True
+            buried = buried or bool(values)
+        if (here.get(key) or SURE)[0] == Table.PART:
+            # Whether a part is replaced only its rows tell; the end of its upload finds it anyway.
+            return bool(self._replaced(key))
+        return not buried
+
+    async def _eat(self, key: bytes) -> None:
+        bucket, removed, kind = rowkeys.cascade_of(key)
+        bites = {
+            CascadeKind.DATA: self._data,
+            CascadeKind.PARTS: self._part_lists,
+            CascadeKind.UPLOAD: self._upload,
+            CascadeKind.COMPLETED: self._completed,
+        }[kind]
+        bite: list[Change] = self._replaced(key)
+        async for changes in bites(bucket, removed):
+            bite += changes
+            if len(bite) >= BITE_CHANGES:
+                await self._write(bite)
+                bite = []
+        await self._write(bite, [Update(key, b"")])
+
+    def _replaced(self, key: bytes) -> list[Change]:
+        """The rows of a part whose data goes because a newer part has its number."""
+        _, removed, kind = rowkeys.cascade_of(key)
+        cause = self._tables.durable().get(key) or SURE
+        if kind != CascadeKind.DATA or cause[0] != Table.PART:
+            return []
+        return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
+
+    async def _write(self, bite: list[Change], last: Sequence[Change] = ()) -> None:
+        """One record on a node alone. In a cluster what a row names goes before the row, and the
+        cascade last."""
+        if self._tables.alone:
+            await self._tables.write([*bite, *last], deletes_only=True)
+            return
+        named = [one for one in bite if one.key[0] in (Table.BLOCK_REF, Table.CASCADE)]
+        rest = [one for one in bite if one.key[0] not in (Table.BLOCK_REF, Table.CASCADE)]
+        for changes in (named, rest, last):
+            if changes:
+                await self._tables.write(changes, deletes_only=True)
+
+    async def _data(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
+        data = DataId(removed)
+        dead = BlockRef(bucket, deleted=True).encode()
+        async for key, value in self._rows(rowkeys.pages_prefix(bucket, data)):
+            refs = {rowkeys.block_ref_row(block.hash, data) for block in decode_page(value)}
+            yield [*(Update(ref, dead) for ref in sorted(refs)), Update(key, b"")]
+
+    async def _part_lists(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
+        async for key, value in self._rows(rowkeys.part_lists_prefix(bucket, VersionId(removed))):
+            parts = decode_part_list(value)
+            yield [*(_cascade_data(bucket, part.data) for part in parts), Update(key, b"")]
+
+    async def _upload(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
+        async for key, value in self._rows(rowkeys.parts_prefix(bucket, VersionId(removed))):
+            yield [_cascade_data(bucket, Part.decode(value).data), Update(key, b"")]
+
+    async def _completed(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
+        version = VersionId(removed)
+        named: set[DataId] = set()
+        async for _, value in self._rows(rowkeys.part_lists_prefix(bucket, version)):
+            named.update(part.data for part in decode_part_list(value))
+        async for key, value in self._rows(rowkeys.parts_prefix(bucket, version)):
+            data = Part.decode(value).data
+            goes = [] if data in named else [_cascade_data(bucket, data)]
+            yield [*goes, Update(key, b"")]
+
+    async def _rows(self, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
+        async for keys, values in self._tables.scan(prefix, rowkeys.after_prefix(prefix)):
+            for key, value in zip(keys, values, strict=True):
+                yield key, value
+
+
+def _cascade_data(bucket: BucketId, data: DataId) -> Update:
+    return Update(rowkeys.cascade_row(bucket, data, CascadeKind.DATA), SURE)
+
+
+def _row_of(key: bytes) -> bytes:
+    """Some row of the bucket that a cascade is about."""
+    return rowkeys.in_bucket(Table.OBJECT, rowkeys.cascade_of(key)[0])
+
+
+_OWNED: Final[dict[bytes, Callable[[BucketId, bytes], bytes]]] = {
+    CascadeKind.DATA: lambda bucket, data: rowkeys.pages_prefix(bucket, DataId(data)),
+    CascadeKind.PARTS: lambda bucket, id_: rowkeys.part_lists_prefix(bucket, VersionId(id_)),
+    CascadeKind.UPLOAD: lambda bucket, id_: rowkeys.parts_prefix(bucket, VersionId(id_)),
+    CascadeKind.COMPLETED: lambda bucket, id_: rowkeys.parts_prefix(bucket, VersionId(id_)),
+}

@@ -1,0 +1,254 @@
+"""The disks of the box: what they are, how they are, and one made ready for a node's data.
+
+A disk is only ever written to if the kernel says that nothing uses any part of it. If there is
+anything on it, the request must also name it once more, as its owner has typed it.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+from collections.abc import Iterator, Mapping
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from garage_lite.privileged.commands import World
+from garage_lite.privileged.protocol import Disk, Refused
+
+log = logging.getLogger("garage_lite.caretaker.disks")
+
+_COLUMNS: Final = "NAME,TYPE,SIZE,MODEL,SERIAL,WWN,TRAN,RM,RO,FSTYPE,LABEL,UUID,MOUNTPOINTS"
+_NAMES: Final = re.compile(r"[hsv]d[a-z]{1,3}|xvd[a-z]|nvme\d{1,3}n\d{1,3}|mmcblk\d{1,2}")
+"""No floppy, no RAM disk, none that is made of others."""
+LOOKED_AT: Final = 1024 * 1024
+"""Bytes at the beginning of a disk that must be zero for it to count as empty."""
+FORMAT_SECONDS_MAX: Final = 600
+MOUNT_SECONDS_MAX: Final = 90
+LABEL: Final = "garage-lite"
+UNITS: Final = "/etc/systemd/system"
+
+
+class Owner(NamedTuple):
+    """Who may write to a new file system: the node."""
+
+    uid: int
+    gid: int
+
+
+class Disks:
+    """Of one box."""
+
+    def __init__(
+        self,
+        world: World,
+        owner: Owner,
+        names: re.Pattern[str] = _NAMES,
+        mounts: str = "/srv",
+    ) -> None:
+        """`names`: of the disks that are looked at; `mounts`: the folder they are mounted in."""
+        self._world, self._owner, self._names, self._mounts = world, owner, names, mounts
+
+    def all(self) -> list[Disk]:
+        """All that could hold data, the system's own among them. Raises Refused."""
+        return [self._described(found) for found in self._found()]
+
+    def format(self, id: str, confirmation: str) -> str:
+        """An ext4 file system on the whole disk, mounted now and from now on; its path. All that
+        was on the disk is gone. Raises Refused; OSError where the unit can't be written."""
+        found = self._free(id)
+        name = found["name"]
+        if found["ro"]:
+            raise Refused("read_only", f"{name} can't be written to")
+        if confirmation != name and not self._is_empty(found):
+            raise Refused("unconfirmed", f"{name} holds something; its name was not given")
+        log.warning("Formatting %s: %s, %d bytes", name, found["model"] or "?", found["size"])
+        uuid = self._world.new_uuid()
+        self._do("wipefs", "--all", "--quiet", f"/dev/{name}")
+        owner = f"root_owner={self._owner.uid}:{self._owner.gid}"
+        self._do(
+            *("mkfs.ext4", "-q", "-m", "0", "-L", LABEL, "-U", uuid),
+            *("-E", f"nodiscard,{owner}", f"/dev/{name}"),
+            seconds=FORMAT_SECONDS_MAX,
+        )
+        return self._mount(uuid)
+
+    def mount(self, id: str) -> str:
+        """A disk that was formatted here, or by another box, with all that is on it; its path.
+        Raises Refused; OSError where the unit can't be written."""
+        found = self._free(id)
+        if not _is_ours(found):
+            raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
+        for other in self._found():
+            if other["uuid"] == found["uuid"] and other["name"] != found["name"]:
+                raise Refused("copy", f"{found['name']} is a copy of {other['name']}")
+        path = self._mount(found["uuid"])
+        if self._world.owner(path) != self._owner.uid:  # each installation numbers its users anew
+            log.info("Giving what is in %s to user %d", path, self._owner.uid)
+            owner = f"{self._owner.uid}:{self._owner.gid}"
+            words = ("chown", "--recursive", "--no-dereference", owner, path)
+            self._do(*words, seconds=FORMAT_SECONDS_MAX)
+        return path
+
+    def _free(self, id: str) -> Mapping[str, Any]:
+        """The disk, if it is still there and nothing uses it. Raises Refused."""
+        found = next((each for each in self._found() if _id(each) == id), None)
+        if found is None:
+            raise Refused("changed", f"there is no disk {id} any more")
+        if self._is_used(found):
+            raise Refused("in_use", f"{found['name']} is in use")
+        return found
+
+    def _mount(self, uuid: str) -> str:
+        path = f"{self._mounts}/disk-{uuid[:8]}"
+        unit = f"{escaped(path)}.mount"
+        self._world.replace(f"{UNITS}/{unit}", mount_unit(path, uuid))
+        try:
+            self._do("systemctl", "daemon-reload")
+            self._do("systemctl", "enable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
+        except Refused:
+            self._world.run("systemctl", "disable", "--now", unit)
+            self._world.remove(f"{UNITS}/{unit}")
+            raise
+        return path
+
+    def _do(self, *words: str, seconds: float = 60) -> str:
+        """The output of a program that must succeed. Raises Refused."""
+        ran = self._world.run(*words, seconds=seconds)
+        if ran.status:
+            raise Refused("failed", f"{words[0]}: status {ran.status}: {ran.complaint[-500:]}")
+        return ran.output
+
+    def _found(self) -> list[dict[str, Any]]:
+        text = self._do("lsblk", "--json", "--bytes", "--output", _COLUMNS)
+        return [
+            each
+            for each in json.loads(text)["blockdevices"]
+            if self._names.fullmatch(each["name"]) and int(each["size"] or 0) > 0
+        ]
+
+    def _described(self, found: Mapping[str, Any]) -> Disk:
+        name = found["name"]
+        if self._is_used(found):
+            state = "in_use"
+        elif _is_ours(found):
+            state = "ours"
+        else:
+            state = "empty" if self._is_empty(found) else "full"
+        kind = "sd" if name.startswith("mmcblk") else "usb" if found["tran"] == "usb" else "disk"
+        systems = (
+            f'{part["fstype"]} "{part["label"]}"' if part["label"] else part["fstype"]
+            for part in _tree(found)
+            if part["fstype"]
+        )
+        health, celsius = self._health(name)
+        return Disk(
+            id=_id(found),
+            name=name,
+            model=(found["model"] or "").strip(),
+            size=int(found["size"]),
+            kind=kind,
+            state=state,
+            holds=", ".join(systems)[:200],
+            health=health,
+            celsius=celsius,
+        )
+
+    def _is_used(self, found: Mapping[str, Any]) -> bool:
+        if any(path for part in _tree(found) for path in part["mountpoints"] or ()):
+            return True
+        return not all(self._world.is_free(f"/dev/{part['name']}") for part in _plain_parts(found))
+
+    def _is_empty(self, found: Mapping[str, Any]) -> bool:
+        """No partitions, no trace of a file system, and nothing but zeros at its beginning. One
+        that can't be read may hold anything."""
+        device = f"/dev/{found['name']}"
+        if found.get("children") or found["fstype"]:
+            return False
+        traces = self._world.run("wipefs", "--no-act", "--noheadings", device)
+        if traces.status or traces.output.strip():
+            return False
+        try:
+            return not any(self._world.beginning(device, LOOKED_AT))
+        except OSError:
+            return False
+
+    def _health(self, name: str) -> tuple[str, int | None]:
+        """What SMART says. A disk that sleeps is not woken; one that has no SMART says nothing."""
+        asked = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
+        try:
+            ran = self._world.run("smartctl", *asked, f"/dev/{name}", seconds=20)
+            told = json.loads(ran.output)
+        except (Refused, ValueError) as error:
+            log.debug("No health of %s: %s", name, error)
+            return "", None
+        return judged(told)
+
+
+def judged(told: Mapping[str, Any]) -> tuple[str, int | None]:
+    """Health and temperature, of what smartctl's JSON says."""
+    celsius = told.get("temperature", {}).get("current")
+    match told.get("smart_status"):
+        case {"passed": False}:
+            return "failing", celsius
+        case {"passed": True}:
+            return "worn" if _is_worn(told) else "good", celsius
+    return "", celsius
+
+
+def _is_worn(told: Mapping[str, Any]) -> bool:
+    """Sectors that could not be read, or as much written as its maker had in mind."""
+    raw = {
+        each["id"]: each["raw"]["value"]
+        for each in told.get("ata_smart_attributes", {}).get("table", ())
+    }
+    used = told.get("nvme_smart_health_information_log", {}).get("percentage_used", 0)
+    return bool(raw.get(5) or raw.get(197) or raw.get(198)) or used >= 100
+
+
+def _tree(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """A disk, its partitions, and all that is made of them."""
+    yield found
+    for child in found.get("children", ()):
+        yield from _tree(child)
+
+
+def _plain_parts(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """The disk and its partitions: what is made of them keeps them busy."""
+    yield found
+    yield from (child for child in found.get("children", ()) if child["type"] == "part")
+
+
+def _is_ours(found: Mapping[str, Any]) -> bool:
+    uuid = re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", found["uuid"] or "")
+    return found["fstype"] == "ext4" and found["label"] == LABEL and uuid is not None
+
+
+def _id(found: Mapping[str, Any]) -> str:
+    """Also of what is on it: what is agreed for a disk holds for no twin of it without a serial
+    number, and not once its content is another."""
+    told = [found[name] for name in ("serial", "wwn", "model")]
+    told += [
+        part[name] for part in _tree(found) for name in ("name", "size", "fstype", "label", "uuid")
+    ]
+    return f"{found['name']}-{blake2b(json.dumps(told).encode(), digest_size=8).hexdigest()}"
+
+
+def escaped(path: str) -> str:
+    """A path as systemd writes it in a unit's name."""
+    kept = re.sub(r"[^A-Za-z0-9:_./]", lambda match: f"\\x{ord(match[0]):02x}", path.strip("/"))
+    return kept.replace("/", "-")
+
+
+def mount_unit(path: str, uuid: str) -> str:
+    """The box starts without the disk, too; the node waits for it a little and then says so."""
+    device = f"/dev/disk/by-uuid/{uuid}"
+    check = f"systemd-fsck@{escaped(device)}.service"
+    return (
+        "# Made by Garage Lite for a disk that was chosen in its setup.\n"
+        f"[Unit]\nDescription=Data disk of Garage Lite\nJobTimeoutSec={MOUNT_SECONDS_MAX - 30}\n"
+        f"Wants={check}\nAfter={check}\nBefore=garage-lite.service\n\n"
+        f"[Mount]\nWhat={device}\nWhere={path}\nType=ext4\n"
+        "Options=noatime,nosuid,nodev,noexec\n\n"
+        "[Install]\nWantedBy=multi-user.target\n"
+    )

@@ -1,0 +1,112 @@
+"""Where the caretaker takes requests: a Unix socket that systemd opened.
+
+Who may connect is the socket's mode; who has connected is asked of the kernel once more. Requests
+are done one after another, each is logged, and with nothing left to do the program ends: systemd
+starts it again for the next one.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import struct
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final
+
+from garage_lite.privileged.disks import Disks
+from garage_lite.privileged.host import Board
+from garage_lite.privileged.protocol import (
+    REQUEST_BYTES_MAX,
+    Refused,
+    Request,
+    read_request,
+    written,
+)
+from garage_lite.privileged.upgrade import Packages
+
+log = logging.getLogger("garage_lite.caretaker.desk")
+
+IDLE_SECONDS: Final = 60.0
+TALK_SECONDS_MAX: Final = 5.0
+"""For a request to arrive, and for its answer to be taken."""
+PIECES_MAX: Final = 8
+"""A request comes in one; who sends it byte by byte shall not keep others waiting."""
+_CREDENTIALS: Final = struct.Struct("=iII")
+"""socket(7)'s ucred: process, user, group."""
+
+Verb = Callable[..., Any]
+
+
+def verbs(disks: Disks, board: Board, packages: Packages) -> Mapping[str, Verb]:
+    """What does each of protocol.VERBS."""
+    return {
+        "list_disks": lambda: [disk._asdict() for disk in disks.all()],
+        "format_disk": lambda disk, confirmation: {"path": disks.format(disk, confirmation)},
+        "mount_disk": lambda disk: {"path": disks.mount(disk)},
+        "ask_clock": lambda: {"synchronised": board.is_synchronised()},
+        "set_clock": lambda seconds: board.set_clock(seconds),
+        "ask_wifi": lambda: {"interface": board.wireless()},
+        "join_wifi": lambda **asked: board.join_wifi(**asked),
+        "install_update": lambda: {"version": packages.install()},
+        "restart_box": lambda: board.end("reboot"),
+        "switch_off": lambda: board.end("poweroff"),
+    }
+
+
+class Desk:
+    """Serves one socket."""
+
+    def __init__(self, listening: socket.socket, users: Collection[int], done: Mapping[str, Verb]):
+        """`users`: ids of those whose requests count."""
+        self._listening, self._users, self._done = listening, users, done
+
+    def serve(self, idle_seconds: float | None = IDLE_SECONDS) -> None:
+        """Until nobody has come for so long."""
+        self._listening.settimeout(idle_seconds)
+        while True:
+            try:
+                visitor, _ = self._listening.accept()
+            except TimeoutError:
+                return
+            with visitor:
+                try:
+                    self._serve_one(visitor)
+                except OSError as error:
+                    log.warning("A visitor went away: %s", error)
+
+    def _serve_one(self, visitor: socket.socket) -> None:
+        visitor.settimeout(TALK_SECONDS_MAX)
+        size = _CREDENTIALS.size
+        found = visitor.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
+        process, user, _ = _CREDENTIALS.unpack(found)
+        line = _line(visitor)  # also of those who are turned away: else they see no answer
+        try:
+            if user not in self._users:
+                raise Refused("forbidden", "not one of the node's users")
+            request = read_request(line)
+            log.info("User %d, process %d: %s", user, process, request.shown())
+            answer = {"done": self._do(request)}
+        except Refused as refused:
+            log.warning("User %d, process %d: refused: %s", user, process, refused.message)
+            answer = {"refused": refused.code, "why": refused.message}
+        visitor.sendall(written(answer))
+
+    def _do(self, request: Request) -> Any:
+        try:
+            return self._done[request.verb](**request.arguments)
+        except Refused:
+            raise
+        except Exception as error:
+            log.exception("%s failed", request.verb)
+            raise Refused("failed", f"{request.verb}: {error}") from error
+
+
+def _line(visitor: socket.socket) -> bytes:
+    """What came up to a line's end, or a little more than is allowed. Raises OSError."""
+    found = b""
+    for _ in range(PIECES_MAX):
+        part = visitor.recv(REQUEST_BYTES_MAX + 1 - len(found))
+        found += part
+        if not part or found.endswith(b"\n") or len(found) > REQUEST_BYTES_MAX:
+            break
+    return found

@@ -1,0 +1,74 @@
+"""The access key and the bucket that `--default-access-key` and `--default-bucket` ask for.
+
+A node alone has them before its doors open. One of a cluster may have to wait for its peers: then
+it opens its doors, and makes them as soon as it can. Must not know doors.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator
+from typing import Final
+
+from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, Unavailable
+from garage_lite.core.model.buckets import Permission
+from garage_lite.node import Node
+
+log = logging.getLogger("garage_lite.defaults")
+
+RETRY_SECONDS: Final = 2.0
+
+
+@contextlib.asynccontextmanager
+async def defaults_made(
+    node: Node, bucket_name: str | None, access_key: tuple[str, str] | None
+) -> AsyncIterator[None]:
+    """`access_key`: its id and secret; None: nothing is asked for. Raises what can't be helped by
+    waiting: KeyAlreadyExists, InvalidArgument, InvalidName, StorageFailed."""
+    if access_key is None:
+        yield
+        return
+    try:
+        await _make(node, bucket_name, *access_key)
+    except Unavailable as error:
+        log.warning("The default access key and bucket are made later: %s", error)
+    else:
+        yield
+        return
+    later = asyncio.create_task(_make_later(node, bucket_name, *access_key))
+    try:
+        yield
+    finally:
+        later.cancel()
+        await asyncio.gather(later, return_exceptions=True)
+
+
+async def _make_later(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+    while True:
+        await asyncio.sleep(RETRY_SECONDS)
+        try:
+            await _make(node, bucket_name, key_id, secret)
+        except Unavailable as error:
+            log.debug("The default access key and bucket are made later: %s", error)
+        except GarageLiteError as error:
+            log.error("The default access key and bucket can't be made: %s", error)
+            return
+        else:
+            log.info("The default access key and bucket are made.")
+            return
+
+
+async def _make(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+    await node.directory.look()
+    if node.directory.key(key_id) is None:
+        await node.keys.import_key(key_id, secret, "default access key")
+        await node.keys.allow_create_bucket(key_id, True)
+    if bucket_name is None:
+        return
+    with contextlib.suppress(BucketAlreadyExists):
+        await node.buckets.create(global_alias=bucket_name)
+    bucket = await node.directory.find(bucket_name)
+    if bucket.permissions_of(key_id) != Permission.ALL:
+        await node.buckets.allow(bucket.id, key_id, Permission.ALL)

@@ -1,0 +1,381 @@
+"""The doors of a running node: what it answers to clients, administrators and browsers.
+
+Each is given what it works with and no more. Must not know how the node below them starts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import platform
+import signal
+import socket
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from garage_lite import FEATURES, __version__
+from garage_lite.config import Config
+from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.interfaces import gateway
+from garage_lite.core.metrics import Counter
+from garage_lite.core.net.lan.port_mapping import PortKeeper, Router
+from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc.session import JSON_API, operations_handler
+from garage_lite.core.store.admin_tokens import Tokens
+from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
+from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
+from garage_lite.core.workers.loop_lag import LoopLag
+from garage_lite.core.workers.registry import Background
+from garage_lite.logs import gathering_handler
+from garage_lite.node import Node
+from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.system import anonymous_bytes
+from garage_lite.systemd import Supervisor
+from garage_lite.web.admin.handlers.cluster import FACT, health, told_to_peers
+from garage_lite.web.admin.health import network
+from garage_lite.web.admin.health.monitor import Watcher
+from garage_lite.web.admin.metrics import Measured, metrics_text
+from garage_lite.web.admin.operations import bound_operations
+from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.context import AdminContext, NodeFacts, Space
+from garage_lite.web.admin.service import AdminEndpoint
+from garage_lite.web.console.listener import Entrance
+from garage_lite.web.console.state.context import RunningNode
+from garage_lite.web.console.state.traffic_history import History
+from garage_lite.web.http.server import Door, split_address
+from garage_lite.web.http.tls import Certificate, keep_fresh
+from garage_lite.web.k2v.context import K2vContext
+from garage_lite.web.k2v.service import serve_k2v
+from garage_lite.web.s3.protocol.context import S3Context, S3Settings
+from garage_lite.web.s3.service import serve_s3
+from garage_lite.web.site.service import SiteContext, serve_sites
+
+log = logging.getLogger("garage_lite.doors")
+
+Told = Callable[[], Mapping[str, Any]]
+_TITLES: Final = {"api_admin": "Admin API", "api_s3": "S3 API", "api_k2v": "K2V API", "web": "Web"}
+"""Of spans, by what a door's series begin with."""
+DRAIN_SECONDS: Final = 5.0
+QUORUM_SECONDS_MAX: Final = 5.0
+TOLD_SECONDS: Final = 10.0
+"""Between looks at the disks, for what peers are told of this node."""
+
+
+@contextlib.asynccontextmanager
+async def open_doors(
+    node: Node, mesh: Mesh, supervisor: Supervisor, entrance: Entrance
+) -> AsyncIterator[None]:
+    """The operations over RPC, admin with the console, S3, websites and K2V, in this order; closed
+    in reverse. Of the console's ports those that are open already stay open."""
+    config = node.config
+    admin = _admin_context(node, mesh)
+    async with contextlib.AsyncExitStack() as stop:
+        certificates = await stop.enter_async_context(_certificates(config, supervisor))
+        operations = operations_handler(bound_operations(admin))
+        node.cluster.endpoints.serve(JSON_API, operations)
+        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh).answer)
+        told = await stop.enter_async_context(_telling(mesh, admin))
+        name, world = node.key.node.hex()[:16], node.world
+        spans = await stop.enter_async_context(
+            tracing(config.admin.trace_sink, name, world.clock, world.entropy)
+        )
+        if spans is not None:
+            node.cluster.endpoints.trace_by(spans.tracer)
+        measured = _measured(node, told, spans)
+        context = replace(admin, metrics_text=partial(metrics_text, admin, measured))
+        api = AdminEndpoint(context)
+        _watch(api, "api_admin", measured, spans)
+        history = History(node.world.clock, measured.doors.values)
+        node.background.runner.add(history, at_once=True)
+        slow_hash = admin.access.tokens.slow_hash
+        behind = RunningNode(api, context, _s3_context(node), slow_hash, history)
+        stop.enter_context(entrance.console.running(behind))
+        for name, address in _console_addresses(config):
+            await stop.enter_async_context(entrance.opened(address, certificates.get(name)))
+        await _quorum(admin, mesh)
+        doors: list[Door] = []
+        stop.push_async_callback(close_together, doors, node.background)
+        if config.s3_api.api_bind_addr is not None:
+            s3_server = await serve_s3(
+                _s3_context(node),
+                [str(config.s3_api.api_bind_addr)],
+                certificate=certificates.get("s3_api"),
+            )
+            doors.append(s3_server)
+            _watch(s3_server, "api_s3", measured, spans)
+            log.info("S3 API listens on %s", config.s3_api.api_bind_addr)
+        if config.s3_web is not None:
+            site_door = await serve_sites(
+                _site_context(node),
+                [str(config.s3_web.bind_addr)],
+                certificate=certificates.get("s3_web"),
+            )
+            doors.append(site_door)
+            _watch(site_door, "web", measured, spans)
+            log.info("Websites are served on %s", config.s3_web.bind_addr)
+        if config.k2v_api is not None:
+            k2v_door = await serve_k2v(
+                _k2v_context(node),
+                [str(config.k2v_api.api_bind_addr)],
+                certificate=certificates.get("k2v_api"),
+            )
+            doors.append(k2v_door)
+            _watch(k2v_door, "api_k2v", measured, spans)
+            stop.callback(node.k2v.end_polls)
+            log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
+        if admin.port_keeper is not None:
+            admin.port_keeper.start(partial(network.is_wanted, admin))
+            stop.push_async_callback(admin.port_keeper.stop)
+        watcher = Watcher(admin)
+        watcher.start()
+        stop.push_async_callback(watcher.stop)
+        yield
+
+
+async def close_together(doors: Iterable[Door], background: Background) -> None:
+    """Let the requests of all, and the workers' steps, end within the same DRAIN_SECONDS: one after
+    the other, a few clients that take nothing in would hold up a stop several times as long."""
+    ends = [door.stop(DRAIN_SECONDS) for door in doors]
+    await asyncio.gather(background.stop(), *ends)
+
+
+async def _quorum(admin: AdminContext, mesh: Mesh) -> None:
+    """Wait until requests can succeed, or no peer is left that could help: clients of a node that
+    starts again find another one meanwhile, and would take an error for an answer."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(QUORUM_SECONDS_MAX):
+            while True:
+                if health(admin).status != "unavailable" or mesh.book.has_tried_all():
+                    return
+                await asyncio.sleep(0.05)
+
+
+@contextlib.asynccontextmanager
+async def _certificates(
+    config: Config, supervisor: Supervisor
+) -> AsyncIterator[dict[str, Certificate]]:
+    """Of the doors that speak TLS, by section. They are looked at now and then, and on SIGHUP."""
+    certificates: dict[str, Certificate] = {}
+    for name in ("s3_api", "k2v_api", "s3_web", "admin", "console"):
+        section = getattr(config, name)
+        if section is not None and section.tls_certificate is not None:
+            certificates[name] = await asyncio.to_thread(
+                Certificate,
+                section.tls_certificate,
+                section.tls_key,
+                allow_world_readable=config.allow_world_readable_secrets,
+            )
+    wake = asyncio.Event()
+
+    def reload() -> None:
+        supervisor.reloading()
+        wake.set()
+
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload)
+    task = asyncio.create_task(keep_fresh(certificates.values(), wake, supervisor.ready))
+    try:
+        yield certificates
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+@contextlib.asynccontextmanager
+async def _telling(mesh: Mesh, admin: AdminContext) -> AsyncIterator[Told]:
+    """Tell peers what they show of this node, and whoever calls what this gives; a disk that hangs
+    when it is asked holds nobody."""
+    told = await told_to_peers(admin)
+
+    async def refresh() -> None:
+        nonlocal told
+        while True:
+            await asyncio.sleep(TOLD_SECONDS)
+            told = await told_to_peers(admin)
+
+    mesh.tell(FACT, lambda: told)
+    task = asyncio.create_task(refresh())
+    try:
+        yield lambda: told
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+def _port(address: object) -> int | None:
+    """Of an address to listen on; None where that is a socket's path, or none."""
+    text = "/" if address is None else str(address)
+    return None if text.startswith("/") else split_address(text)[1]
+
+
+def _console_addresses(config: Config) -> list[tuple[str, str]]:
+    """Where the console answers, with the section whose certificate counts there."""
+    found = []
+    if config.admin.api_bind_addr is not None:
+        found.append(("admin", str(config.admin.api_bind_addr)))
+    if config.console.bind_addr is not None:
+        found.append(("console", str(config.console.bind_addr)))
+    return found
+
+
+def _site_context(node: Node) -> SiteContext:
+    handler = gathering_handler()
+    return SiteContext(
+        directory=node.directory,
+        objects=node.objects,
+        clock=node.world.clock,
+        entropy=node.world.entropy,
+        root_domain=node.config.s3_web.root_domain if node.config.s3_web else None,
+        host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
+        has_layout=lambda: node.layout.ready,
+        log_event=handler.event if handler is not None else None,
+    )
+
+
+def _s3_context(node: Node) -> S3Context:
+    s3 = node.config.s3_api
+    handler = gathering_handler()
+    return S3Context(
+        directory=node.directory,
+        objects=node.objects,
+        uploads=node.uploads,
+        copies=node.copies,
+        listing=node.listing,
+        buckets=node.buckets,
+        clock=node.world.clock,
+        entropy=node.world.entropy,
+        settings=S3Settings(
+            region=s3.s3_region,
+            root_domain=s3.root_domain,
+            public_endpoint=s3.public_endpoint,
+            public_endpoint_path_style=s3.public_endpoint_path_style,
+            secure=s3.tls_certificate is not None,
+            host_id=node.key.node.hex()[:16],
+        ),
+        calendar=node.lifecycle.calendar,
+        has_layout=lambda: node.layout.ready,
+        log_event=handler.event if handler is not None else None,
+    )
+
+
+def _k2v_context(node: Node) -> K2vContext:
+    handler = gathering_handler()
+    return K2vContext(
+        directory=node.directory,
+        k2v=node.k2v,
+        clock=node.world.clock,
+        entropy=node.world.entropy,
+        region=node.config.s3_api.s3_region,
+        has_layout=lambda: node.layout.ready,
+        log_event=handler.event if handler is not None else None,
+    )
+
+
+def _port_keeper(node: Node, mesh: Mesh) -> PortKeeper | None:
+    bound = mesh.bound
+    if not isinstance(bound, TcpAddress):
+        return None
+    nonce = node.world.entropy.token(NONCE_BYTES)
+
+    def router() -> Router | None:
+        host = gateway(node.world.files)
+        return None if host is None else Router(host, nonce)
+
+    return PortKeeper(router, lambda: bound.port)
+
+
+def _access(node: Node) -> Access:
+    storage, admin = node.storage, node.config.admin
+    return Access(
+        Tokens(storage.tables, node.directory, SlowHash(storage.budget)),
+        node.world.clock,
+        admin_token=admin.admin_token,
+        metrics_token=admin.metrics_token,
+        metrics_require_token=admin.metrics_require_token,
+    )
+
+
+def _watch(
+    door: Door | AdminEndpoint, name: str, measured: Measured, spans: SpanExporter | None
+) -> None:
+    """Show what the door counts and, where that is wanted, trace what it serves."""
+    measured.doors[name] = door.counts
+    if spans is not None:
+        door.trace_by(spans.tracer, _TITLES[name])
+
+
+def _measured(node: Node, told: Told, spans: SpanExporter | None) -> Measured:
+    lag = LoopLag()
+    node.background.runner.add(lag, at_once=True)
+    config = node.config
+    return Measured(
+        replication_factor=config.replication_factor or node.layout.history.current.copies,
+        compression_level=config.compression_level,
+        told=told,
+        loop_lag=lag.lags,
+        memory_bytes=anonymous_bytes,
+        dropped_spans=spans.dropped if spans is not None else Counter("why"),
+    )
+
+
+def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
+    config, files = node.config, node.world.files
+
+    def metadata_space() -> Space:
+        directory = config.metadata_dir
+        return Space(files.free_bytes(directory), files.total_bytes(directory))
+
+    def config_text() -> str:
+        source = config.source
+        content = None if source is None else read_whole(files, source, CONFIG_CHARS_MAX)
+        return "" if content is None else content.decode("utf-8", "replace")
+
+    return AdminContext(
+        facts=NodeFacts(
+            node=node.key.node,
+            hostname=socket.gethostname(),
+            version=__version__,
+            python_version=platform.python_version(),
+            features=FEATURES,
+            region=config.s3_api.s3_region,
+            rpc_address=str((*mesh.published_addresses(), config.rpc_bind_addr)[0]),
+            s3_endpoint=config.s3_api.public_endpoint,
+            s3_path_style=config.s3_api.public_endpoint_path_style,
+            k2v_endpoint=config.k2v_api.public_endpoint if config.k2v_api else None,
+            s3_root_domain=config.s3_api.root_domain,
+            site_root_domain=config.s3_web.root_domain if config.s3_web else None,
+            s3_port=_port(config.s3_api.api_bind_addr),
+            s3_secure=config.s3_api.tls_certificate is not None,
+            site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
+            site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
+        ),
+        clock=node.world.clock,
+        directory=node.directory,
+        buckets=node.buckets,
+        keys=node.keys,
+        uploads=node.uploads,
+        storage=node.storage,
+        layout=node.layout,
+        metadata=node.metadata,
+        metadata_space=metadata_space,
+        blocks=node.background.store,
+        workers=node.background.runner,
+        variables=node.background.variables,
+        resync=node.background.resync,
+        scrub=node.background.scrub,
+        drain=node.background.drain,
+        sync_tables=node.background.sync_tables,
+        is_recovering=node.background.is_recovering,
+        is_catching_up=node.background.is_catching_up,
+        cluster=node.cluster,
+        access=_access(node),
+        mesh=mesh,
+        port_keeper=_port_keeper(node, mesh),
+        started_us=node.world.clock.monotonic_us(),
+        config_text=config_text,
+    )

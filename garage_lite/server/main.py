@@ -1,0 +1,295 @@
+"""The node as a process: the signals, a clean stop.
+
+Ready means every door is open. On SIGTERM or SIGINT the doors close first (requests under way get
+some seconds to end), then the node below them. Whatever hangs then, the process ends in time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import logging
+import signal
+import socket
+import sys
+from asyncio import selector_events, sslproto
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
+from typing import Final
+
+from garage_lite import __version__
+from garage_lite.config import Config, require_rpc_secret
+from garage_lite.core.disk.block.files import SmallBlocks
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.errors import GarageLiteError, StorageFailed
+from garage_lite.core.limits import KIB, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
+from garage_lite.core.net.mesh.clock_monitor import Clocks
+from garage_lite.core.net.mesh.mesh import PING_TIMEOUT_SECONDS, Mesh, MeshSettings
+from garage_lite.core.net.rpc.identity import load_or_create_node_key
+from garage_lite.core.net.rpc.transport import cipher_in_threads
+from garage_lite.core.wire.address import parse_tcp_address
+from garage_lite.core.wire.members import Mode
+from garage_lite.node import Node, World, running_node
+from garage_lite.server.default_bucket import defaults_made
+from garage_lite.server.discovery import Discovery, PeerDirectory, directories
+from garage_lite.server.listeners import open_doors
+from garage_lite.system import (
+    SystemClock,
+    SystemEntropy,
+    allow_open_files,
+    anonymous_bytes,
+    give_back_free_memory,
+    leave,
+    pause,
+    share_one_heap,
+    started_by,
+    usable_cores,
+)
+from garage_lite.systemd import Supervisor
+from garage_lite.updates.program import (
+    RESTART_SIGNAL,
+    START_AGAIN,
+    Form,
+    installed_as,
+    tell_launcher,
+)
+from garage_lite.web.console.auth.origin_check import Guard
+from garage_lite.web.console.listener import Entrance
+from garage_lite.web.console.state.context import Console
+
+log = logging.getLogger("garage_lite.server")
+
+RECEIVE_BYTES: Final = 64 * KIB
+TLS_RECEIVE_BYTES: Final = 32 * KIB
+"""Two records. Every connection keeps so much for as long as it lasts."""
+HEAP_SECONDS: Final = 5.0
+COLLECT_SECONDS: Final = 60.0
+STOP_SECONDS_MAX: Final = 9.5
+"""From the signal to the end of the process."""
+CORES_TO_SPARE: Final = 4
+"""With so many one may encrypt what peers are sent while another serves requests."""
+OLDER_THAN_THIS_PROGRAM_US: Final = 1_735_689_600_000_000
+"""2025-01-01: a clock that shows less was never set."""
+
+
+def run_server(
+    config: Config,
+    *,
+    single_node: bool = False,
+    default_bucket: str | None = None,
+    default_access_key: tuple[str, str] | None = None,
+) -> int:
+    """Run the node until SIGTERM or SIGINT; the exit status. What is wrong is told on stderr."""
+    for warning in config.warnings:
+        log.warning("%s", warning)
+    tune()
+    try:
+        return asyncio.run(_serve(config, single_node, default_bucket, default_access_key))
+    except GarageLiteError as error:
+        sys.stderr.write(f"Error: {advised(error)}\n")
+        return 1
+
+
+def advised(error: GarageLiteError) -> str:
+    """Why a node does not start, and what helps where a disk has lost some of its metadata."""
+    if isinstance(error, StorageFailed):
+        return (
+            f"{error.message.rstrip('.')}. `garage-lite doctor` tells what is damaged,"
+            " `garage-lite doctor --repair` mends what can be mended"
+        )
+    return error.message
+
+
+def tune() -> None:
+    """What the interpreter's defaults make too slow or too big for a small board."""
+    share_one_heap()
+    allow_open_files()
+    # Hand over often, so that a busy background thread delays no request.
+    sys.setswitchinterval(0.0005)
+    gc.set_threshold(50_000, 20, 50)
+    # Each socket read allocates this much before it knows how much has come: at asyncio's
+    # 256 KiB, 100 uploads at once take 140 MB instead of 117.
+    selector_events._SelectorTransport.max_size = RECEIVE_BYTES  # type: ignore[attr-defined]
+    # asyncio's own 256 KiB would be 25 MiB for 100 clients.
+    sslproto.SSLProtocol.max_size = TLS_RECEIVE_BYTES
+    cipher_in_threads(usable_cores() >= CORES_TO_SPARE)
+
+
+async def _serve(
+    config: Config,
+    single_node: bool,
+    default_bucket: str | None,
+    default_access_key: tuple[str, str] | None,
+) -> int:
+    stopping = stop_signal()
+    supervisor = started_by()
+    files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    with locked(config.metadata_dir):
+        guard = Guard([socket.gethostname()], config.console.public_url)
+        console = Console(files, config.metadata_dir, clock, entropy, guard)
+        console.account.setup_code()
+        defaults = partial(defaults_made, bucket_name=default_bucket, access_key=default_access_key)
+        entrance = Entrance(console)
+        async with (
+            entrance.all_opened(supervisor.handed_over),
+            serving(config, entrance, supervisor, single_node, defaults),
+        ):
+            supervisor.ready()
+            tell_launcher()
+            await stopping.wait()
+            log.info("Stopping")
+            supervisor.stopping()
+    log.info("Stopped")
+    return stopping.status
+
+
+class Ending(asyncio.Event):
+    """Set once this process is told to end."""
+
+    status = 0
+    """With which it ends."""
+
+    def set(self) -> None:
+        if not self.is_set():
+            signal.signal(signal.SIGALRM, self._leave)
+            signal.setitimer(signal.ITIMER_REAL, STOP_SECONDS_MAX)
+        super().set()
+
+    def _leave(self, *_: object) -> None:
+        """Nothing is lost: what was acknowledged is durable already."""
+        try:
+            log.warning("The node did not stop in time: the process ends without it")
+        finally:
+            leave(self.status)
+
+    def start_again(self) -> None:
+        """End, for a new version of the program."""
+        self.status = START_AGAIN
+        self.set()
+
+
+def stop_signal() -> Ending:
+    """Heard from now on."""
+    ending = Ending()
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, ending.set)
+    if installed_as() is Form.ONE_FILE:
+        loop.add_signal_handler(RESTART_SIGNAL, ending.start_again)
+    return ending
+
+
+@contextlib.asynccontextmanager
+async def serving(
+    config: Config,
+    entrance: Entrance,
+    supervisor: Supervisor,
+    single_node: bool = False,
+    prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
+) -> AsyncIterator[Node]:
+    """A node with all its doors open, to be had once a process. The metadata directory is locked
+    by the caller. `prepared` is entered before the doors open. Raises GarageLiteError, OSError."""
+    files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    mesh = Mesh(mesh_settings(config), clock, entropy, partial(machine_hosts, files))
+    found_by = directories(config)
+    world = World(files, clock, entropy, pause, mesh.serve)
+    key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
+    async with running_node(config, key, world) as node:
+        node.storage.blocks.store.files.small = SmallBlocks(MEMORY_SMALL_BLOCKS)
+        if single_node:
+            await node.layout.use_single_node(_capacity(config, node))
+        async with (
+            prepared(node),
+            _trusted_clock(node, mesh),
+            _bounded_heap(),
+            open_doors(node, mesh, supervisor, entrance),
+            _found(mesh, found_by),
+            supervisor.watching(node.metadata.is_alive),
+        ):
+            gc.collect()
+            gc.freeze()
+            log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
+            yield node
+
+
+@contextlib.asynccontextmanager
+async def _trusted_clock(node: Node, mesh: Mesh) -> AsyncIterator[None]:
+    """Hold writes while this node's clock can't be trusted."""
+    floor_us = max(OLDER_THAN_THIS_PROGRAM_US, node.tables.newest_stamp)
+    clocks = Clocks(mesh, node.world.clock, floor_us)
+    node.cluster.clock_is_sane = clocks.is_sane
+    node.lifecycle.trust(clocks.shared_us)
+    clocks.start()
+    try:
+        yield
+    finally:
+        await clocks.stop()
+
+
+@contextlib.asynccontextmanager
+async def _bounded_heap() -> AsyncIterator[None]:
+    """Give freed memory back once there is much of it. If that is not enough, look for what is
+    free but for circles of references, which holds everything up."""
+
+    async def look() -> None:
+        loop = asyncio.get_running_loop()
+        collect_at = 0.0
+        while True:
+            await asyncio.sleep(HEAP_SECONDS)
+            if anonymous_bytes() <= MEMORY_KEPT:
+                continue
+            await asyncio.to_thread(give_back_free_memory)
+            if anonymous_bytes() > MEMORY_KEPT and loop.time() >= collect_at:
+                gc.collect()
+                collect_at = loop.time() + COLLECT_SECONDS
+
+    task = asyncio.create_task(look())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+@contextlib.asynccontextmanager
+async def _found(mesh: Mesh, found_by: list[PeerDirectory]) -> AsyncIterator[None]:
+    """Let peers find this node, and find them, by Consul or Kubernetes."""
+    discovery = Discovery(mesh, found_by, socket.gethostname())
+    discovery.start()
+    try:
+        yield
+    finally:
+        await discovery.stop()
+
+
+def mesh_settings(config: Config) -> MeshSettings:
+    """What the mesh needs of the configuration. Raises ConfigError."""
+    public = config.rpc_public_addr
+    ping_ms, call_ms = config.rpc_ping_timeout_ms, config.rpc_timeout_ms
+    return MeshSettings(
+        network_key=require_rpc_secret(config),
+        bound=config.rpc_bind_addr,
+        public=None if public is None else parse_tcp_address(public),
+        subnet=config.rpc_public_addr_subnet,
+        bind_outgoing=config.rpc_bind_outgoing,
+        bootstrap=config.bootstrap_peers,
+        mode=Mode(config.rpc_admission),
+        ping_seconds=PING_TIMEOUT_SECONDS if ping_ms is None else ping_ms / 1000,
+        call_seconds_max=None if call_ms is None else call_ms / 1000,
+    )
+
+
+def _capacity(config: Config, node: Node) -> int:
+    """Bytes of the disks that hold the data, as configured or as they are."""
+    configured = [directory.capacity for directory in config.data_dir if directory.capacity]
+    if configured:
+        return sum(configured)
+    return sum(
+        node.world.files.total_bytes(directory.path)
+        for directory in config.data_dir
+        if not directory.read_only
+    )

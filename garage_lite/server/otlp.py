@@ -1,0 +1,184 @@
+"""Sends spans to an OpenTelemetry collector: OTLP over HTTP, in its JSON form.
+
+https://opentelemetry.io/docs/specs/otlp/#otlphttp
+Spans wait in a bounded queue and go out together; when the collector is slow or away they are
+dropped and counted, and nothing else notices. Garage speaks OTLP over gRPC, which takes a library
+of its own: such a sink is told so, once, and not used.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from garage_lite import __version__
+from garage_lite.core.metrics import Counter
+from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.tracing import Span, Tracer
+
+log = logging.getLogger("garage_lite.tracing")
+
+QUEUE_SPANS: Final = 4096
+"""About 2 MiB."""
+BATCH_SPANS: Final = 512
+FLUSH_SECONDS: Final = 2.0
+SEND_SECONDS_MAX: Final = 5.0
+SERVICE_NAME: Final = "garage"
+"""Garage's, so that what was made for its traces finds these."""
+_PATH: Final = "/v1/traces"
+_GRPC_PORT: Final = 4317
+_SERVER, _INTERNAL, _FAILED = 2, 1, 2
+"""Of the protocol: SPAN_KIND_SERVER, SPAN_KIND_INTERNAL, STATUS_CODE_ERROR."""
+
+
+def http_url(sink: str) -> str | None:
+    """Where the spans of a `trace_sink` go; None where it does not speak HTTP."""
+    parts = urlsplit(sink)
+    if parts.scheme not in ("http", "https") or parts.port == _GRPC_PORT:
+        return None
+    return sink if parts.path.strip("/") else f"{parts.scheme}://{parts.netloc}{_PATH}"
+
+
+class SpanExporter:
+    """One for the node: `add` spans, between `start` and `stop`."""
+
+    def __init__(
+        self, url: str, resource: Mapping[str, str], clock: Clock, entropy: Entropy
+    ) -> None:
+        self.tracer = Tracer(clock, entropy, self.add)
+        self.dropped = Counter("why")
+        """Spans that no collector got: for want of room, or of an answer."""
+        self._url = url
+        self._resource = resource
+        self._queue: deque[Span] = deque()
+        self._task: asyncio.Task[None] | None = None
+        self._full = asyncio.Event()
+        self._reached = True
+
+    def add(self, span: Span) -> None:
+        if len(self._queue) >= QUEUE_SPANS:
+            self.dropped.add(("full",))
+            return
+        self._queue.append(span)
+        if len(self._queue) >= BATCH_SPANS:
+            self._full.set()
+
+    def start(self) -> None:
+        self._task = asyncio.create_task(self._run())
+
+    async def stop(self) -> None:
+        """Send what is there, if that goes quickly."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+        async with self._session() as session:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(SEND_SECONDS_MAX):
+                    while self._queue:
+                        await self._send_some(session)
+        if self._queue:
+            self.dropped.add(("unsent",), len(self._queue))
+
+    def _session(self) -> aiohttp.ClientSession:
+        return aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(SEND_SECONDS_MAX))
+
+    async def _run(self) -> None:
+        async with self._session() as session:
+            while True:
+                try:
+                    async with asyncio.timeout(FLUSH_SECONDS):
+                        await self._full.wait()
+                except TimeoutError:
+                    pass
+                self._full.clear()
+                while len(self._queue) >= BATCH_SPANS:
+                    await self._send_some(session)
+                await self._send_some(session)
+
+    async def _send_some(self, session: aiohttp.ClientSession) -> None:
+        spans = [self._queue.popleft() for _ in range(min(BATCH_SPANS, len(self._queue)))]
+        if not spans:
+            return
+        try:
+            body = request_json(self._resource, spans)
+            async with session.post(self._url, json=body) as answer:
+                answer.raise_for_status()
+        except asyncio.CancelledError:
+            self._queue.extendleft(reversed(spans))
+            raise
+        except (aiohttp.ClientError, TimeoutError) as error:
+            self.dropped.add(("unsent",), len(spans))
+            if self._reached:
+                log.warning("the collector of traces at %s can't be reached: %s", self._url, error)
+            self._reached = False
+        else:
+            self._reached = True
+
+
+@asynccontextmanager
+async def tracing(
+    sink: str | None, node: str, clock: Clock, entropy: Entropy
+) -> AsyncIterator[SpanExporter | None]:
+    """What takes the spans of this node, where `sink` is a collector that can be spoken to."""
+    url = None if sink is None else http_url(sink)
+    if sink is not None and url is None:
+        log.warning(
+            "admin.trace_sink = %s asks for OTLP over gRPC, which this server does not speak: no"
+            " traces are sent. Give the collector's address for HTTP, usually port 4318.",
+            sink,
+        )
+    if url is None:
+        yield None
+        return
+    resource = {"service.name": SERVICE_NAME, "service.version": __version__}
+    exporter = SpanExporter(url, resource | {"service.instance.id": node}, clock, entropy)
+    exporter.start()
+    try:
+        yield exporter
+    finally:
+        await exporter.stop()
+
+
+def request_json(resource: Mapping[str, str], spans: Sequence[Span]) -> dict[str, Any]:
+    """ExportTraceServiceRequest, by protobuf's JSON mapping with OTLP's hexadecimal ids."""
+    return {
+        "resourceSpans": [
+            {
+                "resource": {"attributes": _attributes(resource)},
+                "scopeSpans": [
+                    {"scope": {"name": SERVICE_NAME}, "spans": [_span(span) for span in spans]}
+                ],
+            }
+        ]
+    }
+
+
+def _span(span: Span) -> dict[str, Any]:
+    shown: dict[str, Any] = {
+        "traceId": span.trace.hex(),
+        "spanId": span.id.hex(),
+        "name": span.name,
+        "kind": _SERVER if span.served else _INTERNAL,
+        "startTimeUnixNano": str(span.begun_us * 1000),
+        "endTimeUnixNano": str(span.ended_us * 1000),
+        "attributes": _attributes(span.attributes),
+    }
+    if span.parent is not None:
+        shown["parentSpanId"] = span.parent.hex()
+    if span.failed:
+        shown["status"] = {"code": _FAILED}
+    return shown
+
+
+def _attributes(values: Mapping[str, str | int]) -> list[dict[str, Any]]:
+    return [
+        {"key": key, "value": {"stringValue": v} if isinstance(v, str) else {"intValue": str(v)}}
+        for key, v in values.items()
+    ]

@@ -1,0 +1,47 @@
+"""`/check?domain=`: whether a domain is served here, for proxies that get certificates on demand.
+
+Anybody may ask, as in Garage: the answer tells no more than the domain itself would.
+"""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from garage_lite.core.errors import BadRequest, NoSuchBucket
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import WrongMethod, bad_request
+from garage_lite.web.site.host import bucket_name, domain_of
+
+
+async def checked(context: AdminContext, request: web.BaseRequest) -> str:
+    """The sentence for a domain that is served. Raises AdminError for any other."""
+    if request.method not in ("GET", "HEAD"):
+        raise WrongMethod("/check", "GET")
+    asked = request.query.getall("domain", [])
+    if len(asked) != 1:
+        raise bad_request("Missing argument `domain` for endpoint")
+    if not await is_served(context, asked[0]):
+        raise bad_request(f"Bad request: Domain '{asked[0][:300]}' is not managed by Garage")
+    return f"Domain '{asked[0]}' is managed by Garage"
+
+
+async def is_served(context: AdminContext, text: str) -> bool:
+    """Whether the domain is a bucket's on the S3 port, or a website's. Raises QuorumNotReached."""
+    if ":" in text:
+        return False  # a domain has no port
+    try:
+        domain = domain_of(text)
+    except BadRequest:
+        return False
+    facts = context.facts
+    name = bucket_name(domain, facts.s3_root_domain)
+    needs_site = name == domain
+    if needs_site:
+        name = bucket_name(domain, facts.site_root_domain)
+    if not context.directory.is_fresh:
+        await context.directory.fresh()
+    try:
+        bucket = await context.directory.find(name)
+    except NoSuchBucket:
+        return False
+    return not needs_site or bucket.website.value is not None

@@ -1,0 +1,175 @@
+"""`corsRules` and `lifecycleRules`: lists of rules in the JSON of operators.
+
+As in Garage their members are the elements of S3's XML, so both are read and told by one set of
+functions. An empty list means that nothing is set. All raise AdminError.
+
+The website document in the Admin API: Garage's JSON, whose routing rules are AWS's elements.
+
+`redirectAllRequestsTo` is ours: Garage has no such thing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+from garage_lite.core.errors import CallerError
+from garage_lite.core.model.cors import CorsDocument
+from garage_lite.core.model.lifecycle import LifecycleDocument, LifecycleRule
+from garage_lite.core.model.website import (
+    DEFAULT_CODE,
+    DEFAULT_INDEX,
+    RedirectAll,
+    RedirectTo,
+    RoutingRule,
+    WebsiteDocument,
+    check,
+)
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.s3.handlers import cors, lifecycle
+from garage_lite.web.s3.protocol.config_xml import tree_element
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.xml import Element
+
+T = TypeVar("T")
+
+
+def read_cors(rules: list[Any]) -> CorsDocument | None:
+    return _read("corsRules", rules, cors.document_of)
+
+
+def cors_json(document: CorsDocument) -> list[dict[str, Any]]:
+    return cors.rule_trees(document)
+
+
+def read_lifecycle(rules: list[Any]) -> LifecycleDocument | None:
+    return _read("lifecycleRules", rules, lifecycle.document_of)
+
+
+def lifecycle_json(document: LifecycleDocument) -> list[dict[str, Any]]:
+    """A prefix in S3's old form, too, is told as a filter: Garage's clients know no other."""
+    rules: list[LifecycleRule] = [{**rule, "old_form": False} for rule in document["rules"]]
+    return lifecycle.rule_trees({**document, "rules": rules})
+
+
+def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -> T | None:
+    if not rules:
+        return None
+    try:
+        return read([tree_element("Rule", rule) for rule in rules])
+    except S3Error as error:
+        if error.code == "MalformedXML":
+            raise bad_request(f"{what} are not such rules as S3 knows") from error
+        raise AdminError(error.code, error.message) from error
+    except CallerError as error:
+        raise bad_request(error.message) from error
+
+
+def read_website(fields: Fields, before: WebsiteDocument | None) -> WebsiteDocument | None:
+    """What `websiteAccess` asks for, None for no website. Rules that are not given stay as they
+    were `before`, as in Garage. Raises AdminError, InvalidSetting."""
+    enabled = fields.flag("enabled")
+    index, error = fields.optional_text("indexDocument"), fields.optional_text("errorDocument")
+    rules = fields.optional_list("routingRules")
+    every = fields.inner("redirectAllRequestsTo", _read_redirect_all)
+    if not enabled:
+        if index is not None or error is not None:
+            raise bad_request(
+                "Cannot specify indexDocument or errorDocument when disabling website access."
+            )
+        return None
+    if index is None and every is None:
+        raise bad_request("Please specify indexDocument when enabling website access.")
+    found = WebsiteDocument(
+        index_document=DEFAULT_INDEX if index is None else index, error_document=error
+    )
+    if every is not None:
+        found["redirect_all"] = every
+    elif rules is None and before is not None and "rules" in before:
+        found["rules"] = before["rules"]
+    if rules:
+        found["rules"] = [_read_rule(Fields(rule, "a routing rule")) for rule in rules]
+    check(found)
+    return found
+
+
+def _read_redirect_all(fields: Fields) -> RedirectAll:
+    found = RedirectAll(host=fields.text("HostName"))
+    protocol = fields.optional_text("Protocol")
+    if protocol is not None:
+        found["protocol"] = protocol
+    return found
+
+
+def _read_rule(fields: Fields) -> RoutingRule:
+    condition = fields.inner("Condition", _read_condition)
+    redirect = fields.inner("Redirect", _read_redirect)
+    fields.end()
+    if redirect is None:
+        raise bad_request("a routing rule lacks the field `Redirect`")
+    rule = RoutingRule(redirect=redirect)
+    prefix, error = condition or (None, None)
+    if prefix is not None:
+        rule["prefix"] = prefix
+    if error is not None:
+        rule["error"] = error
+    return rule
+
+
+def _read_condition(fields: Fields) -> tuple[str | None, int | None]:
+    return (
+        fields.optional_text("KeyPrefixEquals"),
+        fields.optional_number("HttpErrorCodeReturnedEquals"),
+    )
+
+
+def _read_redirect(fields: Fields) -> RedirectTo:
+    code = fields.optional_number("HttpRedirectCode")
+    found = RedirectTo(code=DEFAULT_CODE if code is None else code)
+    host, protocol = fields.optional_text("HostName"), fields.optional_text("Protocol")
+    prefix = fields.optional_text("ReplaceKeyPrefixWith")
+    whole = fields.optional_text("ReplaceKeyWith")
+    if host is not None:
+        found["host"] = host
+    if protocol is not None:
+        found["protocol"] = protocol
+    if prefix is not None:
+        found["replace_prefix"] = prefix
+    if whole is not None:
+        found["replace_key"] = whole
+    return found
+
+
+def website_json(document: WebsiteDocument) -> dict[str, Any]:
+    """`websiteConfig` of a bucket."""
+    shown: dict[str, Any] = {
+        "indexDocument": document["index_document"],
+        "errorDocument": document["error_document"],
+        "routingRules": [_rule_json(rule) for rule in document.get("rules", [])],
+    }
+    every = document.get("redirect_all")
+    if every is not None:
+        shown["redirectAllRequestsTo"] = _present(
+            HostName=every["host"], Protocol=every.get("protocol")
+        )
+    return shown
+
+
+def _rule_json(rule: RoutingRule) -> dict[str, Any]:
+    redirect = rule["redirect"]
+    condition = _present(
+        HttpErrorCodeReturnedEquals=rule.get("error"), KeyPrefixEquals=rule.get("prefix")
+    )
+    target = _present(
+        HostName=redirect.get("host"),
+        Protocol=redirect.get("protocol"),
+        HttpRedirectCode=redirect["code"],
+        ReplaceKeyPrefixWith=redirect.get("replace_prefix"),
+        ReplaceKeyWith=redirect.get("replace_key"),
+    )
+    return {"Condition": condition or None, "Redirect": target}
+
+
+def _present(**members: Any) -> dict[str, Any]:
+    return {name: value for name, value in members.items() if value is not None}

@@ -1,0 +1,191 @@
+"""Operations on one node: what it is, how it is doing, snapshots and repairs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.table.metrics import NAMES
+from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
+from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
+from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, reads_meet_writes
+from garage_lite.core.workers.runtime.runner import State, Worker
+from garage_lite.core.workers.snapshots import KEPT, NAMED_BY_TIME, snapshot_name
+from garage_lite.core.workers.table.repair import (
+    AliasRepair,
+    BlockRefRepair,
+    UploadRepair,
+    VersionRepair,
+)
+from garage_lite.units import format_size
+from garage_lite.web.admin.handlers.cluster import draining, partitions_json
+from garage_lite.web.admin.handlers.layout import aligned, role_json
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import Malformed, bad_request
+from garage_lite.web.admin.protocol.fields import Fields
+
+"""As Garage: older ones go when a new one is made."""
+DB_ENGINE: Final = "metalog (Garage Lite's own log-structured store)"
+
+
+async def get_node_info(context: AdminContext, fields: Fields) -> Any:
+    fields.end()
+    facts = context.facts
+    role = context.layout.history.current.roles.get(facts.node)
+    connection = {
+        "region": facts.region,
+        "s3Endpoint": facts.s3_endpoint,
+        "s3UsePathStyle": facts.s3_path_style,
+        "k2vEndpoint": facts.k2v_endpoint,
+    }
+    shown: dict[str, Any] = {
+        "nodeId": facts.node.hex(),
+        "hostname": facts.hostname,
+        "garageVersion": facts.version,
+        "garageFeatures": list(facts.features),
+        "rustVersion": f"none: Python {facts.python_version}",
+        "dbEngine": DB_ENGINE,
+        "connectionParameters": {n: v for n, v in connection.items() if v is not None},
+        "isUp": True,
+        "draining": draining(context, facts.node),
+    }
+    if facts.rpc_address is not None:
+        shown["addr"] = facts.rpc_address
+    if role is not None:
+        shown["role"] = role_json(role)
+    return shown | partitions_json(context)
+
+
+async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
+    """Garage's members; of what is not here (Merkle trees, insert queues) there is none."""
+    fields.end()
+    status = context.metadata.status()
+    counts = context.blocks.files.counts
+    facts = context.facts
+    lines = aligned(
+        [
+            ["Node ID:", facts.node.hex()[:16]],
+            ["Hostname:", facts.hostname],
+            ["Garage version:", facts.version],
+            ["Python version:", facts.python_version],
+            ["Database engine:", DB_ENGINE],
+        ]
+    )
+    lines += ["", "Metadata store:"]
+    lines += aligned(
+        [
+            ["  rows (estimate):", str(status.rows)],
+            ["  segments:", f"{status.segments} ({format_size(status.segment_bytes)})"],
+            ["  log:", format_size(status.log_bytes)],
+            ["  sync, median and 99th percentile:", _times(status.sync_p50_us, status.sync_p99_us)],
+            ["  records a sync:", f"{status.records_per_batch:.1f}"],
+            *([["  FAILED:", status.failed]] if status.failed else []),
+            *([["  trouble:", status.trouble]] if status.trouble else []),
+            *([["  damaged:", text] for text in status.damage]),
+        ]
+    )
+    lines += ["", "Block manager stats:"]
+    lines += aligned(
+        [
+            ["  resync queue length:", str(context.resync.length)],
+            ["  blocks with resync errors:", str(context.resync.persistent_errors)],
+            ["  blocks written since the start:", str(counts.written)],
+            ["  blocks read since the start:", str(counts.read)],
+            ["  corrupt blocks found since the start:", str(counts.corrupted)],
+        ]
+    )
+    return {
+        "freeform": "\n".join(lines) + "\n",
+        "tableStats": _table_stats(status.rows_by_table),
+        "blockManagerStats": {
+            "rcEntries": status.rows_by_table.get(Table.BLOCK_REF, 0),
+            "resyncQueueLen": context.resync.left,
+            "resyncErrors": context.resync.persistent_errors,
+        },
+    }
+
+
+def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
+    """By table, estimated; what waits to be forgotten is of all tables."""
+    counted = [(name, rows.get(table, 0), 0) for table, name in NAMES.items()]
+    forgotten = rows.get(Table.TOMBSTONE, 0)
+    return [
+        {
+            "tableName": name,
+            "items": items,
+            "merkleItems": 0,
+            "merkleQueueLen": 0,
+            "insertQueueLen": 0,
+            "gcQueueLen": queued,
+        }
+        for name, items, queued in (*counted, ("tombstone", forgotten, forgotten))
+    ]
+
+
+def _times(median_us: int, high_us: int) -> str:
+    return f"{median_us / 1000:.1f} ms, {high_us / 1000:.1f} ms"
+
+
+async def create_metadata_snapshot(context: AdminContext, fields: Fields) -> Any:
+    fields.end()
+    await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
+    await context.metadata.prune_snapshots(KEPT, NAMED_BY_TIME)
+
+
+async def launch_repair(context: AdminContext, fields: Fields) -> Any:
+    wanted = fields.raw("repairType")
+    fields.end()
+    if isinstance(wanted, dict):
+        inner = Fields(wanted, "repairType")
+        command = inner.text("scrub")
+        inner.end()
+        if command not in ("start", "pause", "resume", "cancel"):
+            raise Malformed("scrub takes start, pause, resume or cancel")
+        await context.scrub.command(command)
+        return
+    launch = _REPAIRS.get(wanted) if isinstance(wanted, str) else None
+    if launch is None:
+        raise Malformed(
+            f"repairType must be one of {', '.join(_REPAIRS)}, or"
+            ' {"scrub": "start"|"pause"|"resume"|"cancel"}'
+        )
+    launch(context)
+
+
+def _by_quorum(make: Callable[[Tables], Repair]) -> Callable[[AdminContext], None]:
+    """A repair that takes rows away by what a quorum says."""
+
+    def launch(context: AdminContext) -> None:
+        if not reads_meet_writes(context.layout.lookup):
+            raise bad_request(
+                "This repair removes what nothing leads to. It can't tell that before a layout is"
+                " applied, nor in the consistency modes degraded and dangerous, where a read may"
+                " miss what was written."
+            )
+        tables = context.storage.tables
+        _launch(context, RepairWorker(make(tables), tables))
+
+    return launch
+
+
+def _launch(context: AdminContext, worker: Worker) -> None:
+    """Raises AdminError while one of the same kind runs."""
+    for status in context.workers.status():
+        if status.name == worker.name and status.state is not State.DONE:
+            raise bad_request(f"{worker.name} runs already.")
+    context.workers.add(worker)
+
+
+_REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
+    "tables": lambda here: here.sync_tables(),
+    "blocks": lambda here: _launch(here, BlockRepairWorker(here.blocks)),
+    "versions": _by_quorum(VersionRepair),
+    "multipartUploads": _by_quorum(UploadRepair),
+    "blockRefs": _by_quorum(BlockRefRepair),
+    "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.resync)),
+    "rebalance": lambda here: _launch(here, RebalanceWorker(here.blocks, here.variables)),
+    "aliases": _by_quorum(AliasRepair),
+    "clearResyncQueue": lambda here: _launch(here, ClearResyncQueue(here.blocks)),
+}

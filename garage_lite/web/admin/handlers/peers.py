@@ -1,0 +1,120 @@
+"""Operations on the nodes around this one: connect, invite and take it back, let in, shut out.
+
+ConnectClusterNodes is Garage's; the others are ours.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.model.settings import CLUSTER
+from garage_lite.core.net.mesh.admission import OpenInvitation
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.wire.address import parse_peer
+from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.fields import Fields, date_text
+
+PEERS_MAX: Final = 64
+"""Connected by one request."""
+INVITATION_SECONDS: Final = 24 * 3600
+
+
+async def connect_nodes(context: AdminContext, fields: Fields) -> Any:
+    """Each of `<id>@<address>` in turn, with its success or what went wrong."""
+    texts = fields.texts("nodes")
+    fields.end()
+    if len(texts) > PEERS_MAX:
+        raise bad_request(f"at most {PEERS_MAX} nodes can be connected at once")
+    mesh = _mesh(context)
+    return [await _connect(mesh, text) for text in texts]
+
+
+async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
+    try:
+        peer = parse_peer(text)
+        if peer.node != mesh.key.node:  # scripts tell every node of all, also of itself
+            await mesh.connect_to(peer)
+    except ValueError as error:
+        return {"success": False, "error": str(error)}
+    except GarageLiteError as error:
+        return {"success": False, "error": error.message}
+    return {"success": True, "error": None}
+
+
+async def invite_node(context: AdminContext, fields: Fields) -> Any:
+    """A join string for one new node."""
+    seconds = fields.optional_number("expiresInSecs")
+    fields.end()
+    made = await _mesh(context).invite(INVITATION_SECONDS if seconds is None else seconds)
+    invitation = made.named(cluster_name(context), context.facts.hostname)
+    return {
+        "id": invitation_id(network_key(invitation.secret)),
+        "joinString": encode(invitation),
+        "addresses": [str(address) for address in invitation.addresses],
+        "expiration": invitation.expires_s,
+    }
+
+
+def cluster_name(context: AdminContext) -> str:
+    """What people call the cluster; "" where nobody has named it."""
+    match context.directory.setting(CLUSTER):
+        case {"name": str() as name}:
+            return name
+    return ""
+
+
+async def list_invitations(context: AdminContext, fields: Fields) -> Any:
+    """Those of this node that are good now, the next to expire first."""
+    fields.end()
+    found = sorted(_mesh(context).admission.invitations(), key=lambda each: each.expires_us)
+    return [_invitation_json(each) for each in found]
+
+
+async def revoke_invitation(context: AdminContext, fields: Fields) -> Any:
+    """Take back the invitation whose id begins so; what it was."""
+    beginning = fields.text("id")
+    fields.end()
+    return _invitation_json(await _mesh(context).admission.revoke(beginning.lower()))
+
+
+def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
+    return {
+        "id": invitation.id,
+        "expiration": date_text(invitation.expires_us // 1000),
+        "joinedBy": None if invitation.joined is None else invitation.joined.hex(),
+    }
+
+
+async def admit_node(context: AdminContext, fields: Fields) -> Any:
+    """Admit a key by name; also one that was removed."""
+    node = _node(fields.text("id"))
+    fields.end()
+    await _mesh(context).admission.admit(node)
+
+
+async def remove_node(context: AdminContext, fields: Fields) -> Any:
+    """Shut a key out of the cluster, until it is admitted again."""
+    node = _node(fields.text("id"))
+    fields.end()
+    await _mesh(context).admission.remove(node)
+
+
+def _node(text: str) -> NodeId:
+    """A whole id: a beginning could be anybody's."""
+    try:
+        node = bytes.fromhex(text)
+    except ValueError:
+        node = b""
+    if len(node) != NODE_ID_BYTES:
+        raise bad_request("a node's id is 64 hexadecimal digits")
+    return NodeId(node)
+
+
+def _mesh(context: AdminContext) -> Mesh:
+    if context.mesh is None:
+        raise AdminError("NotImplemented", "This node has no door to others.")
+    return context.mesh

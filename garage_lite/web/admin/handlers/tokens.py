@@ -1,0 +1,120 @@
+"""Operations on admin tokens."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from garage_lite.core.errors import NoSuchAdminToken
+from garage_lite.core.model.admin_tokens import AdminToken
+from garage_lite.core.store.admin_tokens import TokenChange
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import Fields, date_ms, date_text, optional_date_text
+
+NAME_CHARS_MAX: Final = 256
+SCOPE_NAMES_MAX: Final = 256
+SCOPE_CHARS_MAX: Final = 128
+"""Of one name. Names that mean nothing here are kept: a newer node may know them."""
+
+
+async def list_tokens(context: AdminContext, fields: Fields) -> Any:
+    fields.end()
+    configured = [_configured_json(*each) for each in context.access.configured.items()]
+    return configured + [_token_json(context, each) for each in context.directory.admin_tokens()]
+
+
+async def get_token(context: AdminContext, fields: Fields) -> Any:
+    token_id, search = fields.optional_text("id"), fields.optional_text("search")
+    fields.end()
+    if (token_id is None) == (search is None):
+        raise bad_request("Either id or search must be provided (but not both)")
+    if token_id is not None:
+        return _token_json(context, _existing(context, token_id))
+    return _token_json(context, context.access.tokens.find(search or ""))
+
+
+async def get_current_token(context: AdminContext, fields: Fields) -> Any:
+    """Of the token that the request itself was made with."""
+    text = fields.text("admin_token")
+    fields.end()
+    name = context.access.configured_name(text)
+    if name is not None:
+        return _configured_json(name, context.access.configured[name])
+    token = await context.access.tokens.verified(text)
+    if token is None:
+        raise NoSuchAdminToken("Admin token not found")
+    return _token_json(context, token)
+
+
+async def create_token(context: AdminContext, fields: Fields) -> Any:
+    change = _change(fields)
+    fields.end()
+    if change.name is None:
+        now = datetime.fromtimestamp(context.now_ms() / 1000, UTC)
+        change = change._replace(name=f"token_{now:%Y%m%d_%H%M}")
+    token, text = await context.access.tokens.create(change)
+    return {"secretToken": text, **_token_json(context, token)}
+
+
+async def update_token(context: AdminContext, fields: Fields) -> Any:
+    token_id = _existing(context, fields.text("id")).id
+    change = fields.inner("body", _change) or TokenChange()
+    fields.end()
+    await context.access.tokens.update(token_id, change)
+    return _token_json(context, _existing(context, token_id))
+
+
+async def delete_token(context: AdminContext, fields: Fields) -> Any:
+    token_id = _existing(context, fields.text("id")).id
+    fields.end()
+    await context.access.tokens.delete(token_id)
+
+
+def _existing(context: AdminContext, token_id: str) -> AdminToken:
+    token = context.directory.admin_token(token_id)
+    if token is None:
+        raise NoSuchAdminToken(f"Admin token not found: {token_id[:100]}")
+    return token
+
+
+def _token_json(context: AdminContext, token: AdminToken) -> dict[str, Any]:
+    return {
+        "id": token.id,
+        "created": date_text(token.created_ms),
+        "name": token.name.value,
+        "expiration": optional_date_text(token.expiration_ms.value),
+        "expired": token.expired(context.now_ms()),
+        "scope": token.scope.value,
+    }
+
+
+def _configured_json(name: str, scope: str) -> dict[str, Any]:
+    return {
+        "id": None,
+        "created": None,
+        "name": f"{name} (from daemon configuration)",
+        "expiration": None,
+        "expired": False,
+        "scope": [scope],
+    }
+
+
+def _change(fields: Fields) -> TokenChange:
+    expiration, never = fields.optional_text("expiration"), fields.flag("neverExpires")
+    if never and expiration is not None:
+        raise bad_request("cannot specify `expiration` and `never_expires`")
+    name = fields.optional_text("name")
+    if name is not None and len(name) > NAME_CHARS_MAX:
+        raise bad_request(f"`name` must have at most {NAME_CHARS_MAX} characters")
+    scope = fields.texts("scope") if fields.has("scope") else None
+    if scope is not None and (
+        len(scope) > SCOPE_NAMES_MAX or any(len(each) > SCOPE_CHARS_MAX for each in scope)
+    ):
+        raise bad_request(f"`scope` must be at most {SCOPE_NAMES_MAX} names of operations")
+    return TokenChange(
+        name=name,
+        expires=never or expiration is not None,
+        expiration_ms=None if expiration is None else date_ms(expiration),
+        scope=scope,
+    )

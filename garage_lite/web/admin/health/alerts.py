@@ -1,0 +1,152 @@
+"""Where alerts go: the cluster's settings for that, the operations on them, and the way out.
+
+The setting `alerts` is {language, awaySeconds, webhook: {url, plain}, mail: {host, port, security,
+user, password, sender, to}}. Every node knows it, for any may be the one that is left to tell. The
+password and the webhook's address are never shown again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from garage_lite.core.health.conditions import AWAY_SECONDS
+from garage_lite.core.store.settings import SharedSettings
+from garage_lite.web.admin.handlers.peers import cluster_name
+from garage_lite.web.admin.health.messages import Message, trial_message
+from garage_lite.web.admin.health.probes import ALERTS
+from garage_lite.web.admin.health.webhook import Mail, NotSent, Webhook, post
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import Fields
+
+LANGUAGES: Final = ("en", "fr")
+RECEIVERS_MAX: Final = 10
+AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
+_SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
+"""With the usual port."""
+_ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
+_HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
+
+
+def shared(context: AdminContext) -> SharedSettings:
+    return SharedSettings(context.storage.tables, context.directory)
+
+
+async def get_alert_settings(context: AdminContext, fields: Fields) -> Any:
+    fields.end()
+    return _shown(context)
+
+
+async def update_alert_settings(context: AdminContext, fields: Fields) -> Any:
+    """What is left out stays as it is; {"remove": true} instead of a way removes it."""
+    language = fields.optional_text("language")
+    if language not in (None, *LANGUAGES):
+        raise bad_request(f"language must be one of {', '.join(LANGUAGES)}")
+    away = fields.optional_number("awaySeconds")
+    if away is not None and not 1 <= away <= AWAY_SECONDS_MAX:
+        raise bad_request(f"awaySeconds must be from 1 to {AWAY_SECONDS_MAX}")
+    stored = context.directory.setting(ALERTS) or {}
+    webhook = fields.inner("webhook", lambda inner: _webhook(inner, stored.get("webhook") or {}))
+    letter = fields.inner("mail", lambda inner: _mail(inner, stored.get("mail") or {}))
+    fields.end()
+    changes = {"language": language, "awaySeconds": away, "webhook": webhook, "mail": letter}
+
+    def changed(before: Any) -> Any:
+        after = {**(before or {}), **{key: new for key, new in changes.items() if new is not None}}
+        return {key: value for key, value in after.items() if value}
+
+    await shared(context).change(ALERTS, changed)
+    return _shown(context)
+
+
+async def send_test_alert(context: AdminContext, fields: Fields) -> Any:
+    """By every way that there is, with what came of each."""
+    fields.end()
+    message = trial_message(language(context), cluster_name(context), context.facts.hostname)
+    failures = await send(context, message)
+    return [{"by": way, "error": error} for way, error in failures.items()]
+
+
+def language(context: AdminContext) -> str:
+    found = (context.directory.setting(ALERTS) or {}).get("language")
+    return found if found in LANGUAGES else "en"
+
+
+async def send(context: AdminContext, message: Message) -> dict[str, str | None]:
+    """Why each way that is set failed, None where it did not; raises nothing of the world's."""
+    results: dict[str, str | None] = {}
+    stored = context.directory.setting(ALERTS) or {}
+    if stored.get("webhook"):
+        results["webhook"] = await _failure(post(Webhook(**stored["webhook"]), message))
+    if stored.get("mail"):
+        from garage_lite.web.admin.health.mail import mail
+
+        letter = {**stored["mail"], "to": tuple(stored["mail"]["to"])}
+        results["mail"] = await _failure(mail(Mail(**letter), message))
+    return results
+
+
+async def _failure(sending: Awaitable[None]) -> str | None:
+    try:
+        await sending
+    except NotSent as error:
+        return error.message
+    return None
+
+
+def _shown(context: AdminContext) -> dict[str, Any]:
+    stored = context.directory.setting(ALERTS) or {}
+    webhook, letter = stored.get("webhook"), stored.get("mail")
+    return {
+        "language": language(context),
+        "awaySeconds": stored.get("awaySeconds", AWAY_SECONDS),
+        "webhook": webhook
+        and {"host": urlsplit(webhook["url"]).hostname, "plain": webhook["plain"]},
+        "mail": letter
+        and {
+            **{key: value for key, value in letter.items() if key != "password"},
+            "hasPassword": bool(letter["password"]),
+        },
+    }
+
+
+def _webhook(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
+    if fields.flag("remove"):
+        return {}
+    url = fields.optional_text("url") or before.get("url", "")
+    try:
+        parts = urlsplit(url)
+        good = parts.scheme in ("http", "https") and bool(parts.hostname) and len(url) <= 2048
+    except ValueError:
+        good = False
+    if not good:
+        raise bad_request("webhook.url must be an address that begins with https:// or http://")
+    return {"url": url, "plain": fields.flag("plain")}
+
+
+def _mail(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
+    if fields.flag("remove"):
+        return {}
+    security = fields.optional_text("security") or "starttls"
+    if security not in _SECURITY:
+        raise bad_request(f"mail.security must be one of {', '.join(_SECURITY)}")
+    host, port = fields.text("host"), fields.optional_number("port") or _SECURITY[security]
+    user, password = fields.optional_text("user") or "", fields.optional_text("password")
+    sender, to = fields.text("sender"), fields.texts("to")
+    if not _HOST.fullmatch(host) or port > 65_535:
+        raise bad_request("mail.host and mail.port must be those of a mail server")
+    if not 0 < len(to) <= RECEIVERS_MAX:
+        raise bad_request(f"mail.to must name 1 to {RECEIVERS_MAX} receivers")
+    if not all(_ADDRESS.fullmatch(address) for address in (sender, *to)):
+        raise bad_request("mail.sender and mail.to must be e-mail addresses")
+    if password is None and (host, user) == (before.get("host"), before.get("user")):
+        password = before["password"]  # it is not shown, so a page can't send it back
+    if password and security == "none":
+        raise bad_request("a password is sent over an encrypted connection only")
+    return {
+        **{"host": host, "port": port, "security": security, "user": user},
+        **{"password": password or "", "sender": sender, "to": to},
+    }

@@ -1,0 +1,91 @@
+"""Operations on what has happened, and on what can be done about what lasts."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from garage_lite.core.health.conditions import MOMENTARY, OF_OTHERS, conditions
+from garage_lite.core.health.events import still_open
+from garage_lite.core.health.remedies import Action, Call, Safety, Trouble, troubles
+from garage_lite.web.admin.health.alerts import shared
+from garage_lite.web.admin.health.event_log import EventLog
+from garage_lite.web.admin.health.messages import event_json
+from garage_lite.web.admin.health.probes import observed, safety, situation
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.fields import Fields, date_text
+
+EVENTS_SHOWN_MAX: Final = 500
+
+
+async def list_events(context: AdminContext, fields: Fields) -> Any:
+    """Of all nodes, the last first."""
+    fields.end()
+    found = EventLog(shared(context), context.facts.node.hex()).events()
+    found.sort(key=lambda event: event.at_ms, reverse=True)
+    return [event_json(event) for event in found[:EVENTS_SHOWN_MAX]]
+
+
+async def list_troubles(context: AdminContext, fields: Fields) -> Any:
+    """What lasts now, with advice: what this node sees itself, and what others have noted."""
+    fields.end()
+    opened = still_open(EventLog(shared(context), context.facts.node.hex()).events())
+    seen = await observed(context)
+    found = conditions(seen, set(opened), to_show=True)
+    present = {condition.key: condition for condition in found}
+    for key, event in opened.items():
+        # Of their disks and clocks the others know more; all else this node sees itself.
+        if event.about.node != seen.me and event.about.kind not in OF_OTHERS:
+            present.setdefault(key, event.about)
+    since = {key: event.at_ms for key, event in opened.items()}
+    lasting = [
+        (condition, since.get(key, context.now_ms()))
+        for key, condition in sorted(present.items())
+        if condition.kind not in MOMENTARY
+    ]
+    return {
+        "safety": _safety_json(safety(context)),
+        "troubles": [_trouble_json(trouble) for trouble in troubles(lasting, situation(context))],
+    }
+
+
+def _safety_json(found: Safety) -> dict[str, Any]:
+    return {
+        "copies": found.copies,
+        "leastCopies": found.least,
+        "writable": found.writable,
+        "readable": found.readable,
+    }
+
+
+def _trouble_json(trouble: Trouble) -> dict[str, Any]:
+    about = trouble.condition
+    return {
+        "kind": about.kind.value,
+        "node": about.node,
+        "detail": about.detail,
+        "since": date_text(trouble.since_ms),
+        "actions": [_action_json(action) for action in trouble.actions],
+    }
+
+
+def _action_json(action: Action) -> dict[str, Any]:
+    name, _, by = action.name.partition(":")
+    return {
+        "name": name,
+        "by": by or None,
+        "refusal": None if action.refusal is None else action.refusal.value,
+        "isFinal": action.is_final,
+        "asksFor": list(action.asks_for),
+        "calls": [_call_json(call) for call in action.calls],
+    }
+
+
+def _call_json(call: Call) -> dict[str, Any]:
+    """As an HTTP request to the Admin API takes it."""
+    parameters = dict(call.parameters)
+    query = {name: parameters.pop(name) for name in ("node",) if name in parameters}
+    body = parameters.pop("body", parameters)
+    if call.operation == "ConnectClusterNodes":
+        body = parameters["nodes"]
+    return {"operation": call.operation, "query": query, "body": json.dumps(body)}

@@ -1,0 +1,47 @@
+"""Sending a message by e-mail. Loaded when the first one is sent: the libraries need memory."""
+
+from __future__ import annotations
+
+import asyncio
+import smtplib
+from email.message import EmailMessage
+from email.utils import formatdate, make_msgid
+
+from garage_lite.web.admin.health.messages import Message
+from garage_lite.web.admin.health.webhook import SEND_SECONDS, Mail, NotSent
+from garage_lite.web.http.tls import client_context
+
+
+async def mail(settings: Mail, message: Message) -> None:
+    """Raises NotSent."""
+    letter = EmailMessage()
+    letter["Subject"] = message.title
+    letter["From"] = settings.sender
+    letter["To"] = ", ".join(settings.to)
+    letter["Date"] = formatdate()
+    letter["Message-ID"] = make_msgid(domain=settings.sender.rpartition("@")[2] or None)
+    letter["Auto-Submitted"] = "auto-generated"
+    letter.set_content(message.text)
+    try:
+        await asyncio.to_thread(_deliver, settings, letter)
+    except smtplib.SMTPAuthenticationError as error:
+        raise NotSent(f"{settings.host} does not accept this user and password.") from error
+    except smtplib.SMTPRecipientsRefused as error:
+        raise NotSent(f"{settings.host} does not accept any of the receivers.") from error
+    except (OSError, smtplib.SMTPException, ValueError) as error:
+        raise NotSent(f"{settings.host} does not take the message: {error}") from error
+
+
+def _deliver(settings: Mail, letter: EmailMessage) -> None:
+    if settings.security == "tls":
+        server: smtplib.SMTP = smtplib.SMTP_SSL(
+            settings.host, settings.port, timeout=SEND_SECONDS, context=client_context()
+        )
+    else:
+        server = smtplib.SMTP(settings.host, settings.port, timeout=SEND_SECONDS)
+    with server:
+        if settings.security == "starttls":
+            server.starttls(context=client_context())
+        if settings.user:
+            server.login(settings.user, settings.password)
+        server.send_message(letter)

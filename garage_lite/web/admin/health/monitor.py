@@ -1,0 +1,82 @@
+"""Looks now and then whether something is wrong, notes what has changed, and tells people."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from typing import Final
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.conditions import conditions
+from garage_lite.core.health.events import Event, news, still_open
+from garage_lite.web.admin.handlers.peers import cluster_name
+from garage_lite.web.admin.health.alerts import language, send, shared
+from garage_lite.web.admin.health.event_log import EventLog
+from garage_lite.web.admin.health.messages import message_of
+from garage_lite.web.admin.health.probes import observed
+from garage_lite.web.admin.protocol.context import AdminContext
+
+log = logging.getLogger("garage_lite.web.watch.watcher")
+
+LOOK_SECONDS: Final = 30.0
+UNSENT_MAX: Final = 50
+"""Messages that are tried again; beyond it the oldest are given up, but stay in the log."""
+
+
+class Watcher:
+    """One for the node."""
+
+    def __init__(self, context: AdminContext, look_seconds: float = LOOK_SECONDS) -> None:
+        self._context = context
+        self._look_seconds = look_seconds
+        self._log = EventLog(shared(context), context.facts.node.hex())
+        self._unsent: deque[Event] = deque(maxlen=UNSENT_MAX)
+        self._task: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        self._task = asyncio.create_task(self._run())
+
+    async def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    async def _run(self) -> None:
+        while True:
+            await asyncio.sleep(self._look_seconds)
+            try:
+                await self.look()
+            except GarageLiteError as error:
+                log.warning("Can't look whether something is wrong: %s", error.message)
+            except Exception:
+                log.exception("Looking whether something is wrong failed")
+
+    async def look(self) -> list[Event]:
+        """What is new. First it is written down, then people are told: if the node dies in between,
+        it is on the page all the same."""
+        context = self._context
+        events = self._log.events()
+        seen = await observed(context)
+        found = conditions(seen, set(still_open(events)))
+        new = news(found, events, context.now_ms(), seen)
+        for event in new:
+            log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
+        await self._log.add(new)
+        self._unsent.extend(new)
+        await self._tell()
+        return new
+
+    async def _tell(self) -> None:
+        """Send what is not sent yet, in its order. One way that works is enough."""
+        while self._unsent:
+            message = message_of(
+                self._unsent[0], language(self._context), cluster_name(self._context)
+            )
+            results = await send(self._context, message)
+            failures = [error for error in results.values() if error is not None]
+            for error in failures:
+                log.warning("An alert could not be sent: %s", error)
+            if results and len(failures) == len(results):
+                return
+            self._unsent.popleft()

@@ -1,0 +1,83 @@
+"""The operation that finds out whether others can call this node.
+
+The operation that has the router let other nodes in, or stop that.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from garage_lite.core.net.lan.port_mapping import PortKeeper
+from garage_lite.core.net.mesh.dial_back import ask_peers
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.discovery.reachability import judge
+from garage_lite.web.admin.health.alerts import shared
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.fields import Fields
+
+PORTS: Final = "router-ports"
+"""The cluster's setting: ids of the nodes whose routers are to let calls in."""
+
+
+async def set_router_port(context: AdminContext, fields: Fields) -> Any:
+    """Ask the router now, and keep asking, also after a restart; off unless somebody wants it."""
+    is_open = fields.flag("open")
+    fields.end()
+    keeper, me = context.port_keeper, context.facts.node.hex()
+    if keeper is None:
+        raise AdminError("NotImplemented", "This node listens on no port for others.")
+    if is_open:
+        await keeper.open()
+    else:
+        await keeper.close()
+
+    def changed(before: Any) -> list[str]:
+        others = [node for node in before or [] if node != me]
+        return [*others, me] if is_open else others
+
+    await shared(context).change(PORTS, changed)
+    return router_json(keeper)
+
+
+def is_wanted(context: AdminContext) -> bool:
+    return context.facts.node.hex() in (context.directory.setting(PORTS) or [])
+
+
+def router_json(keeper: PortKeeper | None) -> dict[str, Any] | None:
+    """What the router grants now; None: nothing."""
+    mapping = None if keeper is None else keeper.mapping
+    if mapping is None:
+        return None
+    return {"host": mapping.host, "port": mapping.port, "seconds": mapping.seconds}
+
+
+async def check_reachability(context: AdminContext, fields: Fields) -> Any:
+    """Have peers dial back; takes some seconds."""
+    fields.end()
+    mesh = context.mesh
+    if mesh is None:
+        raise AdminError("NotImplemented", "This node has no door to others.")
+    port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
+    addresses = list(mesh.published_addresses())
+    answers = await ask_peers(context.cluster, addresses, context.cluster.round_trip)
+    mapping = None if context.port_keeper is None else context.port_keeper.mapping
+    outside = None if mapping is None else mapping.host
+    found = judge([address.host for address in addresses], answers, outside)
+    return {
+        "verdict": found.verdict.value,
+        "advice": [advice.value for advice in found.advice],
+        "publicHost": found.public_host,
+        "port": port,
+        "routerPort": router_json(context.port_keeper),
+        "tried": [
+            {
+                "by": answer.peer,
+                "address": tried.address,
+                "reached": tried.reached,
+                "error": tried.why_not or None,
+            }
+            for answer in answers
+            for tried in answer.tried
+        ],
+    }

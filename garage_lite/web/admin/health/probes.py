@@ -1,0 +1,152 @@
+"""The facts of a running node, as core/watch judges them."""
+
+from __future__ import annotations
+
+import asyncio
+from statistics import median
+from typing import Final
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.conditions import AWAY_SECONDS, Disk, NodeSeen, Observed
+from garage_lite.core.health.remedies import RoleOf, Safety, Situation
+from garage_lite.core.ids import PARTITIONS, NodeId
+from garage_lite.core.layout.lookup import NodeSet
+from garage_lite.core.net.mesh import clock_monitor
+from garage_lite.core.net.mesh.link_table import PeerView
+from garage_lite.web.admin.handlers.cluster import FACT, is_catching_up, whole_nodes
+from garage_lite.web.admin.protocol.context import AdminContext
+
+ALERTS: Final = "alerts"
+"""The cluster's setting that says where alerts go, and when."""
+NOT_THERE: Final = "its disk is not there"
+
+
+async def observed(context: AdminContext) -> Observed:
+    """Only the disks, which may hang, are asked in a thread: all else belongs to the event loop."""
+    disks = await asyncio.to_thread(_disks, context)
+    history = context.layout.history
+    up = context.up
+    peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
+    nodes = tuple(
+        NodeSeen(
+            node.hex(),
+            name_of(context, node),
+            node in up,
+            peers[node].seen_seconds_ago if node in peers else None,
+            _clock_ahead(peers.get(node)),
+        )
+        for node in sorted({*history.nodes(), context.facts.node})
+    )
+    moving = len(history.active) > 1
+    # With its own among them: of three clocks the one that differs from two is wrong.
+    skews = context.mesh.skews_us() if context.mesh is not None else []
+    metadata = context.metadata.status()
+    return Observed(
+        me=context.facts.node.hex(),
+        uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
+        nodes=nodes,
+        disks=tuple(disks),
+        metadata_failed=metadata.failed or None,
+        metadata_damaged=next(iter(metadata.damage), None),
+        skew_seconds=-median([0, *skews]) / 1e6,
+        clock_holds_writes=not context.cluster.clock_is_sane(),
+        damaged_blocks=context.scrub.state.corruptions,
+        missing_blocks=context.resync.persistent_errors,
+        waited_for=tuple(node.hex() for node in history.nodes() if moving and node not in up),
+        layout_version=history.current.number,
+        patience_seconds=_patience(context),
+    )
+
+
+def _clock_ahead(peer: PeerView | None) -> float | None:
+    if peer is None or peer.skew_us is None or peer.facts.get(clock_monitor.FACT) is not False:
+        return None
+    return peer.skew_us / 1e6
+
+
+def _patience(context: AdminContext) -> float:
+    match context.directory.setting(ALERTS):
+        case {"awaySeconds": int() as seconds}:
+            return seconds
+    return AWAY_SECONDS
+
+
+def name_of(context: AdminContext, node: NodeId) -> str:
+    """What its owner calls it, by a tag that no other node has; else its host name, which many
+    boxes share; "" as long as it has told none."""
+    active = context.layout.history.active
+    roles = {each: role for version in active for each, role in version.roles.items()}
+    for tag in roles[node].tags if node in roles else ():
+        if ":" not in tag and sum(tag in role.tags for role in roles.values()) == 1:
+            return tag
+    if node == context.facts.node:
+        return context.facts.hostname
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
+        case {"hostname": str() as name}:
+            return name[:253]
+    return ""
+
+
+def _disks(context: AdminContext) -> list[Disk]:
+    disks = []
+    try:
+        directories, _ = context.blocks.files.status()
+        gone = {each.path for each in context.blocks.files.directories if not each.mounted()}
+        disks = [
+            Disk(
+                each.path,
+                each.free_bytes,
+                each.total_bytes,
+                each.failed or (NOT_THERE if each.path in gone else None),
+            )
+            for each in directories
+            if not each.read_only
+        ]
+    except GarageLiteError as error:
+        disks.append(Disk("data_dir", 0, 0, error.message))
+    room = context.metadata_room()
+    if room is not None:
+        disks.append(Disk("metadata_dir", room.available, room.total))
+    return disks
+
+
+def situation(context: AdminContext) -> Situation:
+    history = context.layout.history
+    current, up = history.current, context.up
+    roles = tuple(
+        RoleOf(node.hex(), name_of(context, node), role.zone, role.capacity, role.tags, node in up)
+        for node, role in sorted(current.roles.items())
+    )
+    spare = sorted(up - set(history.nodes()))
+    return Situation(
+        safety(context),
+        roles,
+        tuple((node.hex(), name_of(context, node)) for node in spare),
+        current.number,
+        len(history.active) > 1,
+    )
+
+
+def safety(context: AdminContext) -> Safety:
+    """Of the partition that is worst off, rows and blocks alike."""
+    lookup, up = context.layout.lookup, whole_nodes(context)
+    copies = context.layout.history.current.copies
+    if not lookup.ready:
+        return Safety(copies, 0, writable=False, readable=False)
+    writers: list[NodeSet] = []
+    readers: list[NodeSet | None] = []
+    for partition in range(PARTITIONS):
+        for data in (False, True):
+            writers += lookup.write_sets(partition, data=data)
+            readers.append(lookup.read_set(partition, data=data))
+    behind = {node for node in up if is_catching_up(context, node)}
+    holders = [up.intersection(asked.nodes) for asked in writers]
+    # Where all of them catch up, each gets from another what it lacks.
+    living = [len(nodes - behind) or min(len(nodes), 1) for nodes in holders]
+    able = up - {context.facts.node} if context.metadata.status().failed else up
+    writable = all(sum(node in able for node in asked.nodes) >= asked.needed for asked in writers)
+    readable = all(
+        asked is not None and sum(node in up for node in asked.nodes) >= asked.needed
+        for asked in readers
+    )
+    return Safety(copies, min(living), writable, readable)

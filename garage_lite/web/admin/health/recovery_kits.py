@@ -1,0 +1,94 @@
+"""Making recovery kits, and knowing for which nodes there is a fresh one.
+
+A kit is made by its own node alone: it holds the node's key. The cluster's setting `recovery-kits`
+remembers for each node at which version of the layout its last one was made.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX, RecoveryKit, seal
+from garage_lite.core.wire.pairing.wordlist import new_phrase
+from garage_lite.web.admin.handlers.peers import cluster_name
+from garage_lite.web.admin.health.alerts import shared
+from garage_lite.web.admin.health.probes import name_of
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.fields import Fields, date_text
+from garage_lite.web.i18n import say
+
+KITS: Final = "recovery-kits"
+
+
+async def create_kit(context: AdminContext, fields: Fields) -> Any:
+    """The file, and the words that open it: both are shown this once and kept nowhere."""
+    fields.end()
+    if context.mesh is None:
+        raise AdminError("NotImplemented", "This node has no door to others.")
+    kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text))
+    random = context.storage.tables.entropy.token
+    phrase = new_phrase(random)
+    name = name_of(context, context.facts.node) or context.facts.node.hex()[:16]
+    title = (
+        f"Recovery kit of {name}{f', cluster {kit.cluster}' if kit.cluster else ''}, made"
+        f" {date_text(1000 * kit.made_s)[:10]}\n"
+        "Keep this file and its six words in different places. To use it: choose\n"
+        f'"{say("en", "cluster.restore")}" when you set up a new box or a new disk,\n'
+        "or run: garage-lite recovery-kit restore FILE"
+    )
+    text = await context.access.tokens.slow_hash.run(lambda: seal(kit, phrase, title, random))
+    node, made = context.facts.node.hex(), [kit.layout_version, kit.made_s]
+    await shared(context).change(KITS, lambda before: {**(before or {}), node: made})
+    return {
+        "fileName": f"garage-lite-{_plain(name)}-{date_text(1000 * kit.made_s)[:10]}.txt",
+        "kit": text,
+        "phrase": phrase,
+    }
+
+
+async def get_kits(context: AdminContext, fields: Fields) -> Any:
+    """Of each node of the layout, whether its last kit is younger than the layout."""
+    fields.end()
+    made = context.directory.setting(KITS) or {}
+    version = context.layout.history.current.number
+    shown = []
+    for node in sorted({*context.layout.history.current.roles, context.facts.node}):
+        at, made_s = made.get(node.hex()) or (None, None)
+        shown.append(
+            {
+                "node": node.hex(),
+                "name": name_of(context, node),
+                "madeAt": None if made_s is None else date_text(1000 * made_s),
+                "isCurrent": at == version,
+            }
+        )
+    return shown
+
+
+def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
+    current = context.layout.history.current
+    peers = [f"{peer.node.hex()}@{peer.address}" for peer in mesh.peers() if peer.address]
+    return RecoveryKit(
+        made_s=context.now_ms() // 1000,
+        hostname=context.facts.hostname,
+        cluster=cluster_name(context),
+        node_key=mesh.key.secret,
+        rpc_secret=mesh.network_key.hex(),
+        rpc_admission=mesh.admission.mode.value,
+        peers=peers,
+        layout_version=current.number,
+        roles=[
+            [node.hex(), role.zone, role.capacity, list(role.tags)]
+            for node, role in sorted(current.roles.items())
+        ],
+        data_dirs=[directory.path for directory in context.blocks.files.directories],
+        config=config[:CONFIG_CHARS_MAX],
+    )
+
+
+def _plain(name: str) -> str:
+    """What any file system takes."""
+    return "".join(each if each.isascii() and each.isalnum() else "-" for each in name)[:40]

@@ -1,0 +1,88 @@
+"""Where a message can go, and how it gets to a webhook; e-mail is mailing.py's."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from garage_lite.core.errors import Unavailable
+from garage_lite.web.admin.health.messages import Message
+
+SEND_SECONDS: Final = 15.0
+
+
+class NotSent(Unavailable):
+    """The message could not be sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Webhook:
+    url: str = field(repr=False)
+    """Often a secret itself."""
+    plain: bool = False
+    """The text alone, as ntfy takes it; else JSON, as chat services do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mail:
+    host: str
+    port: int
+    security: str
+    """tls, starttls or none."""
+    sender: str
+    to: tuple[str, ...]
+    user: str = ""
+    password: str = field(default="", repr=False)
+
+
+async def post(webhook: Webhook, message: Message) -> None:
+    """Raises NotSent, which does not repeat the address."""
+    timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
+    body = _body(webhook, message)
+    headers = {"Content-Type": "text/plain; charset=utf-8" if webhook.plain else "application/json"}
+    try:
+        async with (
+            aiohttp.ClientSession(timeout=timeout) as session,
+            session.post(webhook.url, data=body, headers=headers, allow_redirects=False) as answer,
+        ):
+            status = answer.status
+    except TimeoutError as error:
+        raise NotSent(f"{_host(webhook)} does not answer.") from error
+    except (aiohttp.ClientError, ValueError) as error:
+        raise NotSent(f"{_host(webhook)} can't be reached: {_why(error)}.") from error
+    if not 200 <= status < 300:
+        raise NotSent(f"{_host(webhook)} answers with status {status}.")
+
+
+def _body(webhook: Webhook, message: Message) -> bytes:
+    if webhook.plain:
+        return f"{message.title}\n\n{message.text}".encode()
+    # Chat services read one of these and pass over the rest.
+    text = f"{message.title}\n{message.text}".strip()
+    return json.dumps({"text": text, "content": text, "event": message.event}).encode()
+
+
+def _why(error: Exception) -> str:
+    """In words for the owner of the node."""
+    match error:
+        case aiohttp.ClientConnectorDNSError():
+            return "there is no such name"
+        case aiohttp.ClientConnectorCertificateError() | aiohttp.ClientSSLError():
+            return "its certificate is not valid"
+        case aiohttp.ClientConnectorError():
+            refused = isinstance(error.os_error, ConnectionRefusedError)
+            return "it refuses the connection" if refused else "there is no way to it"
+        case aiohttp.InvalidURL() | ValueError():
+            return "the address is not valid"
+    return "it does not speak HTTP"
+
+
+def _host(webhook: Webhook) -> str:
+    try:
+        return urlsplit(webhook.url).hostname or "the webhook"
+    except ValueError:
+        return "the webhook"

@@ -1,0 +1,121 @@
+"""Who may call an operation of the Admin API over HTTP: by a bearer token.
+
+The tokens of the configuration: `admin_token` opens everything, `metrics_token` the metrics. Those
+made by CreateAdminToken open what their scope names, until they expire. A wrong one takes as long
+as a right one, and who shows many is told to come back later. Must not know HTTP libraries.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Awaitable, Callable, Sequence
+from hashlib import sha256
+from typing import Final
+
+from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.core.ports import Clock
+from garage_lite.core.store.admin_tokens import Tokens
+from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
+from garage_lite.web.admin.protocol.rate_limit import Guesses
+
+METRICS: Final = "Metrics"
+"""The scope that opens /metrics."""
+OWN_TOKEN: Final = "GetCurrentAdminTokenInfo"
+"""Open to every valid token, whatever its scope."""
+WHEN_CUT_OFF: Final = frozenset({METRICS, OWN_TOKEN, "GetClusterHealth", "GetClusterStatus"})
+"""What tells no secret and is needed most when the cluster is in trouble: a token is then taken
+as far as this node knows it. For all else it must be sure that the token was not deleted."""
+
+_BEARER: Final = "Bearer "
+_ADMIN_TOKEN: Final = "admin_token"
+_METRICS_TOKEN: Final = "metrics_token"
+_SCOPES: Final = {_ADMIN_TOKEN: "*", _METRICS_TOKEN: METRICS}
+
+
+class Access:
+    """The check of bearer tokens at one node."""
+
+    def __init__(
+        self,
+        tokens: Tokens,
+        clock: Clock,
+        *,
+        admin_token: str | None = None,
+        metrics_token: str | None = None,
+        metrics_require_token: bool = False,
+    ) -> None:
+        self.tokens = tokens
+        self.metrics_open = metrics_token is None and not metrics_require_token
+        self._clock = clock
+        configured = {_ADMIN_TOKEN: admin_token, _METRICS_TOKEN: metrics_token}
+        self._configured = {
+            name: _digest(text.strip()) for name, text in configured.items() if text is not None
+        }
+        self._guesses = Guesses()
+
+    @property
+    def configured(self) -> dict[str, str]:
+        """The tokens that the configuration has: name -> scope."""
+        return {name: _SCOPES[name] for name in self._configured}
+
+    def configured_name(self, text: str) -> str | None:
+        """Which token of the configuration `text` is. Takes equally long for any."""
+        given, found = _digest(text), None
+        for name in reversed(self._configured):
+            if hmac.compare_digest(given, self._configured[name]):
+                found = name
+        return found
+
+    async def check(self, headers: Sequence[str], operation: str, address: str | None) -> str:
+        """The token in the Authorization `headers` of a request from `address`, if it opens
+        `operation`. Raises AdminError."""
+        text = _bearer(headers)
+        try:
+            return await self._check(text, operation, address)
+        except GarageLiteError as error:
+            raise as_admin_error(error) from error
+
+    async def _check(self, text: str, operation: str, address: str | None) -> str:
+        if "." in text:
+            await self._catch_up(self.tokens.fresh, operation)
+        token = self.tokens.remembered(text)
+        if token is None:
+            now_s = self._clock.monotonic_us() / 1e6
+            if self._guesses.too_many(address, now_s):
+                raise AdminError("TooManyRequests", "Too many wrong tokens; try again later.")
+            name = self.configured_name(text)
+            if name is not None and _SCOPES[name] in ("*", operation):
+                return text
+            if name is not None and operation == OWN_TOKEN:
+                return text
+            await self._catch_up(lambda: self.tokens.look(text), operation)
+            token = await self.tokens.verified(text)
+            if token is None:
+                self._guesses.failed(address, now_s)
+                raise AdminError("AccessDenied", "Invalid bearer token")
+        if operation != OWN_TOKEN and not token.allows(operation):
+            raise AdminError("AccessDenied", f"The scope of this token lacks {operation[:100]}")
+        return text
+
+    async def _catch_up(self, ask: Callable[[], Awaitable[None]], operation: str) -> None:
+        """Raises Unavailable where others must be asked, and can't."""
+        try:
+            await ask()
+        except Unavailable:
+            if operation not in WHEN_CUT_OFF:
+                raise
+
+
+def _bearer(headers: Sequence[str]) -> str:
+    """What follows "Bearer ", to the letter. Raises AdminError."""
+    if not headers:
+        raise AdminError("AccessDenied", "Bearer token must be provided in Authorization header")
+    if len(headers) > 1:
+        raise bad_request("There must be one Authorization header.")
+    if not headers[0].startswith(_BEARER):
+        raise AdminError("AccessDenied", "Invalid Authorization header")
+    return headers[0].removeprefix(_BEARER)
+
+
+def _digest(token: str) -> bytes:
+    return sha256(token.encode("utf-8", "surrogateescape")).digest()

@@ -1,0 +1,182 @@
+"""The administrator of one node: his password's hash and his sessions, in one small file.
+
+    console.json   mode 0600: {"password": "$argon2id$...", "sessions": [...]}
+    setup-code     mode 0600: while there is no password, the code with which one can be set
+    reset-admin    made by `garage-lite reset-admin`: the new code; the password is then void
+
+Each change is durable before it is answered.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import json
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.limits import KIB
+from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.web.console.auth.sessions import TOKEN_BYTES, Session, Sessions
+from garage_lite.web.console.auth.setup_code import new_code, normal
+
+log = logging.getLogger("garage_lite.web.console.account")
+
+ACCOUNT_NAME: Final = "console.json"
+CODE_NAME: Final = "setup-code"
+RESET_NAME: Final = "reset-admin"
+PASSWORD_PASSES: Final = 4
+_FILE_BYTES_MAX: Final = 64 * KIB
+
+
+class Account:
+    """The one account of a node's console."""
+
+    def __init__(
+        self,
+        files: Files,
+        directory: str,
+        clock: Clock,
+        entropy: Entropy,
+        hashing: Callable[[], SlowHash],
+    ) -> None:
+        """Reads what there is. Raises DataDirError."""
+        self.directory = directory
+        self._files, self._clock, self._entropy, self._hashing = files, clock, entropy, hashing
+        self._writing = asyncio.Lock()
+        self._password: str | None = None
+        self._sessions = Sessions()
+        self._load()
+
+    @property
+    def is_claimed(self) -> bool:
+        """Whether there is a password."""
+        return self._password is not None
+
+    def _load(self) -> None:
+        path = f"{self.directory}/{ACCOUNT_NAME}"
+        try:
+            text = read_whole(self._files, path, _FILE_BYTES_MAX)
+            if text is not None:
+                found = json.loads(text)
+                self._password = found["password"]
+                self._sessions = Sessions(Session(**each) for each in found["sessions"])
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            raise DataDirError(
+                f"{path} can't be read ({error}): remove it, then set a new password with the"
+                " code that `garage-lite setup-code` shows"
+            ) from error
+
+    # --- the setup code
+
+    def setup_code(self, given: str | None = None) -> str | None:
+        """The code that claims this node; made, durably, if there is none yet (`given`, if there
+        is one). None once it is claimed. Raises DataDirError."""
+        if self.is_claimed:
+            return None
+        try:
+            kept = self._read(CODE_NAME)
+            code = normal(given or kept or "") or new_code(self._entropy)
+            if code != kept:
+                self._write(CODE_NAME, code)
+        except OSError as error:
+            raise DataDirError(f"can't keep the setup code in {self.directory}: {error}") from error
+        return code
+
+    def opens(self, code: str) -> bool:
+        """Whether this is the setup code. Takes equally long for any."""
+        wanted = self.setup_code()
+        return wanted is not None and hmac.compare_digest(normal(code).encode(), wanted.encode())
+
+    async def obey_reset(self) -> None:
+        """If `garage-lite reset-admin` was run: forget password and sessions. Raises OSError."""
+        async with self._writing:
+            code = await asyncio.to_thread(self._read, RESET_NAME)
+            if code is None:
+                return
+            await asyncio.to_thread(self._write, CODE_NAME, normal(code))
+            self._password = None
+            self._sessions.end_all()
+            await self._save()
+            await asyncio.to_thread(self._files.remove, f"{self.directory}/{RESET_NAME}")
+        log.warning("The console's password was reset; whoever has the setup code sets a new one")
+
+    # --- the password
+
+    async def claim(self, password: str) -> bool:
+        """Set the first password, and void the setup code; False if somebody else was faster.
+        Durable on return. Raises TooBusy, OSError."""
+        hashed = await self._hashing().make(password.encode(), PASSWORD_PASSES)
+        if self.is_claimed:
+            return False
+        await self._replace_password(hashed)
+        path = f"{self.directory}/{CODE_NAME}"
+        if self._files.exists(path):
+            self._files.remove(path)
+        return True
+
+    async def set_password(self, password: str) -> None:
+        """Another one; ends all sessions. Durable on return. Raises TooBusy, OSError."""
+        await self._replace_password(await self._hashing().make(password.encode(), PASSWORD_PASSES))
+
+    async def _replace_password(self, hashed: str) -> None:
+        before, self._password = self._password, hashed
+        try:
+            await self._store()
+        except OSError:
+            self._password = before
+            raise
+        self._sessions.end_all()
+        await self._store()
+
+    async def is_password(self, password: str) -> bool:
+        """Raises TooBusy."""
+        if self._password is None:
+            return False
+        return await self._hashing().matches(password.encode(), self._password)
+
+    # --- sessions
+
+    async def log_in(self, address: str, agent: str) -> str:
+        """A new session; what its cookie holds. Durable on return. Raises OSError."""
+        token = self._entropy.token(TOKEN_BYTES)
+        self._sessions.begin(token, self._now_s(), address, agent)
+        await self._store()
+        return token.hex()
+
+    def session(self, cookie: str) -> Session | None:
+        return self._sessions.find(cookie, self._now_s())
+
+    def sessions(self) -> list[Session]:
+        return self._sessions.living(self._now_s())
+
+    async def end(self, id: str) -> bool:
+        """Whether there was such a session. Raises OSError."""
+        found = self._sessions.end(id)
+        await self._store()
+        return found
+
+    # --- files
+
+    def _now_s(self) -> int:
+        return self._clock.now_us() // 1_000_000
+
+    async def _store(self) -> None:
+        async with self._writing:
+            await self._save()
+
+    async def _save(self) -> None:
+        kept = {"password": self._password, "sessions": self._sessions.as_json()}
+        await asyncio.to_thread(self._write, ACCOUNT_NAME, json.dumps(kept))
+
+    def _read(self, name: str) -> str | None:
+        text = read_whole(self._files, f"{self.directory}/{name}", KIB)
+        return None if text is None else text.decode("ascii", "replace").strip()
+
+    def _write(self, name: str, text: str) -> None:
+        make_durably(self._files, self.directory)
+        replace_whole(self._files, self.directory, name, f"{text}\n".encode())

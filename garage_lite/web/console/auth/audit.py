@@ -1,0 +1,85 @@
+"""What was changed by way of the console: when, from where, what, and whether it worked.
+
+GET /api/audit    [{"at", "address", "action", "about", "status"}], the last first
+
+`about` is the id in the request's address; bodies are not kept, for they hold secrets. Moving files
+and looking ahead are no changes worth a line. Kept in one small file beside the console's others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import re
+from collections import deque
+from typing import Any, Final
+
+from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.limits import KIB
+from garage_lite.core.ports import Clock, Files
+
+log = logging.getLogger("garage_lite.web.console.audit")
+
+NAME: Final = "audit.json"
+LINES_MAX: Final = 500
+_FILE_BYTES_MAX: Final = 512 * KIB
+_TEXT_CHARS_MAX: Final = 100
+_UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
+_QUIET: Final = re.compile(
+    r"/language|/setup/(?!claim).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
+    r"(content|present|uploads.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
+)
+
+
+class Audit:
+    """One for the console."""
+
+    def __init__(self, files: Files, directory: str, clock: Clock) -> None:
+        """What can't be read is begun anew: it must not keep anybody out of the console."""
+        self._files, self._directory, self._clock = files, directory, clock
+        self._lines: deque[dict[str, Any]] = deque(maxlen=LINES_MAX)
+        self._saving: asyncio.Task[None] | None = None
+        self._unsaved = False
+        try:
+            text = read_whole(files, f"{directory}/{NAME}", _FILE_BYTES_MAX)
+            self._lines.extend(dict(line) for line in json.loads(text or b"[]"))
+        except (OSError, ValueError, TypeError) as error:
+            log.warning("The record of what was changed can't be read: %s", error)
+
+    def lines(self) -> list[dict[str, Any]]:
+        """The last first."""
+        return list(reversed(self._lines))
+
+    def note(self, method: str, path: str, about: str, address: str | None, status: int) -> None:
+        """Remember a request if it is worth it; durable a moment later."""
+        if method not in _UNSAFE or _QUIET.fullmatch(path):
+            return
+        action = path.removeprefix("/v2/") if path.startswith("/v2/") else f"{method} {path}"
+        self._lines.append(
+            {
+                "at": self._clock.now_us() // 1_000_000,
+                "address": address or "",
+                "action": action[:_TEXT_CHARS_MAX],
+                "about": about[:_TEXT_CHARS_MAX],
+                "status": status,
+            }
+        )
+        self._unsaved = True
+        if self._saving is None or self._saving.done():
+            self._saving = asyncio.create_task(self._save())
+
+    async def _save(self) -> None:
+        """Until nothing new has come meanwhile."""
+        while self._unsaved:
+            self._unsaved = False
+            content = json.dumps(list(self._lines), ensure_ascii=False).encode()
+            try:
+                await asyncio.to_thread(self._write, content)
+            except OSError as error:
+                log.warning("The record of what was changed can't be written: %s", error)
+                return
+
+    def _write(self, content: bytes) -> None:
+        make_durably(self._files, self._directory)
+        replace_whole(self._files, self._directory, NAME, content)

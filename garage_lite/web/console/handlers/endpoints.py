@@ -1,0 +1,48 @@
+"""Under which addresses the visitor's programs reach this node."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import urlsplit
+
+from aiohttp import web
+
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.state.context import Route, Visit, as_json
+
+
+def s3_endpoint(visit: Visit) -> str:
+    """URL of S3: `public_endpoint` if it is configured, else the port of S3 on the host by which
+    the visitor reached the console. Raises AdminError where S3 has no port."""
+    facts = visit.node.admin.facts
+    if facts.s3_endpoint is not None:
+        return facts.s3_endpoint.rstrip("/")
+    if facts.s3_port is None:
+        raise AdminError("ServiceUnavailable", "This node does not serve S3 on a port.")
+    return _here(visit, facts.s3_port, facts.s3_secure)
+
+
+def _here(visit: Visit, port: int, secure: bool) -> str:
+    host = urlsplit(f"//{visit.request.headers.get('Host', '')}").hostname or "localhost"
+    shown = f"[{host}]" if ":" in host else host
+    return f"{'https' if secure else 'http'}://{shown}:{port}"
+
+
+async def show(visit: Visit) -> web.StreamResponse:
+    return as_json({"s3": s3_endpoint(visit), "region": visit.node.admin.facts.region})
+
+
+async def show_sites(visit: Visit) -> web.StreamResponse:
+    """Where this node shows websites: on the host by which the visitor reached the console, and
+    below which domain; null where it shows none."""
+    facts = visit.node.admin.facts
+    here = None
+    if facts.site_port is not None:
+        here = _here(visit, facts.site_port, facts.site_secure)
+    return as_json({"here": here, "rootDomain": facts.site_root_domain})
+
+
+ROUTES: Final = (
+    Route("GET", "/api/endpoints", show),
+    Route("GET", "/api/endpoints/sites", show_sites),
+)

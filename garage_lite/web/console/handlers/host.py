@@ -1,0 +1,90 @@
+"""The machine below the node, for those who have no shell on it: its clock, Wi-Fi and power.
+
+GET  /api/box          {"now", "synchronised", "wifi", "managed"}
+POST /api/box/clock    {"now"}                                set it to the browser's time
+POST /api/box/wifi     {"network", "passphrase", "country"}   join that network
+POST /api/box/power    {"verb"}                               "restart_box" or "switch_off"
+
+Times are seconds since 1970. `synchronised`: whether other clocks keep this one right; null if
+nobody can tell. `managed`: whether there is a caretaker, without whom nothing but GET works.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from aiohttp import web
+
+from garage_lite.privileged.protocol import Refused
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.i18n import texts
+
+ENDS: Final = ("restart_box", "switch_off")
+
+
+async def show(visit: Visit) -> web.StreamResponse:
+    console = visit.console
+    managed = console.caretaker is not None and console.files.exists(console.caretaker.path)
+    clock = await _told(visit, "ask_clock") if managed else {}
+    wifi = await _told(visit, "ask_wifi") if managed else {}
+    return as_json(
+        {
+            "now": console.clock.now_us() / 1e6,
+            "synchronised": clock.get("synchronised"),
+            "wifi": bool(wifi.get("interface")),
+            "managed": managed,
+        }
+    )
+
+
+async def _told(visit: Visit, verb: str) -> dict[str, Any]:
+    """Nothing where the caretaker can't tell."""
+    try:
+        return dict(await _ask(visit, verb))
+    except AdminError:
+        return {}
+
+
+async def set_clock(visit: Visit) -> web.StreamResponse:
+    now = (await visit.json()).get("now")
+    if not isinstance(now, int | float):
+        raise bad_request("now must be seconds since 1970")
+    await _ask(visit, "set_clock", seconds=int(now))
+    return as_json({})
+
+
+async def join_wifi(visit: Visit) -> web.StreamResponse:
+    fields = await visit.json()
+    asked = {name: fields.get(name, "") for name in ("network", "passphrase", "country")}
+    await _ask(visit, "join_wifi", **asked)
+    return as_json({})
+
+
+async def end(visit: Visit) -> web.StreamResponse:
+    verb = (await visit.json()).get("verb")
+    if verb not in ENDS:
+        raise bad_request(f"verb must be {' or '.join(ENDS)}")
+    await _ask(visit, verb)
+    return as_json({})
+
+
+async def _ask(visit: Visit, verb: str, **arguments: object) -> Any:
+    """Raises AdminError, in the visitor's language."""
+    caretaker = visit.console.caretaker
+    try:
+        if caretaker is None:
+            raise Refused("absent")
+        return await caretaker.ask(verb, **arguments)
+    except Refused as refused:
+        key = f"box.refused_{refused.code}"
+        text = visit.t(key) if key in texts(visit.language) else refused.message
+        raise AdminError("InvalidRequest", text) from refused
+
+
+ROUTES: Final = (
+    Route("GET", "/api/box", show),
+    Route("POST", "/api/box/clock", set_clock),
+    Route("POST", "/api/box/wifi", join_wifi),
+    Route("POST", "/api/box/power", end),
+)

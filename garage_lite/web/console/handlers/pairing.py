@@ -1,0 +1,150 @@
+"""Joining clusters and finding boxes, as the pages ask for it.
+
+POST /api/pairing/read    {"joinString"} -> what it says, before any network is used
+POST /api/pairing/look    {"joinString"} -> what the inviting node tells; uses nothing up
+POST /api/pairing/adopt   {"host", "port", "code", "zone"}: take a new box of this network in
+GET  /api/nearby          who was heard on this network
+GET  /api/audit           what was changed by way of the console (audit.py)
+
+and, for who likes a path better than an operation's name, the Admin API's operations on events,
+alerts, recovery kits and reachability.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from aiohttp import web
+
+from garage_lite import __version__
+from garage_lite.core.net.mesh.join_client import JoinFailed, look
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.wire.pairing.invitation import Invitation, decode
+from garage_lite.core.wire.pairing.wordlist import fingerprint
+from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import date_text
+from garage_lite.web.console.handlers.pairing_client import Newcomer, take_in
+from garage_lite.web.console.state.context import Handler, Route, Visit, as_json
+
+SKEW_SECONDS_MAX: Final = 900
+"""S3 refuses requests beyond it."""
+
+
+async def read(visit: Visit) -> web.StreamResponse:
+    return as_json(invitation_json(await _invitation(visit), visit.console.clock.now_us()))
+
+
+async def look_ahead(visit: Visit) -> web.StreamResponse:
+    """A refusal has a `fault` beside its message, which the pages have texts for."""
+    console, invitation = visit.console, await _invitation(visit)
+    nobody = key_from_seed(console.entropy.token(32))
+    try:
+        sight = await look(invitation, nobody, console.clock, console.entropy)
+    except JoinFailed as error:
+        told = {"code": "JoinFailed", "fault": error.fault.value, "message": error.message}
+        return as_json(told, 409)
+    skew = round(sight.skew_us / 1_000_000)
+    return as_json(
+        {
+            **invitation_json(invitation, console.clock.now_us()),
+            "address": str(sight.address),
+            "nodes": sight.nodes,
+            "version": sight.version,
+            "sameVersion": sight.version == __version__,
+            "skewSeconds": skew,
+            "clockIsWrong": abs(skew) > SKEW_SECONDS_MAX,
+        }
+    )
+
+
+def invitation_json(invitation: Invitation, now_us: int) -> dict[str, Any]:
+    """What people should see before they join. Not its secret."""
+    return {
+        "cluster": invitation.cluster,
+        "inviter": {
+            "id": invitation.inviter.hex(),
+            "name": invitation.inviter_name,
+            "words": fingerprint(invitation.inviter),
+        },
+        "addresses": [str(address) for address in invitation.addresses],
+        "expiration": date_text(1000 * invitation.expires_s),
+        "hasExpired": invitation.expires_s * 1_000_000 <= now_us,
+    }
+
+
+async def _invitation(visit: Visit) -> Invitation:
+    text = (await visit.json()).get("joinString")
+    if not isinstance(text, str):
+        raise bad_request("`joinString` is missing")
+    return decode(text)
+
+
+async def nearby(visit: Visit) -> web.StreamResponse:
+    around = visit.console.surroundings
+    found = [] if around is None else around.around()
+    return as_json(
+        [
+            {
+                "instance": each.instance,
+                "name": each.name,
+                "hosts": list(each.hosts),
+                "port": each.port,
+                "isNew": each.facts.get("st") == "new",
+                "version": each.facts.get("v", ""),
+                "id": each.facts.get("id", ""),
+            }
+            for each in found
+        ]
+    )
+
+
+async def audit(visit: Visit) -> web.StreamResponse:
+    return as_json(visit.console.audit.lines())
+
+
+async def adopt(visit: Visit) -> web.StreamResponse:
+    match await visit.json():
+        case {"host": str() as host, "port": int() as port, "code": str() as code, **more}:
+            zone = more.get("zone", "")
+        case _:
+            raise bad_request("`host`, `port` and `code` are needed")
+    if not isinstance(zone, str) or len(zone) > 100 or not 0 < port < 65_536:
+        raise bad_request("`zone` or `port` can't be read")
+    hostname = await take_in(visit.node, visit.console.entropy, Newcomer(host, port), code, zone)
+    return as_json({"hostname": hostname})
+
+
+def _operation(name: str) -> Handler:
+    async def do(visit: Visit) -> web.StreamResponse:
+        body = await visit.body() if visit.request.method == "POST" else b""
+        try:
+            parameters = json.loads(body or b"null")
+        except (ValueError, RecursionError) as error:
+            raise bad_request("the body is no valid JSON") from error
+        return as_json(await call(visit.node.admin, name, parameters))
+
+    return do
+
+
+_OPERATIONS: Final = (
+    ("GET", "/api/events", "ListClusterEvents"),
+    ("GET", "/api/alerts", "ListClusterTroubles"),
+    ("GET", "/api/alerts/settings", "GetAlertSettings"),
+    ("POST", "/api/alerts/settings", "UpdateAlertSettings"),
+    ("POST", "/api/alerts/test", "SendTestAlert"),
+    ("GET", "/api/recovery-kit", "ListRecoveryKits"),
+    ("POST", "/api/recovery-kit", "CreateRecoveryKit"),
+    ("POST", "/api/reachability", "CheckReachability"),
+    ("POST", "/api/reachability/router", "SetRouterPort"),
+)
+
+ROUTES: Final = (
+    Route("POST", "/api/pairing/read", read),
+    Route("POST", "/api/pairing/look", look_ahead),
+    Route("POST", "/api/pairing/adopt", adopt),
+    Route("GET", "/api/nearby", nearby),
+    Route("GET", "/api/audit", audit),
+    *(Route(method, path, _operation(name)) for method, path, name in _OPERATIONS),
+)

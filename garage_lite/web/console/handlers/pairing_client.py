@@ -1,0 +1,115 @@
+"""This node's side of taking a new box into its cluster: it calls the box's console."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any, Final, NamedTuple
+
+import aiohttp
+
+from garage_lite.core.errors import InvalidArgument, Unavailable
+from garage_lite.core.ports import Entropy
+from garage_lite.core.wire.pairing.invitation import encode
+from garage_lite.core.wire.pairing.protocol import seal, unseal
+from garage_lite.core.wire.pairing.spake2 import Exchange, Role, WrongCode
+from garage_lite.web.admin.handlers.peers import cluster_name
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.auth.local_network import is_near
+from garage_lite.web.console.auth.setup_code import normal
+from garage_lite.web.console.state.context import RunningNode
+
+STEP_SECONDS: Final = 15.0
+ENTER_SECONDS: Final = 150.0
+"""The box writes its configuration, starts its node, and waits for the cluster's layout."""
+INVITED_SECONDS: Final = 600
+ANSWER_BYTES_MAX: Final = 64 * 1024
+
+
+class Newcomer(NamedTuple):
+    """Where a new box's console is."""
+
+    host: str
+    """An IP address of this network."""
+    port: int
+
+    @property
+    def url(self) -> str:
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"http://{host}:{self.port}"
+
+
+async def take_in(node: RunningNode, entropy: Entropy, box: Newcomer, code: str, zone: str) -> str:
+    """The box's host name, once it is a node of this cluster. Raises WrongCode, Unavailable with
+    the box's reason, InvalidArgument for an address elsewhere."""
+    if not is_near(box.host, ()):
+        raise InvalidArgument("A new box can only be taken in from its own network.")
+    mesh = node.admin.mesh
+    if mesh is None:
+        raise AdminError("NotImplemented", "This node has no door to others.")
+    # As a page of the box itself would call it.
+    headers = {"Origin": box.url, "X-Garage-Lite": "1"}
+    async with aiohttp.ClientSession(box.url, headers=headers) as session:
+        told = await _ask(session, "newcomer", None)
+        me, theirs = bytes(node.admin.facts.node), _bytes(told, "id")
+        exchange = await node.slow_hash.run(
+            lambda: Exchange(Role.A, normal(code), (me, theirs), entropy.token)
+        )
+        answer = await _ask(session, "begin", {"id": me.hex(), "message": exchange.message.hex()})
+        agreed = exchange.finish(_bytes(answer, "message"))
+        answer = await _ask(session, "confirm", {"confirmation": agreed.confirmation.hex()})
+        agreed.check(_bytes(answer, "confirmation"))
+        made = await mesh.invite(INVITED_SECONDS)
+        invitation = made.named(cluster_name(node.admin), node.admin.facts.hostname)
+        sealed = seal(agreed.key, b"A", {"join": encode(invitation), "zone": zone}, entropy.token)
+        answer = await _ask(session, "enter", {"sealed": sealed.hex()}, ENTER_SECONDS)
+        match unseal(agreed.key, b"B", _bytes(answer, "sealed")):
+            case {"error": None}:
+                return str(told.get("hostname", ""))[:253]
+            case {"error": str() as error}:
+                raise Unavailable(f"The box can't join: {error[:500]}")
+        raise WrongCode
+
+
+async def _ask(
+    session: aiohttp.ClientSession, step: str, body: Any, seconds: float = STEP_SECONDS
+) -> dict[str, Any]:
+    """Raises WrongCode, Unavailable."""
+    method = "GET" if body is None else "POST"
+    path = f"/api/pairing/{step}"
+    try:
+        async with (
+            asyncio.timeout(seconds),
+            session.request(method, path, json=body, allow_redirects=False) as response,
+        ):
+            raw = bytearray()
+            while len(raw) <= ANSWER_BYTES_MAX and (chunk := await response.content.readany()):
+                raw += chunk
+            status = response.status
+            found = _parsed(raw)
+    except (TimeoutError, aiohttp.ClientError) as error:
+        raise Unavailable("The box does not answer.") from error
+    if status == 200:
+        return found
+    if step == "confirm" and status == 400:
+        raise WrongCode("That is not the code of this box.")
+    raise Unavailable(str(found.get("message", f"The box answers with status {status}."))[:500])
+
+
+def _parsed(raw: bytearray) -> dict[str, Any]:
+    """Raises Unavailable."""
+    try:
+        found = json.loads(raw)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, dict):
+        raise Unavailable("What answers there is no box of Garage Lite.")
+    return found
+
+
+def _bytes(found: dict[str, Any], name: str) -> bytes:
+    """Raises WrongCode."""
+    try:
+        return bytes.fromhex(found[name])
+    except (KeyError, TypeError, ValueError) as error:
+        raise WrongCode from error

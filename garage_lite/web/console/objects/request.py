@@ -1,0 +1,94 @@
+"""What the requests about objects have in common: the bucket, the key, and how errors are told."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.core.errors import CallerError, KeyTooLong, NoSuchBucket, Unavailable
+from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.web.admin.handlers.buckets import bucket_id
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.state.context import Handler, Visit, as_json
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+
+STALL_SECONDS_MAX: Final = 300
+"""A browser that takes nothing in for so long is let go."""
+
+
+def about_objects(handler: Handler) -> Handler:
+    """The handler, counted; what it refuses is told by S3's codes, which say more of objects."""
+
+    async def answer(visit: Visit) -> web.StreamResponse:
+        clock, counts = visit.console.clock, visit.node.history.own
+        begun_us = clock.monotonic_us()
+        try:
+            response = await handler(visit)
+        except (CallerError, Unavailable, S3Error) as error:
+            told = as_s3_error(error)
+            response = as_json({"code": told.code, "message": told.message}, told.status)
+        finally:
+            counts.received_bytes += visit.request.content.total_bytes
+        counts.ended((handler.__name__,), response.status, clock.monotonic_us() - begun_us)
+        return response
+
+    return answer
+
+
+async def asked_bucket(visit: Visit) -> Bucket:
+    """The bucket whose id is in the path. Raises AdminError, NoSuchBucket, Unavailable."""
+    directory, wanted = visit.node.s3.directory, bucket_id(visit.parts["bucket"])
+    if not visit.node.s3.has_layout():
+        raise Unavailable("This node has no role yet: there is no place for objects.")
+    await directory.fresh()
+    try:
+        return directory.bucket_by_id(wanted)
+    except NoSuchBucket:
+        await directory.look()
+        return directory.bucket_by_id(wanted)
+
+
+def asked_key(visit: Visit) -> bytes:
+    """The key in the query. Raises AdminError, KeyTooLong."""
+    return key_from(visit.request.query.get("key", ""))
+
+
+def key_from(text: object) -> bytes:
+    """A key as JSON or a query has it. Raises AdminError, KeyTooLong."""
+    if not isinstance(text, str) or not text:
+        raise bad_request("a key is missing")
+    try:
+        key = text.encode()
+    except UnicodeEncodeError as error:
+        raise bad_request("a key is no valid text") from error
+    if len(key) > KEY_BYTES_MAX:
+        raise KeyTooLong
+    return key
+
+
+async def send_all(
+    visit: Visit, response: web.StreamResponse, content: AsyncIterator[bytes]
+) -> web.StreamResponse:
+    """Send the content as the answer's body. One that fails midway breaks the connection, so that
+    nobody takes half for the whole."""
+    request = visit.request
+    try:
+        await response.prepare(request)
+        async with aclosing(content) as chunks:  # type: ignore[type-var]
+            async for chunk in chunks:
+                async with asyncio.timeout(STALL_SECONDS_MAX):
+                    await response.write(chunk)
+                visit.node.history.own.sent_bytes += len(chunk)
+        await response.write_eof()
+    except BaseException as error:
+        if request.transport is not None:
+            request.transport.abort()
+        if isinstance(error, Exception):
+            raise ConnectionResetError("the answer was broken off") from error
+        raise
+    return response

@@ -1,0 +1,104 @@
+"""The HTML that the node itself writes: the first pages of a browser, which need no scripts.
+
+Texts come as plain text and are escaped here, or with `escape` by who puts them into markup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from html import escape
+
+from aiohttp import web
+
+from garage_lite import __version__
+from garage_lite.web.console.state.context import Visit
+from garage_lite.web.i18n import LANGUAGES
+
+
+def document(
+    visit: Visit,
+    title: str,
+    body: str,
+    *,
+    status: int = 200,
+    scripts: Sequence[str] = (),
+    above: str = "",
+    back: str = "/login",
+) -> web.Response:
+    """A whole page: `title` is its heading, `body` the markup below it, `above` what stands
+    before the heading. `scripts`: names of static files; `back`: this page's own address."""
+    modules = "".join(f'<script type="module" src="/static/{name}"></script>' for name in scripts)
+    text = (
+        f'<!doctype html><html lang="{visit.language}"><head><meta charset="utf-8">'
+        '<meta name="viewport" content="width=device-width,initial-scale=1">'
+        '<meta name="color-scheme" content="light dark">'
+        f"<title>{escape(title)} – Garage Lite</title>"
+        '<link rel="icon" href="/static/icon.svg" type="image/svg+xml">'
+        '<link rel="stylesheet" href="/static/style.css">'
+        f'<link rel="stylesheet" href="/static/setup.css">{modules}</head>'
+        '<body><div class="page narrow stack wide"><header class="spread"><span class="brand">'
+        '<img src="/static/icon.svg" alt="" width="28" height="28">Garage Lite</span>'
+        f"{_languages(visit, back)}</header>"
+        f'<main class="stack wide">{above}<h1>{escape(title)}</h1>{body}</main>'
+        f'<footer class="soft small-text">Garage Lite {__version__}</footer></div></body></html>'
+    )
+    return web.Response(status=status, text=text, content_type="text/html")
+
+
+def _languages(visit: Visit, back: str) -> str:
+    """Buttons that show the same page in another language."""
+    options = "".join(
+        f'<button class="button quiet small" name="language" value="{code}" lang="{code}"'
+        f' aria-pressed="{str(code == visit.language).lower()}">{escape(name)}</button>'
+        for code, name in LANGUAGES.items()
+    )
+    return (
+        f'<form method="post" action="/language" class="row languages"'
+        f' aria-label="{escape(visit.t("language.label"))}">'
+        f'<input type="hidden" name="back" value="{escape(back)}">{options}</form>'
+    )
+
+
+def see_other(path: str) -> web.Response:
+    """On to another page, by GET."""
+    return web.Response(status=303, headers={"Location": path})
+
+
+def error_page(visit: Visit, status: int, message: str) -> web.Response:
+    body = f'{notice(message, "bad")}<p><a href="/">{escape(visit.t("error.back"))}</a></p>'
+    return document(visit, visit.t("error.title"), body, status=status)
+
+
+def notice(message: str, tone: str = "", attributes: str = "") -> str:
+    """A message that stands out; read out at once if it is bad."""
+    role = ' role="alert"' if tone == "bad" else ""
+    return f'<div class="notice {tone}"{role}><p{attributes}>{escape(message)}</p></div>'
+
+
+def pause_notice(visit: Visit, seconds: int) -> str:
+    """That the next try has to wait; a script counts it down."""
+    told = visit.t("login.wait", n=-(-seconds // 60))
+    return notice(told, "bad", f' data-wait="{seconds}"')
+
+
+def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong: str = "") -> str:
+    """A labelled input; `attributes` is markup, the rest is text."""
+    told, described = "", []
+    if hint:
+        told += f'<p class="hint" id="{name}-hint">{escape(hint)}</p>'
+        described.append(f"{name}-hint")
+    if wrong:
+        told += f'<p class="error" role="alert" id="{name}-error">{escape(wrong)}</p>'
+        described.append(f"{name}-error")
+        attributes += ' aria-invalid="true" autofocus'
+    if described:
+        attributes += f' aria-describedby="{" ".join(described)}"'
+    return (
+        f'<div class="field"><label for="{name}">{escape(label)}</label>'
+        f'<div class="with-button"><input id="{name}" name="{name}" {attributes}></div>'
+        f"{told}</div>"
+    )
+
+
+def button(label: str, kind: str = "primary", attributes: str = "") -> str:
+    return f'<button class="button {kind}"{attributes}>{escape(label)}</button>'

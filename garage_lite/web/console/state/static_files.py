@@ -1,0 +1,79 @@
+"""The files that the console's pages load: compressed in memory, with strong ETags.
+
+A browser asks each time whether its copy is still good, and a new version reaches it at once.
+Nothing is read before the first browser comes.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from hashlib import blake2b
+from pathlib import Path
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.web.i18n import LANGUAGES, texts
+
+DIRECTORY: Final = Path(__file__).parent.parent / "static"
+_TYPES: Final = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".json": "application/json",
+    ".png": "image/png",
+    ".svg": "image/svg+xml",
+    ".txt": "text/plain; charset=utf-8",
+}
+"""What is served; other files, as lists of what is vendored, are not."""
+
+
+@dataclass(frozen=True, slots=True)
+class StaticFile:
+    content_type: str
+    etag: str
+    compressed: bytes
+    """By gzip."""
+
+
+@cache
+def static_files() -> Mapping[str, StaticFile]:
+    """All of them by name; reads the disk the first time."""
+    contents = {
+        path.relative_to(DIRECTORY).as_posix(): path.read_bytes()
+        for path in sorted(DIRECTORY.rglob("*"))
+        if path.is_file() and path.suffix in _TYPES
+    }
+    for language in LANGUAGES:
+        text = json.dumps(texts(language), ensure_ascii=False, separators=(",", ":"))
+        contents[f"texts/{language}.json"] = text.encode()
+    return {name: _file(name, content) for name, content in contents.items()}
+
+
+def _file(name: str, content: bytes) -> StaticFile:
+    digest = blake2b(content, digest_size=16).hexdigest()
+    kind = _TYPES[Path(name).suffix]
+    return StaticFile(kind, f'"{digest}"', gzip.compress(content, 9, mtime=0))
+
+
+def served(request: web.BaseRequest, name: str) -> web.Response | None:
+    """The answer to a request for a file; None if there is none."""
+    file = static_files().get(name)
+    if file is None:
+        return None
+    headers = {
+        "Cache-Control": "no-cache",
+        "Content-Type": file.content_type,
+        "ETag": file.etag,
+        "Vary": "Accept-Encoding",
+    }
+    if request.headers.get("If-None-Match") == file.etag:
+        return web.Response(status=304, headers=headers)
+    if "gzip" in request.headers.get("Accept-Encoding", ""):
+        headers["Content-Encoding"] = "gzip"
+        return web.Response(body=file.compressed, headers=headers)
+    return web.Response(body=gzip.decompress(file.compressed), headers=headers)

@@ -1,0 +1,113 @@
+"""Fifth step: the first bucket, and the key that opens it, made for what they are to hold."""
+
+from __future__ import annotations
+
+from html import escape
+from typing import Any, Final
+
+from aiohttp import web
+
+from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.machine import Machine
+from garage_lite.web.console.state.page import button, field, see_other
+from garage_lite.web.console.state.wizard_state import Progress
+from garage_lite.web.console.wizard.steps import step, step_page
+
+PURPOSES: Final = {
+    "files": "files",
+    "backups": "backups",
+    "website": "website",
+    "nextcloud": "nextcloud",
+    "mastodon": "mastodon-media",
+    "matrix": "synapse-media",
+    "peertube": "peertube-videos",
+    "other": "my-bucket",
+}
+"""What a bucket is for -> the name proposed for it."""
+SHOWN: Final = frozenset({"website", "mastodon", "peertube"})
+"""Anybody may read what is in these, by the websites' address."""
+_FOR_ALL: Final = {
+    "AllowedOrigin": ["*"],
+    "AllowedMethod": ["GET", "HEAD"],
+    "AllowedHeader": ["*"],
+}
+
+
+@step("bucket")
+async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    purpose = progress.drafts.get("purpose", "files")
+    return _page(visit, purpose, progress.drafts.get("bucket", PURPOSES[purpose]))
+
+
+@step("bucket")
+async def make(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    fields = await visit.form()
+    purpose = fields.get("purpose", "")
+    if purpose not in PURPOSES:
+        purpose = "other"
+    name = fields.get("bucket", "").strip().lower() or PURPOSES[purpose]
+    if name == progress.drafts.get("bucket"):
+        return see_other(progress.page())
+    try:
+        key_id = await _make(visit, progress, name, shown=purpose in SHOWN)
+    except AdminError as error:
+        taken = error.code == "BucketAlreadyExists"
+        wrong = visit.t("bucket.taken") if taken else error.message
+        return _page(visit, purpose, name, wrong=wrong)
+    await progress.keep(bucket=name, purpose=purpose, key=key_id)
+    return see_other(progress.page())
+
+
+async def _make(visit: Visit, progress: Progress, name: str, *, shown: bool) -> str:
+    """The id of the key. Raises AdminError; a second attempt goes on with what the first made."""
+    admin = visit.node.admin
+    if progress.drafts.get("made") != name:
+        await call(admin, "CreateBucket", {"globalAlias": name})
+        await progress.keep(made=name)
+    bucket: dict[str, Any] = await call(admin, "GetBucketInfo", {"globalAlias": name})
+    if shown:
+        access = {"enabled": True, "indexDocument": "index.html"}
+        body = {"websiteAccess": access, "corsRules": [_FOR_ALL]}
+        await call(admin, "UpdateBucket", {"id": bucket["id"], "body": body})
+    key = await call(admin, "CreateKey", {"name": name})
+    permissions = {"read": True, "write": True, "owner": True}
+    allowed = {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"]}
+    await call(admin, "AllowBucketKey", {**allowed, "permissions": permissions})
+    return str(key["accessKeyId"])
+
+
+def _page(visit: Visit, chosen: str, name: str, wrong: str = "") -> web.Response:
+    t = visit.t
+    tiles = "".join(
+        f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
+        f' data-name="{proposed}"{" checked" if purpose == chosen else ""}><span>'
+        f"<strong>{escape(t(f'bucket.for_{purpose}'))}</strong>"
+        f'<span class="soft">{escape(t(f"bucket.for_{purpose}_hint"))}</span></span></label>'
+        for purpose, proposed in PURPOSES.items()
+    )
+    body = (
+        f"<p>{escape(t('bucket.intro'))}</p>"
+        '<form class="card stack wide" method="post" action="/setup/bucket">'
+        f"<fieldset><legend>{escape(t('bucket.purpose'))}</legend>"
+        f'<div class="choices">{tiles}</div></fieldset>'
+        + field(
+            "bucket",
+            t("bucket.name"),
+            'type="text" required minlength="3" maxlength="63" autocomplete="off"'
+            f' autocapitalize="none" spellcheck="false" value="{escape(name)}"',
+            hint=t("bucket.name_hint"),
+            wrong=wrong,
+        )
+        + f"{button(t('bucket.make'))}</form>"
+        f'<form method="post" action="/setup/finish">{button(t("bucket.later"), "quiet")}</form>'
+    )
+    status = 400 if wrong else 200
+    return step_page(visit, "bucket", body, status=status, scripts=("bucket.js",), previous=False)
+
+
+ROUTES: Final = (
+    Route("GET", "/setup/bucket", show),
+    Route("POST", "/setup/bucket", make, form=True),
+)

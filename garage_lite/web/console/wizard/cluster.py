@@ -1,0 +1,132 @@
+"""Third step: a cluster of one's own, one that is there already, or a node that was lost."""
+
+from __future__ import annotations
+
+from functools import partial
+from html import escape
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.wire.pairing.invitation import decode
+from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
+from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.machine import Machine, Plan
+from garage_lite.web.console.state.page import button, field, notice, see_other
+from garage_lite.web.console.state.wizard_state import Event, Progress
+from garage_lite.web.console.wizard.steps import step, step_page
+from garage_lite.web.i18n import size_text
+
+SLOW_BYTES: Final = 10_000_000
+"""A second: with less, the disk holds up an ordinary Internet connection."""
+NEW, JOIN, RESTORE = "new", "join", "restore"
+
+
+@step("cluster")
+async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    speed = int(progress.drafts.get("speed", 0))
+    cluster, join = progress.drafts.get("cluster", NEW), progress.drafts.get("join", "")
+    return _page(visit, cluster, join, speed=speed)
+
+
+@step("cluster")
+async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    fields = await visit.form()
+    cluster = fields.get("cluster", NEW)
+    if cluster == RESTORE:
+        return await _restore(visit, progress, machine, fields)
+    if cluster != JOIN:
+        await progress.keep(cluster=NEW, join="")
+        return see_other(progress.page())
+    text = "".join(fields.get("join", "").split())
+    try:
+        decode(text)
+    except GarageLiteError as error:
+        wrong = visit.t("cluster.unreadable", why=error.message)
+        return _page(visit, JOIN, text, wrong_join=wrong)
+    await progress.keep(cluster=JOIN, join=text)
+    return see_other(progress.page())
+
+
+async def _restore(
+    visit: Visit, progress: Progress, machine: Machine, fields: dict[str, str]
+) -> web.StreamResponse:
+    """At once: what a kit holds is kept nowhere but where the node has it."""
+    try:
+        opened = partial(unseal, fields.get("kit", ""), fields.get("phrase", ""))
+        kit = await visit.console.slow_hash().run(opened)
+        await machine.begin(_plan(progress, machine, kit))
+    except GarageLiteError as error:
+        return _page(visit, RESTORE, "", failure=error.message)
+    await progress.take(Event.LAID_OUT)
+    await progress.take(Event.FINISHED)
+    return see_other("/setup/done")
+
+
+def _plan(progress: Progress, machine: Machine, kit: RecoveryKit) -> Plan:
+    """With the role that the node had; it counts only where no other node remembers it."""
+    path, capacity = progress.drafts["path"], int(progress.drafts["capacity"])
+    own = key_from_seed(kit.node_key[:32]).node.hex()
+    for node, zone, _, tags in kit.roles:
+        if node == own:
+            return Plan(path, capacity, str(zone), tuple(map(str, tags)), kit=kit)
+    return Plan(path, capacity, kit.hostname or machine.hostname, kit=kit)
+
+
+def _page(
+    visit: Visit,
+    chosen: str,
+    join: str,
+    *,
+    wrong_join: str = "",
+    failure: str = "",
+    speed: int = 0,
+) -> web.Response:
+    """`speed`: bytes a second that the chosen disk has just taken; 0: not known."""
+    t = visit.t
+    tiles = "".join(
+        f'<label class="choice"><input type="radio" name="cluster" value="{name}" id="is-{name}"'
+        f"{' checked' if name == chosen else ''}><span><strong>{escape(t(f'cluster.{name}'))}"
+        f'</strong><span class="soft">{escape(t(f"cluster.{name}_hint"))}</span></span></label>'
+        for name in (NEW, JOIN, RESTORE)
+    )
+    plain = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
+    body = (
+        f"{notice(failure, 'bad') if failure else ''}{_told_speed(visit, speed)}"
+        '<form class="card stack wide" method="post" action="/setup/cluster">'
+        f'<fieldset class="stack"><legend class="hidden-text">{escape(t("cluster.title"))}</legend>'
+        f'{tiles}</fieldset><div class="join">'
+        + field(
+            "join",
+            t("cluster.string"),
+            f'{plain} value="{escape(join)}"',
+            hint=t("cluster.string_hint"),
+            wrong=wrong_join,
+        )
+        + '</div><div class="restore stack"><div class="field">'
+        f'<label for="kit">{escape(t("cluster.kit"))}</label>'
+        '<textarea id="kit" name="kit" rows="5" class="mono" spellcheck="false"'
+        f' aria-describedby="kit-hint"></textarea><p class="hint" id="kit-hint">'
+        f"{escape(t('cluster.kit_hint'))}</p></div>"
+        f"{field('phrase', t('cluster.phrase'), plain)}</div>{button(t('setup.next'))}</form>"
+    )
+    status = 400 if wrong_join or failure else 200
+    return step_page(visit, "cluster", body, status=status, scripts=("kit.js",))
+
+
+def _told_speed(visit: Visit, speed: int) -> str:
+    if not speed:
+        return ""
+    slow = speed < SLOW_BYTES
+    told = size_text(visit.language, speed)
+    return notice(
+        visit.t("disk.slow" if slow else "disk.speed", speed=told), "warn" if slow else "good"
+    )
+
+
+ROUTES: Final = (
+    Route("GET", "/setup/cluster", show),
+    Route("POST", "/setup/cluster", choose, form=True),
+)

@@ -1,0 +1,148 @@
+"""Last step: what to tell the applications, and a test through the real address."""
+
+from __future__ import annotations
+
+from html import escape
+from typing import Final
+from urllib.parse import urlsplit
+
+from aiohttp import web
+
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.web.admin.handlers.access_keys import existing_key
+from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.machine import Machine
+from garage_lite.web.console.state.page import button, document, notice, see_other
+from garage_lite.web.console.state.wizard_state import Event, Progress, State
+from garage_lite.web.console.wizard.durability_text import copies_in_words
+from garage_lite.web.console.wizard.smoke_test import try_out
+from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, Access, Snippet, snippets
+from garage_lite.web.console.wizard.steps import step, step_page
+
+_FITTING: Final = {
+    "files": "rclone",
+    "backups": "restic",
+    "nextcloud": "nextcloud",
+    "mastodon": "mastodon",
+    "matrix": "synapse",
+    "peertube": "peertube",
+}
+"""Which application's text is open, by what the bucket is for."""
+
+
+@step("connect")
+async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    return _page(visit, progress, machine)
+
+
+@step("connect")
+async def test(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    region, now_s = visit.node.admin.facts.region, visit.console.clock.now_us() // 1_000_000
+    host = f"127.0.0.1:{machine.s3_port}"
+    trouble = await try_out(host, progress.drafts["bucket"], _key(visit, progress), region, now_s)
+    if trouble:
+        told = notice(visit.t("connect.failed", why=trouble), "bad")
+    else:
+        told = notice(visit.t("connect.works"), "good", ' role="status"')
+    return _page(visit, progress, machine, told, worked=not trouble)
+
+
+@step("bucket")
+async def finish(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    await progress.take(Event.FINISHED)
+    return see_other("/setup/done")
+
+
+def _key(visit: Visit, progress: Progress) -> AccessKey:
+    """Raises NoSuchAccessKey."""
+    return existing_key(visit.node.admin, progress.drafts["key"])
+
+
+def _page(
+    visit: Visit, progress: Progress, machine: Machine, result: str = "", worked: bool = False
+) -> web.Response:
+    t, key = visit.t, _key(visit, progress)
+    host = urlsplit(f"//{visit.request.headers['Host']}").hostname or "127.0.0.1"
+    host = f"[{host}]" if ":" in host else host
+    access = Access(
+        host,
+        machine.s3_port,
+        visit.node.admin.facts.region,
+        progress.drafts["bucket"],
+        key.id,
+        key.secret,
+    )
+    opened = _FITTING.get(progress.drafts.get("purpose", ""), "aws")
+    texts = "".join(_snippet(visit, each, each.name == opened) for each in snippets(access))
+    first, second = ("", "primary") if worked else ("primary", "")
+    body = (
+        f"<p>{escape(t('connect.intro'))}</p>"
+        f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
+        f"{_facts(visit, access)}"
+        f'<form method="post" action="/setup/test">{button(t("connect.test"), first)}</form>'
+        f"{result}</section>"
+        f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
+        f'<form method="post" action="/setup/finish">{button(t("connect.finish"), second)}</form>'
+    )
+    return step_page(visit, "connect", body, scripts=("connect.js",), previous=False)
+
+
+def _facts(visit: Visit, access: Access) -> str:
+    rows = (
+        ("endpoint", access.endpoint),
+        ("region", access.region),
+        ("bucket", access.bucket),
+        ("key", access.key_id),
+        ("secret", access.secret),
+    )
+    items = "".join(
+        f'<dt>{escape(visit.t(f"connect.{name}"))}</dt><dd class="secret">'
+        f"<code data-copy{' data-hide' if name == 'secret' else ''}>{escape(value)}</code></dd>"
+        for name, value in rows
+    )
+    return f'<dl class="facts">{items}</dl><p class="hint">{escape(visit.t("connect.again"))}</p>'
+
+
+def _snippet(visit: Visit, snippet: Snippet, opened: bool) -> str:
+    more = ""
+    if EXAMPLE_DOMAIN in snippet.text:
+        more = f'<p class="hint">{escape(visit.t("connect.domain", domain=EXAMPLE_DOMAIN))}</p>'
+    if snippet.page:
+        told = escape(visit.t("connect.more"))
+        more += f'<p><a href="/manual/{snippet.page}" target="_blank">{told}</a></p>'
+    return (
+        f'<details name="application"{" open" if opened else ""}><summary>{escape(snippet.title)}'
+        f'</summary><pre tabindex="0" data-copy>{escape(snippet.text)}</pre>{more}</details>'
+    )
+
+
+async def done(visit: Visit) -> web.StreamResponse:
+    """What is left to do, from then on."""
+    progress = visit.console.progress
+    if progress is None or progress.state is not State.DONE:
+        return see_other("/")
+    t = visit.t
+    current = visit.node.admin.layout.history.current
+    words = copies_in_words(
+        current.copies, len({current.roles[node].zone for node in current.storage_nodes})
+    )
+    alone = words.key in ("copies.one", "copies.one_place")
+    todo = "".join(
+        f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(t(f'done.{name}_why'))}</li>"
+        for name in ("kit", *(["second"] if alone else []), "alerts")
+    )
+    body = (
+        f"{notice(t(words.key, **words.values))}"
+        f'<section class="card stack"><h2>{escape(t("done.next"))}</h2>'
+        f'<ul class="stack">{todo}</ul><div id="kit"></div></section>'
+        f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
+    )
+    return document(visit, t("done.title"), body, back="/setup/done", scripts=("done.js",))
+
+
+ROUTES: Final = (
+    Route("GET", "/setup/connect", show),
+    Route("POST", "/setup/test", test, form=True),
+    Route("POST", "/setup/finish", finish, form=True),
+    Route("GET", "/setup/done", done),
+)

@@ -1,0 +1,70 @@
+"""What the wizard's pages have in common: where one is, the way back, who may look."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from html import escape
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.state.context import Handler, Visit
+from garage_lite.web.console.state.machine import Machine
+from garage_lite.web.console.state.page import document, see_other
+from garage_lite.web.console.state.wizard_state import PAGES, Progress
+
+STEPS: Final = 1 + len(PAGES)
+
+
+def steps(visit: Visit, number: int) -> str:
+    """Markup that says which step this is."""
+    marks = "".join(
+        f"<li{' class=done' if n < number else ' aria-current=step' if n == number else ''}></li>"
+        for n in range(1, STEPS + 1)
+    )
+    told = visit.t("setup.step", number=number, all=STEPS)
+    return (
+        f'<div class="stack tight"><ol class="steps" aria-hidden="true">{marks}</ol>'
+        f'<p class="soft small-text">{escape(told)}</p></div>'
+    )
+
+
+def step_page(
+    visit: Visit,
+    page: str,
+    body: str,
+    *,
+    status: int = 200,
+    scripts: Sequence[str] = (),
+    previous: bool = True,
+) -> web.Response:
+    """One of PAGES, with its title, and a link to the one before if that can still be changed."""
+    number = PAGES.index(page)
+    if previous and number:
+        label = escape(visit.t("setup.back"))
+        body += f'<p><a href="/setup/{PAGES[number - 1]}">{label}</a></p>'
+    title = visit.t(f"{page}.title")
+    above = steps(visit, number + 2)
+    back = f"/setup/{page}"
+    return document(visit, title, body, status=status, scripts=scripts, above=above, back=back)
+
+
+Step = Callable[[Visit, Progress, Machine], Awaitable[web.StreamResponse]]
+
+
+def step(page: str) -> Callable[[Step], Handler]:
+    """Let a handler answer only while its page is open; else lead to the one to go on with."""
+
+    def decorate(handler: Step) -> Handler:
+        async def guarded(visit: Visit) -> web.StreamResponse:
+            progress, machine = visit.console.progress, visit.console.machine
+            if progress is None or machine is None:
+                raise AdminError("NoSuchEndpoint", "This node was set up by its configuration.")
+            if machine.failure or not progress.may_show(page):
+                return see_other("/" if machine.failure else progress.page())
+            return await handler(visit, progress, machine)
+
+        return guarded
+
+    return decorate

@@ -1,0 +1,176 @@
+"""Second step: where the data go, and how much of the place there they may take.
+
+Offered are folders on disks that are mounted, and whole disks (disks.py) where there is a caretaker
+who can make such a folder on them.
+"""
+
+from __future__ import annotations
+
+from html import escape
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.privileged.protocol import Disk, Refused
+from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.machine import Machine, Place
+from garage_lite.web.console.state.page import button, field, notice, see_other
+from garage_lite.web.console.state.wizard_state import Progress
+from garage_lite.web.console.wizard import disks
+from garage_lite.web.console.wizard.steps import step, step_page
+from garage_lite.web.i18n import size_text
+
+SHARE: Final = 80
+"""Per cent of what is free, unless somebody wants otherwise."""
+SHARE_MIN: Final = 10
+SHARE_MAX: Final = 95
+LEFT_BYTES_MIN: Final = 5 * 10**9
+"""Stays free for the system, where that leaves anything."""
+OTHER: Final = "other"
+ON_DEMAND: Final = 7
+"""Of what is offered, the rank from which on nothing is chosen beforehand."""
+
+
+@step("storage")
+async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    return await _page(visit, progress, machine)
+
+
+@step("storage")
+async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+    fields = await visit.form()
+    path = fields.get("place", "")
+    if path == OTHER:
+        path = fields.get("folder", "").strip().rstrip("/")
+    share = fields.get("share", "")
+    if not share.isdecimal() or not SHARE_MIN <= int(share) <= SHARE_MAX:
+        share = str(SHARE)
+    if path.startswith(disks.CHOICE):
+        try:
+            path = await disks.taken(visit, path, fields)
+        except Refused as refused:
+            told = disks.refusal(visit, refused)
+            return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
+    if not path.startswith("/") or "\0" in path or "/../" in f"{path}/":
+        told = visit.t("storage.no_path")
+        return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
+    place = await machine.look(path)
+    if place.trouble:
+        told = visit.t(f"storage.{place.trouble}", path=path)
+        return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
+    capacity = capacity_of(place, int(share))
+    speed = str(place.speed)
+    await progress.keep(
+        path=path, share=share, capacity=str(capacity), holds=place.holds, speed=speed
+    )
+    return see_other(progress.page())
+
+
+def capacity_of(place: Place, share: int) -> int:
+    """Bytes to give of a place: that share of what is free, with some left for the system."""
+    wanted = place.free_bytes * share // 100
+    return max(wanted // 2, min(wanted, place.free_bytes - LEFT_BYTES_MIN))
+
+
+async def _page(
+    visit: Visit,
+    progress: Progress,
+    machine: Machine,
+    *,
+    wrong: str = "",
+    status: int = 200,
+    picked: str = "",
+) -> web.Response:
+    """`picked`: the disk or folder that was chosen in the form that is shown again."""
+    t, places, found = visit.t, await machine.places(), await disks.found(visit)
+    offers = _offers(places, found)
+    before, folder = picked or progress.drafts.get("path", ""), ""
+    if before in offers:
+        chosen = before
+    elif before and not before.startswith(disks.CHOICE):
+        folder, chosen = before, OTHER
+    else:
+        chosen = next((value for value, (rank, _) in offers.items() if rank < ON_DEMAND), OTHER)
+    known = {disk.name: disk for disk in found}
+    tiles = "".join(
+        _tile(visit, offer, value == chosen, known.get(offer.device))
+        if isinstance(offer, Place)
+        else disks.tile(visit, offer, value == chosen)
+        for value, (_, offer) in offers.items()
+    )
+    share = progress.drafts.get("share", str(SHARE))
+    body = (
+        f"<p>{escape(t('storage.intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
+        '<form class="card stack wide" method="post" action="/setup/storage">'
+        f'<fieldset class="stack"><legend>{escape(t("storage.where"))}</legend>{tiles}'
+        f'<label class="choice"><input type="radio" name="place" value="{OTHER}"'
+        f"{' checked' if chosen == OTHER else ''}><span><strong>{escape(t('storage.elsewhere'))}"
+        f'</strong><span class="soft">{escape(t("storage.elsewhere_hint"))}</span></span></label>'
+        '<div class="other">'
+        + field(
+            "folder",
+            t("storage.folder"),
+            f'type="text" autocomplete="off" spellcheck="false" placeholder="/mnt/disk/garage-lite"'
+            f' value="{escape(folder)}"',
+        )
+        + '</div></fieldset><div class="field">'
+        f'<label for="share">{escape(t("storage.share"))}</label>'
+        f'<input type="range" id="share" name="share" min="{SHARE_MIN}" max="{SHARE_MAX}" step="5"'
+        f' value="{escape(share)}" aria-describedby="share-hint">'
+        f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
+        f"{button(t('setup.next'))}</form>"
+    )
+    return step_page(visit, "storage", body, status=status, scripts=("storage.js",))
+
+
+def _offers(places: list[Place], found: list[Disk]) -> dict[str, tuple[int, Place | Disk]]:
+    """By the value of the choice, with its rank; the best first."""
+    offers: dict[str, tuple[int, Place | Disk]] = {
+        **{place.path: (_place_rank(place), place) for place in places},
+        **{disks.CHOICE + disk.id: (_disk_rank(disk), disk) for disk in disks.offered(found)},
+    }
+    return dict(sorted(offers.items(), key=lambda offer: offer[1][0]))
+
+
+def _place_rank(place: Place) -> int:
+    """The best first; from ON_DEMAND on, only if somebody chooses it."""
+    if place.trouble:
+        return ON_DEMAND + 1
+    return 0 if place.holds else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
+
+
+def _disk_rank(disk: Disk) -> int:
+    if disk.state == "full" or disk.health == "failing":
+        return ON_DEMAND
+    return 0 if disk.state == "ours" else 6 if disk.kind == "sd" else 2
+
+
+def _tile(visit: Visit, place: Place, chosen: bool, disk: Disk | None) -> str:
+    """`disk`: the one that the place is on, if it could be asked."""
+    t = visit.t
+    free = size_text(visit.language, place.free_bytes)
+    name = place.model or t(f"storage.kind_{place.kind}")
+    told = t("storage.free", free=free, total=size_text(visit.language, place.total_bytes))
+    remark = ""
+    if place.trouble:
+        text = t(f"storage.{place.trouble}", path=place.path)
+        remark = f'<span class="error">{escape(text)}</span>'
+    elif place.holds:
+        text = t("storage.holds", node=place.holds[:8])
+        remark = f'<span class="tag good">{escape(text)}</span>'
+    elif place.kind == "sd":
+        remark = f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
+    remark += disks.health_tag(visit, disk)
+    state = " disabled" if place.trouble else " checked" if chosen else ""
+    return (
+        f'<label class="choice"><input type="radio" name="place" value="{escape(place.path)}"'
+        f' data-free="{place.free_bytes}"{state}><span class="stack tight"><strong>{escape(name)}'
+        f'</strong><span>{escape(told)}</span><span class="soft mono">{escape(place.path)}</span>'
+        f"{disks.tag_row(remark)}</span></label>"
+    )
+
+
+ROUTES: Final = (
+    Route("GET", "/setup/storage", show),
+    Route("POST", "/setup/storage", choose, form=True),
+)

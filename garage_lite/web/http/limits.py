@@ -1,0 +1,201 @@
+"""What anybody can make an HTTP port hold before he has said who he is, bounded.
+
+aiohttp bounds each header and their number, which allows 1.6 MB a request, 32 requests waiting on
+a connection, and any number of connections. Here a head ends soon after what any service takes,
+two requests wait, and a port that is full makes room at the cost of whoever needs his place least.
+
+Relies on names that aiohttp does not promise (`_waiter`, `_messages`, `_request_count`,
+`_max_msg_queue_size`, `_msg_queue_resume_size`, `_reading_paused`, `_buffer_paused`, `_upgraded`,
+`_lingering_time`) and on asyncio's `SSLProtocol`; tests/web/test_crowds.py tries them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import resource
+from asyncio import sslproto
+from collections import Counter
+from typing import Any, Final, cast
+
+from aiohttp import StreamReader, web
+from aiohttp.streams import EMPTY_PAYLOAD
+from aiohttp.web_protocol import RequestHandler
+
+from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
+from garage_lite.web.http.tls import HANDSHAKE_SECONDS, Certificate
+
+log: Final = logging.getLogger("garage_lite.web.connections")
+
+HEAD_BYTES_MAX: Final = 2 * HEADER_BYTES_MAX
+"""A request's line and its headers, or the trailers of a body."""
+WAITING_REQUESTS_MAX: Final = 2
+WRITE_BUFFER_BYTES: Final = 16 * KIB
+"""Beyond it an answer waits; it is the system's buffer that keeps the line busy."""
+STALLED_SECONDS: Final = 5.0
+_FILES_A_CONNECTION: Final = 8
+"""A port gets one in so many of the files that may be open: all ports leave enough to the disks."""
+_WARNING_SECONDS: Final = 60.0
+_NO_HTTP: Final = b"\0"
+"""Wrong at any place of a head."""
+
+
+class BoundedServer(web.Server):
+    """aiohttp's low-level server for a port with so many places."""
+
+    def __init__(self, handler: Any, places: int, **settings: Any) -> None:
+        super().__init__(handler, **settings)
+        files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self._places = min(places, files // _FILES_A_CONNECTION)
+        self._present: dict[BoundedConnection, asyncio.Transport] = {}
+        """Each with its socket's own transport, by which it ends whatever it is doing."""
+        self._warn_at = 0.0
+
+    def behind_tls(self, certificate: Certificate) -> asyncio.BaseProtocol:
+        """The protocol of a new connection, which has its place while it shakes hands too."""
+        return _Tls(self, certificate)
+
+    def enter(self, connection: BoundedConnection, transport: asyncio.BaseTransport) -> None:
+        """Give it a place, if it has none; where all are taken, it or another one is ended."""
+        if connection in self._present:
+            return
+        peer = transport.get_extra_info("peername")
+        connection.host = peer[0] if isinstance(peer, tuple) else ""
+        leaving = self._least_needed(connection) if len(self._present) >= self._places else None
+        self._present[connection] = cast(asyncio.Transport, transport)
+        if leaving is not None:
+            self._present.pop(leaving).abort()
+            if self._loop.time() >= self._warn_at:
+                self._warn_at = self._loop.time() + _WARNING_SECONDS
+                port = transport.get_extra_info("sockname")
+                log.warning("%s has %d connections: each new one ends one", port, self._places)
+
+    def leave(self, connection: BoundedConnection) -> None:
+        self._present.pop(connection, None)
+
+    def _least_needed(self, new: BoundedConnection) -> BoundedConnection:
+        """The longest silent of those that nothing is done for; else of the host that has the most,
+        so that one can't keep out all others; else the new one."""
+        now = self._loop.time()
+        spare = [one for one in self._present if one.is_spare(now)]
+        if not spare:
+            held = Counter(one.host for one in self._present)
+            most = max([held[new.host] + 2, *held.values()])
+            spare = [one for one in self._present if held[one.host] == most]
+        return min(spare, key=lambda one: one.heard_at, default=new)
+
+
+class BoundedConnection(RequestHandler):
+    """One connection of a `BoundedServer`."""
+
+    __slots__ = (
+        "_body",
+        "_body_bytes",
+        "_head_bytes",
+        "_server",
+        "head_is_too_large",
+        "heard_at",
+        "host",
+    )
+
+    def __init__(self, manager: BoundedServer, **settings: Any) -> None:
+        super().__init__(manager, **settings)
+        self._max_msg_queue_size = WAITING_REQUESTS_MAX
+        self._msg_queue_resume_size = WAITING_REQUESTS_MAX - 1
+        self._server = manager
+        self._body: StreamReader = EMPTY_PAYLOAD
+        """Of the last request whose head has come, unless it came whole."""
+        self._body_bytes = 0
+        """Its Content-Length; 0 if it has none."""
+        self._head_bytes = 0
+        """Received since anything came of what was received."""
+        self.head_is_too_large = False
+        self.host = ""
+        self.heard_at = self._loop.time()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it waits for a request."""
+        return self._waiter is not None
+
+    @property
+    def body_bytes_left(self) -> int:
+        """How many of the next bytes are sure to be a body's."""
+        return max(0, self._body_bytes - self._body.total_bytes)
+
+    def is_spare(self, now: float) -> bool:
+        """Whether it has no request, or has stopped taking its answer."""
+        if self.writing_paused or self._force_close or self._close:
+            return now - self.heard_at >= STALLED_SECONDS
+        return not self._request_count or (self.is_idle and not self._messages)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        cast(asyncio.Transport, transport).set_write_buffer_limits(WRITE_BUFFER_BYTES)
+        self._server.enter(self, transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._server.leave(self)
+        self._body = EMPTY_PAYLOAD
+        super().connection_lost(exc)
+
+    def resume_writing(self) -> None:
+        self.heard_at = self._loop.time()
+        super().resume_writing()
+
+    def data_received(self, data: bytes) -> None:
+        self.heard_at = self._loop.time()
+        requests, body_bytes = self._request_count, self._body.total_bytes
+        super().data_received(data)
+        if self._request_count != requests or self._body.total_bytes != body_bytes:
+            self._head_bytes = 0
+        elif not (self._reading_paused or self._buffer_paused or self._upgraded):
+            self._head_bytes += len(data)
+            if self._head_bytes > HEAD_BYTES_MAX:
+                self.head_is_too_large = True
+                # The parser has no other way to be told: now it refuses, in the request's turn.
+                super().data_received(_NO_HTTP)
+        if self._request_count != requests:
+            self._head_arrived()
+
+    def break_off(self, body: StreamReader) -> None:
+        """The rest of a body will not come: its reader gets IncompleteBody."""
+        self._lingering_time = 0.0
+        body.set_exception(IncompleteBody())
+
+    def _head_arrived(self) -> None:
+        message, body = cast(Any, self._messages[-1])
+        if not self._body.is_eof():
+            # What came is the parser's refusal of the rest of a body, whose reader is not told.
+            self.break_off(self._body)
+        if body.is_eof():
+            self._body, self._body_bytes = EMPTY_PAYLOAD, 0
+        else:
+            length = message.headers.get("Content-Length", "").lstrip("0")
+            self._body, self._body_bytes = body, int(length or 0)
+
+
+class _Tls(sslproto.SSLProtocol):
+    """What asyncio puts between a socket and a connection, which tells nobody of the socket before
+    the handshake is done."""
+
+    def __init__(self, server: BoundedServer, certificate: Certificate) -> None:
+        self._server = server
+        self._connection = cast(BoundedConnection, server())
+        super().__init__(
+            asyncio.get_running_loop(),
+            self._connection,
+            certificate.context,
+            cast(Any, None),  # nobody waits for the handshake
+            server_side=True,
+            ssl_handshake_timeout=cast(Any, HANDSHAKE_SECONDS),
+        )
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._server.enter(self._connection, transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._server.leave(self._connection)
+        super().connection_lost(exc)

@@ -1,0 +1,150 @@
+"""The policy of a form: what its signer allows to be uploaded. Pure.
+
+Source: "Browser-Based Uploads Using POST (AWS Signature Version 4)", Amazon S3 API Reference.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+import re
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.errors import AccessDenied
+from garage_lite.core.limits import PUT_BYTES_MAX
+from garage_lite.web.s3.protocol.errors import S3Error
+
+_UNCOVERED: Final = frozenset(["policy", "file", "x-amz-signature", "signature", "awsaccesskeyid"])
+"""Fields that no condition need allow; besides those that begin with x-ignore-."""
+_EXPIRATION: Final = re.compile(
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,9})?Z", re.ASCII
+).fullmatch
+
+
+class Condition(NamedTuple):
+    """Of one field."""
+
+    operator: str
+    """`eq` or `starts-with`."""
+    field: str
+    """In lower case."""
+    value: str
+
+    @property
+    def text(self) -> str:
+        return json.dumps([self.operator, f"${self.field}", self.value], ensure_ascii=False)
+
+    def holds(self, given: str) -> bool:
+        if self.operator == "eq":
+            return given == self.value
+        if self.field == "content-type":
+            return all(part.strip().startswith(self.value) for part in given.split(","))
+        return given.startswith(self.value)
+
+
+class Policy(NamedTuple):
+    expires_s: float
+    conditions: tuple[Condition, ...]
+    least: int = 0
+    """Bytes of the file."""
+    most: int = PUT_BYTES_MAX
+
+    def check(self, fields: Mapping[str, str], now_s: float) -> None:
+        """Whether the fields, by lower-case name, are what was allowed: each condition holds,
+        and each field has one. Raises AccessDenied."""
+        if now_s >= self.expires_s:
+            raise _refused("Policy expired.")
+        for condition in self.conditions:
+            given = fields.get(condition.field)
+            if given is None or not condition.holds(given):
+                raise _refused(f"Policy Condition failed: {condition.text}")
+        covered = {condition.field for condition in self.conditions} | _UNCOVERED
+        extra = [
+            name for name in fields if name not in covered and not name.startswith("x-ignore-")
+        ]
+        if extra:
+            raise _refused(f"Extra input fields: {', '.join(sorted(extra))}")
+
+
+def _refused(reason: str) -> AccessDenied:
+    return AccessDenied(f"Invalid according to Policy: {reason}")
+
+
+def read_policy(text: str) -> Policy:
+    """The policy in a form's field, which is base64 of JSON. Raises InvalidPolicyDocument."""
+    try:
+        document = json.loads(base64.b64decode(text, validate=True))
+    except (ValueError, binascii.Error, RecursionError) as error:
+        raise _invalid("Invalid JSON.") from error
+    if not isinstance(document, dict):
+        raise _invalid("Invalid JSON.")
+    conditions = document.get("conditions")
+    if "expiration" not in document:
+        raise _invalid("Policy missing expiration.")
+    if not isinstance(conditions, list):
+        raise _invalid("Policy missing conditions.")
+    found: list[Condition] = []
+    least, most = 0, PUT_BYTES_MAX
+    for item in conditions:
+        if (limits := _length_range(item)) is not None:
+            least, most = max(least, limits[0]), min(most, limits[1])
+        else:
+            found += _conditions(item)
+    return Policy(_expiration(document["expiration"]), tuple(found), least, most)
+
+
+def _expiration(text: Any) -> float:
+    found = _EXPIRATION(text) if isinstance(text, str) else None
+    try:
+        if found is not None:
+            return datetime.fromisoformat(found[1]).replace(tzinfo=UTC).timestamp()
+    except ValueError:
+        pass
+    raise _invalid(f"Invalid 'expiration' value: '{text}'")
+
+
+def _length_range(item: Any) -> tuple[int, int] | None:
+    if not isinstance(item, list) or not item or _lower(item[0]) != "content-length-range":
+        return None
+    limits = [_length(limit) for limit in item[1:]]
+    if len(limits) != 2:
+        raise _invalid("content-length-range takes two numbers.")
+    return limits[0], limits[1]
+
+
+def _length(limit: Any) -> int:
+    if isinstance(limit, str) and limit.isascii() and limit.isdigit() and len(limit) < 20:
+        return int(limit)
+    if not isinstance(limit, int) or isinstance(limit, bool) or limit < 0:
+        raise _invalid("content-length-range takes two numbers.")
+    return limit
+
+
+def _conditions(item: Any) -> list[Condition]:
+    match item:
+        case [str() as operator, str() as field, value] if field.startswith("$"):
+            if operator.lower() not in ("eq", "starts-with"):
+                raise _invalid(f"Invalid operator: '{operator}'")
+            return [Condition(operator.lower(), field[1:].lower(), _value(value))]
+        case dict() if item:
+            return [Condition("eq", name.lower(), _value(value)) for name, value in item.items()]
+    raise _invalid("Invalid condition.")
+
+
+def _value(value: Any) -> str:
+    if isinstance(value, int) and not isinstance(value, bool):
+        return str(value)
+    if not isinstance(value, str):
+        raise _invalid("Invalid condition.")
+    return value
+
+
+def _lower(value: Any) -> str:
+    return value.lower() if isinstance(value, str) else ""
+
+
+def _invalid(reason: str) -> S3Error:
+    return S3Error("InvalidPolicyDocument", f"Invalid Policy: {reason}")

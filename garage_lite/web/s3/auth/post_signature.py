@@ -1,0 +1,94 @@
+"""Who signed the policy of a form: Signature Version 4, or 2 as older uploaders still write it.
+
+A form carries its key and signature in fields. Only the policy is signed; what it allows is
+post_policy.py's.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+from collections.abc import Mapping
+from typing import Final
+
+from garage_lite.core.errors import AccessDenied
+from garage_lite.core.limits import CLOCK_SKEW_SECONDS_MAX, PRESIGN_SECONDS_MAX
+from garage_lite.web.s3.auth.sigv4 import (
+    ALGORITHM,
+    UNSIGNED_PAYLOAD,
+    Verified,
+    Verifier,
+    credential_fields,
+    scope_problem,
+    seconds_of,
+    signer_if,
+)
+from garage_lite.web.s3.protocol.errors import S3Error
+
+_V2: Final = ("awsaccesskeyid", "signature")
+_V4: Final = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature")
+
+
+def verify_form(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified | None:
+    """Who signed the policy among the fields (by lower-case name); None: there is none.
+
+    Raises InvalidArgument for a form that is signed in part, AccessDenied, InvalidAccessKeyId,
+    SignatureDoesNotMatch, AuthorizationQueryParametersError.
+    """
+    names = _V4 if any(name in fields for name in _V4) else _V2
+    if "policy" not in fields and not any(name in fields for name in names):
+        return None
+    for name in ("policy", *names):
+        if name not in fields:
+            raise missing_field(name)
+    return (_verify_v4 if names is _V4 else _verify_v2)(verifier, fields, now_s)
+
+
+def missing_field(name: str) -> S3Error:
+    return S3Error(
+        "InvalidArgument",
+        f"Bucket POST must contain a field named '{name}'.  If it is specified, please check the"
+        " order of the fields.",
+        ("ArgumentName", name),
+        ("ArgumentValue", ""),
+    )
+
+
+def _verify_v4(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified:
+    algorithm, credential, timestamp, signature = (fields[name] for name in _V4)
+    if algorithm != ALGORITHM:
+        raise S3Error(
+            "InvalidArgument",
+            f'X-Amz-Algorithm only supports "{ALGORITHM}"',
+            ("ArgumentName", "x-amz-algorithm"),
+            ("ArgumentValue", algorithm),
+        )
+    claimed = credential_fields(credential)
+    problem = (
+        "it is mal-formed"
+        if claimed is None
+        else scope_problem(claimed, verifier.region, timestamp)
+    )
+    if claimed is None or problem:
+        raise S3Error(
+            "AuthorizationQueryParametersError",
+            f"Error parsing the X-Amz-Credential parameter; {problem}",
+            ("Region", verifier.region),
+        )
+    signed_at = seconds_of(timestamp)
+    if signed_at is None or not -CLOCK_SKEW_SECONDS_MAX <= now_s - signed_at <= PRESIGN_SECONDS_MAX:
+        raise AccessDenied("Invalid according to Policy: x-amz-date is not of the last week.")
+    key_id, date, region, _ = claimed
+    key, secret = verifier.secret_of(key_id)
+    signing_key = verifier.signing_keys.get(secret, date, region)
+    expected = signing_key.sign(fields["policy"].encode())
+    right = hmac.compare_digest(expected.encode(), signature.encode())
+    return Verified(signer_if(right, key, key_id), UNSIGNED_PAYLOAD)
+
+
+def _verify_v2(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified:
+    key_id, signature = (fields[name] for name in _V2)
+    key, secret = verifier.secret_of(key_id)
+    digest = hmac.digest(secret.encode(), fields["policy"].encode(), "sha1")
+    right = hmac.compare_digest(base64.b64encode(digest), signature.encode())
+    return Verified(signer_if(right, key, key_id), UNSIGNED_PAYLOAD)

@@ -1,0 +1,293 @@
+"""A browser's form, multipart/form-data, taken apart as it arrives.
+
+    preamble  CRLF--boundary CRLF  headers CRLF CRLF  content  ...  CRLF--boundary--  epilogue
+
+The decoder is pure: bytes in, events out, and never holds more than a part's headers or the length
+of a delimiter. The reader gathers the fields before the file within bounds and streams the file.
+RFC 2046, section 5.1; RFC 7578; names and file names as HTML's encoding algorithm writes them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Awaitable, Callable
+from enum import Enum
+from typing import Final, NamedTuple
+from urllib.parse import unquote
+
+from garage_lite.core.limits import (
+    FORM_BYTES_MAX,
+    FORM_FIELD_BYTES_MAX,
+    FORM_FIELDS_MAX,
+    FORM_POLICY_BYTES_MAX,
+)
+from garage_lite.web.s3.protocol.errors import S3Error
+
+PART_HEADER_BYTES_MAX: Final = 8 * 1024
+_PREAMBLE_BYTES_MAX: Final = 1024
+_PADDING_BYTES_MAX: Final = 64
+"""Blanks after a boundary."""
+
+_BOUNDARY: Final = re.compile(
+    r"""[0-9A-Za-z'()+_,./:=? -]{0,69}[0-9A-Za-z'()+_,./:=?-]"""
+).fullmatch
+_PARAMETER: Final = re.compile(r""";\s*([\w*-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^;"\s]+))""", re.S)
+_ESCAPED: Final = re.compile(r'\\(["\\])')
+
+
+class Part(NamedTuple):
+    """The start of a part."""
+
+    name: str
+    file_name: str | None
+
+
+class PartEnd(NamedTuple):
+    """The end of a part."""
+
+
+Event = Part | PartEnd | bytes
+
+
+class _State(Enum):
+    PREAMBLE = 0
+    BOUNDARY = 1
+    """Right behind one."""
+    HEADERS = 2
+    CONTENT = 3
+    EPILOGUE = 4
+
+
+class FormDecoder:
+    """Raises MalformedPOSTRequest on what is no such form."""
+
+    def __init__(self, boundary: bytes) -> None:
+        self._delimiter = b"\r\n--" + boundary
+        self._held = b"\r\n"  # the first delimiter may begin the body
+        self._state = _State.PREAMBLE
+
+    def feed(self, data: bytes) -> list[Event]:
+        """Take the next bytes; what they bring. Content comes in pieces, never empty ones."""
+        self._held += data
+        events: list[Event] = []
+        while self._advance(events):
+            pass
+        return events
+
+    def finish(self) -> None:
+        """To be called at the end: raises unless the form has ended."""
+        if self._state is not _State.EPILOGUE:
+            raise malformed()
+
+    def _advance(self, events: list[Event]) -> bool:
+        """One step; whether there may be another before more bytes arrive."""
+        if self._state is _State.PREAMBLE or self._state is _State.CONTENT:
+            return self._to_boundary(events)
+        if self._state is _State.BOUNDARY:
+            return self._past_boundary()
+        if self._state is _State.HEADERS:
+            return self._read_headers(events)
+        self._held = b""
+        return False
+
+    def _to_boundary(self, events: list[Event]) -> bool:
+        held, delimiter = self._held, self._delimiter
+        at = held.find(delimiter)
+        keep = len(delimiter) - 1
+        content = held[:at] if at >= 0 else held[:-keep] if len(held) > keep else b""
+        if self._state is _State.CONTENT:
+            if content:
+                events.append(content)
+            if at >= 0:
+                events.append(PartEnd())
+        elif len(content) > _PREAMBLE_BYTES_MAX:
+            raise malformed()
+        elif at < 0:
+            return False  # the preamble is held: it is short
+        if at < 0:
+            self._held = held[len(content) :]
+            return False
+        self._held = held[at + len(delimiter) :]
+        self._state = _State.BOUNDARY
+        return True
+
+    def _past_boundary(self) -> bool:
+        held = self._held
+        if held.startswith(b"--"):
+            self._state = _State.EPILOGUE
+            return True
+        end = held.find(b"\r\n")
+        padding = held if end < 0 else held[:end]
+        if len(padding) > _PADDING_BYTES_MAX or padding.strip(b" \t\r-" if end < 0 else b" \t"):
+            raise malformed()
+        if end < 0:
+            return False
+        self._held = held[end + 2 :]
+        self._state = _State.HEADERS
+        return True
+
+    def _read_headers(self, events: list[Event]) -> bool:
+        end = self._held.find(b"\r\n\r\n")
+        if (len(self._held) if end < 0 else end) > PART_HEADER_BYTES_MAX:
+            raise malformed()
+        if end < 0:
+            return False
+        events.append(_part(self._held[:end]))
+        # Its last CRLF may begin the delimiter of a part without content.
+        self._held = self._held[end + 4 :]
+        self._state = _State.CONTENT
+        return True
+
+
+def _part(headers: bytes) -> Part:
+    try:
+        lines = headers.decode().split("\r\n")
+    except UnicodeDecodeError as error:
+        raise malformed() from error
+    for line in lines:
+        header, _, value = line.partition(":")
+        if header.strip().lower() == "content-disposition":
+            return _disposition(value.strip())
+    raise malformed()
+
+
+def _disposition(value: str) -> Part:
+    kind, _, _ = value.partition(";")
+    parameters = {
+        found[1].lower(): _unescaped(found[2]) if found[2] is not None else found[3]
+        for found in _PARAMETER.finditer(value)
+    }
+    name = parameters.get("name")
+    if kind.strip().lower() != "form-data" or not name:
+        raise malformed()
+    file_name = parameters.get("filename")
+    extended = parameters.get("filename*", "")
+    if file_name is None and extended.lower().startswith("utf-8''"):
+        file_name = unquote(extended[7:])
+    return Part(name, file_name)
+
+
+def _unescaped(text: str) -> str:
+    """Browsers write a quote, CR and LF percent-encoded; older ones escape the quote."""
+    text = _ESCAPED.sub(r"\1", text)
+    return text.replace("%22", '"').replace("%0D", "\r").replace("%0A", "\n")
+
+
+def boundary_of(content_type: str | None) -> bytes:
+    """Raises PreconditionFailed, as AWS does, for what is no form."""
+    kind, _, _ = (content_type or "").partition(";")
+    if kind.strip().lower() != "multipart/form-data":
+        raise S3Error(
+            "PreconditionFailed",
+            "At least one of the pre-conditions you specified did not hold",
+            ("Condition", "Bucket POST must be of the enclosure-type multipart/form-data"),
+        )
+    for found in _PARAMETER.finditer(content_type or ""):
+        text = found[2] if found[2] is not None else found[3]
+        if found[1].lower() == "boundary" and _BOUNDARY(text):
+            return text.encode()
+    raise malformed()
+
+
+class FormReader:
+    """One form: first `fields`, then `chunk` until the file's end."""
+
+    def __init__(self, read: Callable[[], Awaitable[bytes]], boundary: bytes) -> None:
+        """`read`: the next bytes of the body, b"" at its end."""
+        self._read = read
+        self._decoder = FormDecoder(boundary)
+        self._events: deque[Event] = deque()
+        self._file_ended = False
+
+    async def fields(self) -> tuple[dict[str, str], str]:
+        """The fields before the file by lower-case name, and the name of the file.
+
+        Raises MalformedPOSTRequest, MaxPostPreDataLengthExceeded, InvalidArgument (a field that
+        comes twice), IncorrectNumberOfFilesInPostRequest.
+        """
+        fields: dict[str, str] = {}
+        total = 0
+        while True:
+            event = await self._next()
+            if event is None:
+                raise _no_single_file()
+            assert isinstance(event, Part)
+            name = event.name.lower()
+            if name == "file":
+                return fields, event.file_name or ""
+            value = await self._value(name)
+            total += len(name) + len(value)
+            if total > FORM_BYTES_MAX or len(fields) >= FORM_FIELDS_MAX:
+                raise _too_large()
+            if name in fields:
+                raise S3Error(
+                    "InvalidArgument",
+                    "A form field was given more than once.",
+                    ("ArgumentName", event.name),
+                )
+            try:
+                fields[name] = value.decode()
+            except UnicodeDecodeError as error:
+                raise malformed() from error
+
+    async def _value(self, name: str) -> bytes:
+        most = FORM_POLICY_BYTES_MAX if name == "policy" else FORM_FIELD_BYTES_MAX
+        value = b""
+        while isinstance(piece := await self._next(), bytes):
+            value += piece
+            if len(value) > most:
+                raise _too_large()
+        return value
+
+    async def chunk(self) -> bytes:
+        """The next piece of the file, b"" at its end: then the whole form has been read."""
+        if self._file_ended:
+            return b""
+        event = await self._next()
+        if isinstance(event, bytes):
+            return event
+        self._file_ended = True
+        await self._pass_over_rest()
+        return b""
+
+    async def _pass_over_rest(self) -> None:
+        """Fields behind the file count for nothing; a second file is refused."""
+        passed = 0
+        while (event := await self._next()) is not None:
+            if isinstance(event, Part) and event.name.lower() == "file":
+                raise _no_single_file()
+            passed += len(event) if isinstance(event, bytes) else 1
+            if passed > FORM_BYTES_MAX:
+                raise malformed()
+
+    async def _next(self) -> Event | None:
+        """None at the end of the body."""
+        while not self._events:
+            data = await self._read()
+            if not data:
+                self._decoder.finish()
+                return None
+            self._events.extend(self._decoder.feed(data))
+        return self._events.popleft()
+
+
+def malformed() -> S3Error:
+    return S3Error(
+        "MalformedPOSTRequest",
+        "The body of your POST request is not well-formed multipart/form-data.",
+    )
+
+
+def _too_large() -> S3Error:
+    return S3Error(
+        "MaxPostPreDataLengthExceeded",
+        "Your POST request fields preceding the upload file were too large.",
+    )
+
+
+def _no_single_file() -> S3Error:
+    return S3Error(
+        "IncorrectNumberOfFilesInPostRequest",
+        "POST requires exactly one file upload per request.",
+    )

@@ -1,0 +1,176 @@
+"""CopyObject and UploadPartCopy. The right to read the source is checked here."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from urllib.parse import unquote_to_bytes
+
+from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
+from garage_lite.core.model.objects import MOVED, ObjectVersion
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
+from garage_lite.core.store.multipart.service import upload_id_from
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.auth.permissions import check_owner, check_right
+from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
+from garage_lite.web.s3.handlers.put import require_whole
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import (
+    check_promises,
+    customer_key,
+    encryption_headers,
+    iso_date,
+    parse_copy_range,
+    read_condition,
+    stored_headers,
+    write_condition,
+)
+from garage_lite.web.s3.protocol.operations import Right
+from garage_lite.web.s3.protocol.request import S3Request, check_key
+from garage_lite.web.s3.protocol.responses import checksum_xml, xml_reply
+from garage_lite.web.s3.protocol.tags import of_header
+from garage_lite.web.s3.protocol.xml import document
+
+_SOURCE = "x-amz-copy-source-"
+
+
+async def copy_object(context: S3Context, request: S3Request) -> Reply:
+    require_whole(request)
+    check_promises(request.headers)
+    headers = tags = None
+    if _replaces(request, "metadata"):
+        headers = stored_headers(request.headers)
+    moved = request.header(MOVED)
+    if _replaces(request, "tagging"):
+        tags = of_header(request.header("x-amz-tagging"))
+    copy = CopyRequest(
+        source=await _source(context, request),
+        bucket=request.bucket,
+        key=request.key,
+        headers=headers,
+        own=stored_headers({MOVED: moved}) if moved else (),
+        checksum_algorithm=checksum_algorithm(request),
+        customer_key=customer_key(request.header),
+        guard=write_condition(request.header),
+        tags=tags,
+    )
+    with _naming(copy.source):
+        version, source = await context.copies.copy_object(copy)
+    answered = _source_headers(source)
+    answered += expiration_headers(context, request.bucket, request.key, version)
+    if not version.null:
+        answered.append(("x-amz-version-id", version.version_id))
+    if version.meta.encryption:
+        answered += encryption_headers(version.meta.encryption.key_md5)
+    return xml_reply(
+        "CopyObjectResult",
+        f"<LastModified>{iso_date(version.mtime_ms)}</LastModified>"
+        f"<ETag>&quot;{version.etag_text}&quot;</ETag>"
+        + checksum_xml(version.meta.checksum, version.parts),
+        *answered,
+    )
+
+
+def _replaces(request: S3Request, what: str) -> bool:
+    """Whether what is said of the copy counts, and not what the source has. Raises
+    InvalidArgument."""
+    name = f"x-amz-{what}-directive"
+    directive = request.header(name) or "COPY"
+    if directive not in ("COPY", "REPLACE"):
+        raise S3Error(
+            "InvalidArgument",
+            f"Unknown {what} directive.",
+            ("ArgumentName", name),
+            ("ArgumentValue", directive),
+        )
+    return directive == "REPLACE"
+
+
+async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
+    check_promises(request.headers)
+    number = part_number(request)
+    bounds = parse_copy_range(request.header("x-amz-copy-source-range"))
+    secret = customer_key(request.header)
+    copy = CopyPartRequest(
+        source=await _source(context, request),
+        bucket=request.bucket,
+        key=request.key,
+        upload_id=upload_id_from(request.query["uploadId"]),
+        number=number,
+        first=bounds[0] if bounds else None,
+        last=bounds[1] - 1 if bounds else None,
+        customer_key=secret,
+    )
+    with _naming(copy.source):
+        source = await context.copies.source_of_part(copy)
+
+    async def copied() -> bytes:
+        part = await context.copies.copy_part(copy, source)
+        return document(
+            "CopyPartResult",
+            f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"
+            f"<ETag>&quot;{part.etag_text}&quot;</ETag>"
+            + checksum_xml(part.checksum, 0, with_type=False),
+        )
+
+    headers = [("Content-Type", "application/xml"), *_source_headers(source)]
+    if secret:
+        headers += encryption_headers(secret.md5)
+    return Reply(headers=headers, work=copied)
+
+
+@contextlib.contextmanager
+def _naming(source: Source) -> Iterator[None]:
+    """What a copy does not find is its source: the error names that, not the target."""
+    try:
+        yield
+    except (NoSuchKey, NoSuchVersion) as error:
+        code = "NoSuchKey" if isinstance(error, NoSuchKey) else "NoSuchVersion"
+        raise S3Error(code, error.message, ("Key", source.key.decode())) from error
+
+
+def _source_headers(source: ObjectVersion) -> list[tuple[str, str]]:
+    return [] if source.null else [("x-amz-copy-source-version-id", source.version_id)]
+
+
+async def _source(context: S3Context, request: S3Request) -> Source:
+    """What x-amz-copy-source names. Raises InvalidArgument, NoSuchBucket, AccessDenied."""
+    bucket_name, key, version_id = parse_copy_source(request.header("x-amz-copy-source") or "")
+    try:
+        bucket = await context.directory.find(bucket_name, request.access_key.id)
+    except NoSuchBucket as error:
+        raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
+    check_right(request, bucket, Right.READ)
+    check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
+    return Source(
+        bucket=bucket.id,
+        key=key,
+        version_id=version_id,
+        condition=read_condition(request.header, _SOURCE),
+        customer_key=customer_key(request.header, _SOURCE),
+    )
+
+
+def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:
+    """`[/]bucket/key[?versionId=id]`, percent-encoded, as (bucket, key, version id).
+
+    A plus is a space here, as in AWS and unlike in the path of a request."""
+    path, _, parameter = text.partition("?versionId=")
+    raw = unquote_to_bytes(path.replace("+", " ").encode("utf-8", "surrogateescape"))
+    bucket, _, key = raw.removeprefix(b"/").partition(b"/")
+    try:
+        key.decode()
+        name = bucket.decode()
+    except UnicodeDecodeError:
+        name = ""
+    if not name or not key:
+        raise S3Error(
+            "InvalidArgument",
+            "Copy Source must mention the source bucket and key: sourcebucket/sourcekey",
+            ("ArgumentName", "x-amz-copy-source"),
+            ("ArgumentValue", text.encode("utf-8", "replace").decode()),
+        )
+    check_key(key)
+    return name, key, parameter or None

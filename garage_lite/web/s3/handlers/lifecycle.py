@@ -1,0 +1,247 @@
+"""Lifecycle: the bucket's rules in S3's XML, and the header that tells when an object goes.
+
+Transitions are not there: a rule that asks for them is refused whole, for to keep a part
+of it would delete too much.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, TypeVar
+
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.lifecycle import (
+    LifecycleDocument,
+    LifecycleRule,
+    Seen,
+    completed,
+    expiry,
+    read_date,
+    rules_for,
+)
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.tags import document, of_document, of_registers
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.protocol.config_xml import (
+    Tree,
+    check_children,
+    number,
+    read_document,
+    text,
+    tree_xml,
+)
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import http_date
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_reply
+from garage_lite.web.s3.protocol.tags import read_tags, tag_trees
+from garage_lite.web.s3.protocol.xml import Element
+
+T = TypeVar("T")
+
+XML_BYTES_MAX: Final = 512 * 1024
+_RULE: Final = frozenset(
+    [
+        "AbortIncompleteMultipartUpload",
+        "Expiration",
+        "Filter",
+        "ID",
+        "NoncurrentVersionExpiration",
+        "Prefix",
+        "Status",
+    ]
+)
+_CRITERIA: Final = frozenset(["ObjectSizeGreaterThan", "ObjectSizeLessThan", "Prefix", "Tag"])
+_NOT_THERE: Final = frozenset(["NoncurrentVersionTransition", "Transition"])
+_SMALLEST_MOVED: Final = (
+    "x-amz-transition-default-minimum-object-size",
+    "all_storage_classes_128K",
+)
+"""S3's default, said although nothing is ever moved: Terraform waits until it hears it."""
+
+
+async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+    root = await read_document(request, "LifecycleConfiguration", XML_BYTES_MAX)
+    check_children(root, ["Rule"], ["Rule"])
+    document = document_of(root.children)
+    name, only = _SMALLEST_MOVED
+    if request.header(name) not in (None, only):
+        raise S3Error("NotImplemented", f"{name} can only be {only}.", ("Header", name))
+    await context.buckets.configure(request.bucket.id, {"lifecycle": document})
+    return Reply(headers=[_SMALLEST_MOVED])
+
+
+async def get_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+    document: LifecycleDocument | None = request.bucket.lifecycle.value
+    if document is None:
+        raise S3Error("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist")
+    rules = tree_xml({"Rule": rule_trees(document)})
+    return xml_reply("LifecycleConfiguration", rules, _SMALLEST_MOVED)
+
+
+async def delete_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+    await context.buckets.configure(request.bucket.id, {"lifecycle": None})
+    return Reply(204)
+
+
+# --- from elements
+
+
+def document_of(elements: Iterable[Element]) -> LifecycleDocument:
+    """The document of these Rule elements. Raises MalformedXML, NotImplemented, InvalidArgument,
+    InvalidSetting."""
+    return completed([_rule(element) for element in elements])
+
+
+def _check(element: Element, known: Iterable[str]) -> None:
+    for child in element.children:
+        if child.name in _NOT_THERE:
+            raise S3Error("NotImplemented", f"{child.name} in lifecycle rules is not implemented.")
+    check_children(element, frozenset(known))
+
+
+def _rule(element: Element) -> LifecycleRule:
+    _check(element, _RULE)
+    status = text(element, "Status")
+    if status not in ("Enabled", "Disabled"):
+        raise malformed_xml()
+    rule: LifecycleRule = {"enabled": status == "Enabled"}
+    if (rule_id := text(element, "ID")) is not None:
+        rule["id"] = rule_id
+    filtered, prefix = element.child("Filter"), element.child("Prefix")
+    if prefix is not None:
+        if filtered is not None:
+            raise malformed_xml()
+        rule["old_form"] = True
+        rule["prefix"] = _exact(prefix)
+    if filtered is not None:
+        _read_filter(filtered, rule)
+    if (expiration := element.child("Expiration")) is not None:
+        _read_expiration(expiration, rule)
+    if (noncurrent := element.child("NoncurrentVersionExpiration")) is not None:
+        _read_noncurrent(noncurrent, rule)
+    if (abort := element.child("AbortIncompleteMultipartUpload")) is not None:
+        _check(abort, ["DaysAfterInitiation"])
+        rule["abort_days"] = _required(number(abort, "DaysAfterInitiation"))
+    return rule
+
+
+def _read_filter(element: Element, rule: LifecycleRule) -> None:
+    """AWS wants several conditions in an `And`, and nothing beside it. Clients write them side by
+    side, too: all are held to, so nothing expires that would not with an `And` around them."""
+    check_children(element, [*_CRITERIA, "And"], ["Tag"])
+    parts = [element]
+    if (both := element.child("And")) is not None:
+        check_children(both, _CRITERIA, ["Tag"])
+        parts.append(both)
+    prefixes = sorted((_exact(each) for part in parts for each in part.all("Prefix")), key=len)
+    if prefixes:
+        if not prefixes[-1].startswith(prefixes[0]):
+            raise malformed_xml()  # no key begins with both
+        rule["prefix"] = prefixes[-1]
+    if larger := _numbers(parts, "ObjectSizeGreaterThan"):
+        rule["larger_than"] = max(larger)
+    if smaller := _numbers(parts, "ObjectSizeLessThan"):
+        rule["smaller_than"] = min(smaller)
+    if tags := [tag for part in parts for tag in read_tags(part)]:
+        rule["tags"] = document(tags)
+
+
+def _numbers(parts: Iterable[Element], name: str) -> list[int]:
+    return [found for part in parts if (found := number(part, name)) is not None]
+
+
+def _read_expiration(element: Element, rule: LifecycleRule) -> None:
+    _check(element, ["Date", "Days", "ExpiredObjectDeleteMarker"])
+    if len(element.children) != 1:
+        raise malformed_xml()
+    if (days := number(element, "Days")) is not None:
+        rule["days"] = days
+    elif (day := text(element, "Date")) is not None:
+        rule["date"] = _required(read_date(day))
+    else:
+        marker = text(element, "ExpiredObjectDeleteMarker")
+        if marker not in ("true", "false"):
+            raise malformed_xml()
+        rule["expired_marker"] = marker == "true"
+
+
+def _read_noncurrent(element: Element, rule: LifecycleRule) -> None:
+    _check(element, ["NewerNoncurrentVersions", "NoncurrentDays"])
+    rule["noncurrent_days"] = _required(number(element, "NoncurrentDays"))
+    if (newer := number(element, "NewerNoncurrentVersions")) is not None:
+        rule["newer_noncurrent"] = newer
+
+
+def _exact(element: Element) -> str:
+    """A prefix counts with its blanks."""
+    if element.children:
+        raise malformed_xml()
+    return element.text
+
+
+def _required(value: T | None) -> T:
+    if value is None:
+        raise malformed_xml()
+    return value
+
+
+# --- as it is told
+
+
+def rule_trees(document: LifecycleDocument) -> list[Tree]:
+    """The rules, as XML and JSON tell them."""
+    return [_rule_tree(rule) for rule in document["rules"]]
+
+
+def _rule_tree(rule: LifecycleRule) -> Tree:
+    tree: Tree = {"ID": rule["id"], "Status": "Enabled" if rule["enabled"] else "Disabled"}
+    criteria: Tree = {
+        name: rule[field]  # type: ignore[literal-required]
+        for name, field in (
+            ("ObjectSizeGreaterThan", "larger_than"),
+            ("ObjectSizeLessThan", "smaller_than"),
+            ("Prefix", "prefix"),
+        )
+        if field in rule
+    }
+    tags = tag_trees(of_document(rule.get("tags")))
+    if tags:
+        criteria["Tag"] = tags
+    if rule.get("old_form"):
+        tree["Prefix"] = rule["prefix"]
+    else:
+        tree["Filter"] = {"And": criteria} if len(criteria) > 1 or len(tags) > 1 else criteria
+    if "days" in rule:
+        tree["Expiration"] = {"Days": rule["days"]}
+    elif "date" in rule:
+        tree["Expiration"] = {"Date": f"{rule['date']}T00:00:00.000Z"}
+    elif "expired_marker" in rule:
+        tree["Expiration"] = {"ExpiredObjectDeleteMarker": rule["expired_marker"]}
+    if "noncurrent_days" in rule:
+        tree["NoncurrentVersionExpiration"] = {"NoncurrentDays": rule["noncurrent_days"]}
+        if "newer_noncurrent" in rule:
+            tree["NoncurrentVersionExpiration"]["NewerNoncurrentVersions"] = rule[
+                "newer_noncurrent"
+            ]
+    if "abort_days" in rule:
+        tree["AbortIncompleteMultipartUpload"] = {"DaysAfterInitiation": rule["abort_days"]}
+    return tree
+
+
+def expiration_headers(
+    context: S3Context, bucket: Bucket, key: bytes, version: ObjectVersion
+) -> list[tuple[str, str]]:
+    """x-amz-expiration of a current version, where a rule is about it."""
+    document: LifecycleDocument | None = bucket.lifecycle.value
+    if document is None:
+        return []
+    tags = of_registers(version.registers)
+    seen = Seen(version.size, version.mtime_ms, False, tags)
+    due = expiry(rules_for(document, key), seen, context.calendar)
+    if due is None:
+        return []
+    rule_id = due.rule_id.replace("\\", "\\\\").replace('"', '\\"')
+    when = http_date(due.at_ms // 1000)
+    return [("x-amz-expiration", f'expiry-date="{when}", rule-id="{rule_id}"')]

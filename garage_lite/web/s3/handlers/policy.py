@@ -1,0 +1,254 @@
+"""Bucket policies: the part of AWS's language that says what everybody may read and list.
+
+    Allow, Principal *, s3:GetObject     on arn:aws:s3:::BUCKET/NAME or BUCKET/BEGINNING*
+    Allow, Principal *, s3:ListBucket    on arn:aws:s3:::BUCKET, perhaps only below some s3:prefix
+    Allow, Principal *, s3:GetBucketLocation    on arn:aws:s3:::BUCKET; `mc anonymous` adds it
+
+Whatever else the language has is refused when it is set, for a policy that is kept but not obeyed
+would mislead its owner. What keys may do is said by their rights.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from typing import Any, Final
+
+from garage_lite.core.errors import AccessDenied, BodyTooLarge
+from garage_lite.core.limits import KIB
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.policy import (
+    EVERYTHING,
+    PUBLIC_READ,
+    PolicyDocument,
+    everybody_lists,
+    everybody_locates,
+    everybody_reads,
+)
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.auth.sigv4 import Verified
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import xml_reply
+
+POLICY_BYTES_MAX: Final = 20 * KIB
+"""AWS's."""
+ANONYMOUS: Final = Verified(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
+"""Who signs nothing: a key that no bucket knows, with the id that the log shows for nobody."""
+
+_READS: Final = frozenset(["GetObject", "HeadObject"])
+_LISTS: Final = frozenset(["HeadBucket", "ListObjects", "ListObjectsV2"])
+_LOCATES: Final = frozenset(["GetBucketLocation"])
+FOR_EVERYBODY: Final = _READS | _LISTS | _LOCATES
+"""What a policy can allow."""
+
+_GET, _LIST, _LOCATE = "s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation"
+_OF_BUCKET: Final = frozenset([_LIST, _LOCATE])
+_ARN: Final = "arn:aws:s3:::"
+_VERSIONS: Final = ("2012-10-17", "2008-10-17")
+_STATEMENT: Final = frozenset(["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])
+
+
+# --- who may
+
+
+def may_everybody(request: S3Request, bucket: Bucket) -> bool:
+    """Whether the bucket's policy allows this request to everybody."""
+    name = request.operation.name
+    if name in _READS:
+        # An older version is another action, s3:GetObjectVersion.
+        return not request.query.get("versionId") and (
+            everybody_reads(bucket.policy.value, request.key) or _may_look(request, bucket)
+        )
+    if name in _LOCATES:
+        return everybody_locates(bucket.policy.value)
+    return name in _LISTS and _lists(bucket, request.query.get("prefix"))
+
+
+def _lists(bucket: Bucket, prefix: str | None) -> bool:
+    return bucket.acl.value == PUBLIC_READ or everybody_lists(bucket.policy.value, prefix)
+
+
+def _may_look(request: S3Request, bucket: Bucket) -> bool:
+    """Whether everybody may know that an object is not there."""
+    return _lists(bucket, request.key.decode())
+
+
+async def check_object(context: S3Context, request: S3Request) -> None:
+    """Who may list but not read an object learns whether it is there, and no more. Raises
+    NoSuchKey, AccessDenied."""
+    if request.key and not everybody_reads(request.bucket.policy.value, request.key):
+        await context.objects.head(request.bucket.id, request.key, None)
+        raise AccessDenied
+
+
+def check_overrides(request: S3Request) -> None:
+    """Nobody but the holder of a key says how a browser takes an object. Raises S3Error."""
+    if any(name.startswith("response-") for name in request.query):
+        raise S3Error(
+            "InvalidRequest",
+            "Request specific response headers cannot be used for anonymous GET requests.",
+        )
+
+
+def hides(error: Exception, request: S3Request) -> bool:
+    """Whether an error tells that an object is not there to somebody who may read but not list."""
+    absent = as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
+    return absent and not _may_look(request, request.bucket)
+
+
+# --- the operations
+
+
+async def put_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+    try:
+        body = await request.body.read_all(POLICY_BYTES_MAX)
+    except BodyTooLarge as error:
+        raise _malformed("Policy exceeds the maximum allowed document size.") from error
+    document = parse(body, request.bucket_name or "")
+    await context.buckets.configure(request.bucket.id, {"policy": document})
+    return Reply(204)
+
+
+async def get_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+    text = _document(request)["text"]
+    return Reply(200, [("Content-Type", "application/json")], text.encode())
+
+
+async def get_bucket_policy_status(context: S3Context, request: S3Request) -> Reply:
+    """Every policy that can be set is for everybody."""
+    _document(request)
+    return xml_reply("PolicyStatus", "<IsPublic>true</IsPublic>")
+
+
+async def delete_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+    await context.buckets.configure(request.bucket.id, {"policy": None})
+    return Reply(204)
+
+
+def _document(request: S3Request) -> PolicyDocument:
+    document: PolicyDocument | None = request.bucket.policy.value
+    if document is None:
+        raise S3Error("NoSuchBucketPolicy", "The bucket policy does not exist")
+    return document
+
+
+# --- the language
+
+
+def parse(body: bytes, bucket: str) -> PolicyDocument:
+    """What a policy of the bucket with this name says. Raises S3Error: MalformedPolicy for what
+    AWS would refuse, NotImplemented for what it would take and this server can't keep."""
+    try:
+        text = body.decode()
+        policy = json.loads(text, object_pairs_hook=_object)
+    except (ValueError, RecursionError) as error:
+        raise _malformed("Policies must be valid JSON and the first byte must be '{'") from error
+    if not isinstance(policy, dict) or not {"Version", "Id", "Statement"} >= set(policy):
+        raise _malformed("Unknown field")
+    if policy.get("Version", _VERSIONS[0]) not in _VERSIONS:
+        raise _malformed("The policy must contain a valid version string")
+    statements = policy.get("Statement")
+    statements = [statements] if isinstance(statements, dict) else statements
+    if not isinstance(statements, list) or not statements:
+        raise _malformed("Missing required field Statement")
+    document = PolicyDocument(text=text, read=[], list=[])
+    for statement in statements:
+        _read_statement(statement, bucket, document)
+    return document
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Of two members with one name only one could count."""
+    members = dict(pairs)
+    if len(members) < len(pairs):
+        raise ValueError("a member appears twice")
+    return members
+
+
+def _read_statement(statement: Any, bucket: str, document: PolicyDocument) -> None:
+    if not isinstance(statement, dict):
+        raise _malformed("Statement must be an object")
+    for name in sorted(set(statement) - _STATEMENT):
+        raise _not_here(name)
+    if statement.get("Effect") != "Allow":
+        raise _not_here("Effect other than Allow")
+    if _everybody(statement.get("Principal")) is False:
+        raise _not_here("Principal other than *")
+    actions = _texts(statement, "Action")
+    resources = _texts(statement, "Resource")
+    for action in actions:
+        if action != _GET and action not in _OF_BUCKET:
+            raise _not_here(f"Action {action}")
+    names = [_object_name(resource, bucket) for resource in resources]
+    objects = [name for name in names if name is not None]
+    reads, asks = _GET in actions, not _OF_BUCKET.isdisjoint(actions)
+    if (reads and not objects) or (asks and None not in names):
+        raise _malformed("Action does not apply to any resource(s) in statement")
+    prefixes: Collection[str | None] = [None]
+    if statement.get("Condition") is not None:
+        if actions != [_LIST]:
+            raise _not_here("Condition on other actions than s3:ListBucket alone")
+        prefixes = _prefixes(statement["Condition"])
+    document["read"] += objects if reads else []
+    document["list"] += prefixes if _LIST in actions else []
+    if _LOCATE in actions:
+        document["locate"] = True
+
+
+def _everybody(principal: Any) -> bool:
+    if isinstance(principal, dict) and set(principal) == {"AWS"}:
+        principal = principal["AWS"]
+    return principal in (EVERYTHING, [EVERYTHING])
+
+
+def _texts(members: dict[str, Any], name: str) -> list[str]:
+    """One text or several."""
+    value = members.get(name)
+    values = [value] if isinstance(value, str) else value
+    if not isinstance(values, list) or not values or not all(isinstance(v, str) for v in values):
+        raise _malformed(f"Missing required field {name}")
+    return values
+
+
+def _object_name(resource: str, bucket: str) -> str | None:
+    """The object's name in a resource, perhaps with `*` at its end; None: it is the bucket."""
+    path = resource.removeprefix(_ARN)
+    name, slash, key = path.partition("/")
+    if path == resource or name != bucket:
+        raise _malformed(f"Policy has invalid resource: it must be in {_ARN}{bucket}")
+    return _checked("Resource", key) if slash else None
+
+
+def _prefixes(condition: Any) -> list[str]:
+    """What a condition on s3:ListBucket allows as prefix."""
+    if not isinstance(condition, dict) or len(condition) != 1:
+        raise _not_here("Condition of several parts")
+    ((operator, tested),) = condition.items()
+    if operator not in ("StringLike", "StringEquals"):
+        raise _not_here("Condition other than StringLike and StringEquals")
+    if not isinstance(tested, dict) or set(tested) != {"s3:prefix"}:
+        raise _not_here("Condition on other keys than s3:prefix")
+    prefixes = [_checked("s3:prefix", prefix) for prefix in _texts(tested, "s3:prefix")]
+    if operator == "StringEquals" and any(prefix.endswith(EVERYTHING) for prefix in prefixes):
+        raise _not_here("StringEquals with a prefix that ends with *")
+    return prefixes
+
+
+def _checked(where: str, name: str) -> str:
+    if "?" in name or "${" in name or EVERYTHING in name[:-1]:
+        raise _not_here(f"{where} with a wildcard before its end, or a variable")
+    return name
+
+
+def _malformed(message: str) -> S3Error:
+    return S3Error("MalformedPolicy", message)
+
+
+def _not_here(what: str) -> S3Error:
+    return S3Error(
+        "NotImplemented",
+        f"A bucket policy can only let everybody read or list. Not implemented: {what[:200]}.",
+    )

@@ -1,0 +1,209 @@
+"""PostObject: a browser's form that carries an object, and what its signer allows.
+
+The form says who asks, so its fields are read before anything else is decided; the file is
+streamed to the store. In AWS's order: the signature, the key's right, the policy, then the file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from typing import Final
+from urllib.parse import urlencode, urlsplit, urlunsplit
+
+from garage_lite.core.errors import EntityTooSmall
+from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, made_with
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.auth.post_policy import Policy, read_policy
+from garage_lite.web.s3.auth.post_signature import missing_field
+from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
+from garage_lite.web.s3.body.form_data import FormReader, boundary_of
+from garage_lite.web.s3.body.integrity import Announcement, announcement
+from garage_lite.web.s3.body.stream import RequestBody, Stream
+from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.handlers.put import require_length, version_headers
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.headers import (
+    check_promises,
+    customer_key,
+    stored_headers,
+    write_condition,
+)
+from garage_lite.web.s3.protocol.operations import Scope, find_operation
+from garage_lite.web.s3.protocol.request import S3Request, check_key
+from garage_lite.web.s3.protocol.responses import object_location
+from garage_lite.web.s3.protocol.tags import of_header, tagging
+from garage_lite.web.s3.protocol.xml import DECLARATION, escape
+
+_FILE_NAME: Final = "${filename}"
+_STATUSES: Final = {"200": 200, "201": 201}
+_OF_POST: Final = {"acl": "x-amz-acl"}
+"""Fields that go by another name than the header that means the same."""
+
+
+class PostForm:
+    """A form whose fields have been read; the file is still on its way."""
+
+    def __init__(self, reader: FormReader, fields: Mapping[str, str], file_name: str) -> None:
+        self.reader = reader
+        self.fields = fields
+        """By lower-case name."""
+        # Of a whole path, which some browsers send, only the name counts.
+        self.file_name = file_name.replace("\\", "/").rpartition("/")[2]
+
+    @property
+    def key(self) -> bytes:
+        """The object key. Raises InvalidArgument, KeyTooLong."""
+        text = self.fields.get("key", "")
+        if not text:
+            raise missing_field("key")
+        key = text.replace(_FILE_NAME, self.file_name).encode()
+        if not key:
+            raise missing_field("key")
+        check_key(key)
+        return key
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The fields that a PutObject would have as headers."""
+        return {
+            _OF_POST.get(name, name): value
+            for name, value in self.fields.items()
+            if not name.startswith("x-ignore-")
+        }
+
+    @property
+    def tags(self) -> Tags:
+        """The field `tagging`: a document, unlike the header of that name. Raises MalformedXML,
+        InvalidTag."""
+        text = self.fields.get("tagging", "")
+        return (
+            tagging(text.encode(), OBJECT_TAGS_MAX)
+            if text
+            else of_header(self.fields.get("x-amz-tagging"))
+        )
+
+
+class FileBody:
+    """The file of a form as the store reads it, within the length that the policy allows."""
+
+    size: int | None = None
+
+    def __init__(self, reader: FormReader, announced: Announcement, policy: Policy) -> None:
+        self.digests: frozenset[str] = announced.digests
+        self._reader = reader
+        self._announced = announced
+        self._policy = policy
+        self._received = 0
+
+    async def read(self) -> bytes:
+        data = await self._reader.chunk()
+        self._received += len(data)
+        if self._received > self._policy.most:
+            raise S3Error(
+                "EntityTooLarge",
+                "Your proposed upload exceeds the maximum allowed size",
+                ("ProposedSize", str(self._received)),
+                ("MaxSizeAllowed", str(self._policy.most)),
+            )
+        return data
+
+    def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
+        if size < self._policy.least:
+            raise EntityTooSmall
+        return self._announced.check(digests, {})
+
+
+def is_form(request: S3Request) -> bool:
+    """Whether the request is a PostObject. Raises MethodNotAllowed."""
+    if request.method != "POST" or request.scope is not Scope.BUCKET:
+        return False
+    operation = find_operation("POST", Scope.BUCKET, request.query, request.headers)
+    return operation.name == "PostObject"
+
+
+@asynccontextmanager
+async def opened(
+    request: S3Request, stream: Stream, go_on: Callable[[], None]
+) -> AsyncIterator[None]:
+    """With the fields of a form read; fills in `form` and `body`. Raises S3Error, BadContent."""
+    boundary = boundary_of(request.header("content-type"))
+    require_length(request)
+    plain = {name: request.headers[name] for name in ("content-length",) if name in request.headers}
+    request.body = RequestBody(stream, announcement(plain, UNSIGNED_PAYLOAD), None, go_on)
+    try:
+        reader = FormReader(request.body.read, boundary)
+        fields, file_name = await reader.fields()
+        request.form = PostForm(reader, fields, file_name)
+        yield
+    finally:
+        request.body.close()
+
+
+async def post_object(context: S3Context, request: S3Request) -> Reply:
+    form = request.form
+    assert form is not None and request.bucket_name is not None
+    policy = read_policy(form.fields["policy"])
+    request.key = form.key
+    named = {"bucket": request.bucket_name, **form.fields}
+    if named["bucket"] != request.bucket_name:
+        raise S3Error(
+            "AccessDenied", "Invalid according to Policy: the form is for another bucket."
+        )
+    policy.check(named | {"key": request.key.decode()}, context.clock.now_us() / 1_000_000)
+    headers = form.headers
+    check_promises(headers)
+    announced = announcement(headers, UNSIGNED_PAYLOAD)
+    tags = form.tags
+    version = await context.objects.put(
+        PutRequest(
+            bucket=request.bucket,
+            key=request.key,
+            body=FileBody(form.reader, announced, policy),
+            headers=stored_headers(headers),
+            customer_key=customer_key(headers.get),
+            guard=write_condition(headers.get),
+            registers=made_with(tags),
+        )
+    )
+    return _reply(context, request, version)
+
+
+def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> Reply:
+    """What success_action_redirect or success_action_status ask for; else 204."""
+    assert request.form is not None and request.bucket_name is not None
+    fields, bucket = request.form.fields, request.bucket_name
+    etag = f'"{version.etag_text}"'
+    headers = version_headers(version)
+    headers += expiration_headers(context, request.bucket, request.key, version)
+    wanted = fields.get("success_action_redirect") or fields.get("redirect")
+    target = _redirect(wanted, bucket, request.key, etag) if wanted else None
+    if target is not None:
+        return Reply(303, [*headers, ("Location", target)])
+    location = object_location(context.settings, request)
+    headers.append(("Location", location))
+    status = _STATUSES.get(fields.get("success_action_status", ""), 204)
+    if status != 201:
+        return Reply(status, headers)
+    body = (
+        f"{DECLARATION}<PostResponse><Location>{escape(location)}</Location>"
+        f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(request.key.decode())}</Key>"
+        f"<ETag>{escape(etag)}</ETag></PostResponse>"
+    )
+    return Reply(201, [*headers, ("Content-Type", "application/xml")], body.encode())
+
+
+def _redirect(wanted: str, bucket: str, key: bytes, etag: str) -> str | None:
+    """The page to show next, told what was stored; None: what was asked for is no such URL, and
+    counts for nothing, as in AWS."""
+    try:
+        url = urlsplit(wanted)
+    except ValueError:
+        return None
+    if url.scheme not in ("http", "https") or not url.netloc or not wanted.isprintable():
+        return None
+    told = urlencode({"bucket": bucket, "key": key, "etag": etag})
+    return urlunsplit(url._replace(query=f"{url.query}&{told}" if url.query else told))

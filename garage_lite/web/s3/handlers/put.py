@@ -1,0 +1,163 @@
+"""PutObject, DeleteObject, DeleteObjects."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.core.errors import CallerError, KeyTooLong
+from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.tags import made_with
+from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.handlers.lifecycle import expiration_headers
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.s3.protocol.headers import (
+    USUAL,
+    check_promises,
+    checksum_headers,
+    customer_key,
+    encryption_headers,
+    stored_headers,
+    write_condition,
+)
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_reply
+from garage_lite.web.s3.protocol.tags import of_header
+from garage_lite.web.s3.protocol.xml import escape
+
+_CONDITIONS_NOT_BUILT: Final = frozenset(["LastModifiedTime", "Size"])
+_NOT_OF_A_WHOLE: Final = {
+    "partNumber": "partNumber without uploadId",
+    "versionId": "a version-id.",
+}
+
+
+def require_length(request: S3Request) -> None:
+    """A body that is to be stored must say where it ends."""
+    if request.header("content-length") is None and request.header("transfer-encoding") is None:
+        raise S3Error("MissingContentLength", "You must provide the Content-Length HTTP header.")
+
+
+def require_whole(request: S3Request) -> None:
+    """What is stored is a new version of the whole object: a request that names a part or a
+    version means something else. Raises InvalidArgument."""
+    for name, words in _NOT_OF_A_WHOLE.items():
+        if name in request.query:
+            raise S3Error(
+                "InvalidArgument",
+                f"This operation does not accept {words}",
+                ("ArgumentName", name),
+                ("ArgumentValue", request.query[name]),
+            )
+
+
+async def put_object(context: S3Context, request: S3Request) -> Reply:
+    if request.query:
+        require_whole(request)
+    require_length(request)
+    if USUAL.issuperset(request.headers):
+        body, stored = request.body, stored_headers(request.headers)
+        put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
+    else:
+        check_promises(request.headers)
+        put = PutRequest(
+            bucket=request.bucket,
+            key=request.key,
+            body=request.body,
+            headers=stored_headers(request.headers),
+            customer_key=customer_key(request.header),
+            guard=write_condition(request.header),
+            registers=made_with(of_header(request.header("x-amz-tagging"))),
+        )
+    version = await context.objects.put(put)
+    headers = version_headers(version)
+    headers += expiration_headers(context, request.bucket, request.key, version)
+    return Reply(headers=headers)
+
+
+def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
+    """What is told of a version that was just stored."""
+    headers = [("ETag", f'"{version.etag_text}"')]
+    if not version.null:
+        headers.append(("x-amz-version-id", version.version_id))
+    if version.meta.encryption:
+        headers += encryption_headers(version.meta.encryption.key_md5)
+    if version.meta.checksum:
+        headers += checksum_headers(version.meta.checksum, 0)
+    return headers
+
+
+async def delete_object(context: S3Context, request: S3Request) -> Reply:
+    check_promises(request.headers)
+    condition = write_condition(request.header)
+    version_id = request.query.get("versionId") or None
+    result = await context.objects.delete(request.bucket, request.key, version_id, condition)
+    headers = []
+    if result.version_id is not None:
+        headers.append(("x-amz-version-id", result.version_id))
+    if result.delete_marker:
+        headers.append(("x-amz-delete-marker", "true"))
+    return Reply(204, headers)
+
+
+async def delete_objects(context: S3Context, request: S3Request) -> Reply:
+    """Up to 1,000 keys; what went wrong with one does not stop the others."""
+    announced = request.body.announced
+    if announced.md5 is None and announced.algorithm is None and announced.sha256 is None:
+        raise S3Error(
+            "InvalidRequest",
+            "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
+        )
+    wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
+    fitting = [item for item in wanted if len(item.key) <= KEY_BYTES_MAX]
+    results = iter(await context.objects.delete_many(request.bucket, fitting))
+    deleted, failed = [], []  # told one after the other, as the API's schema has them
+    for item in wanted:
+        result = next(results) if len(item.key) <= KEY_BYTES_MAX else KeyTooLong()
+        if isinstance(result, CallerError):
+            failed.append(_error_row(item, as_s3_error(result)))
+        elif not quiet:
+            deleted.append(_deleted_row(item, result))
+    return xml_reply("DeleteResult", "".join([*deleted, *failed]))
+
+
+def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
+    root = parse_body(body, "Delete")
+    wanted = []
+    for element in root.all("Object"):
+        said = {child.name: child.text for child in reversed(element.children)}
+        key = said.get("Key")
+        if not key:
+            raise malformed_xml()
+        if not _CONDITIONS_NOT_BUILT.isdisjoint(said):
+            raise S3Error("NotImplemented", "The only condition of a deletion here is the ETag.")
+        etag = said.get("ETag")
+        condition = WriteCondition(if_match=etag) if etag else None
+        wanted.append(DeleteKey(key.encode(), said.get("VersionId") or None, condition))
+    if not 0 < len(wanted) <= DELETE_KEYS_MAX:
+        raise malformed_xml()
+    return wanted, (root.value("Quiet") or "").strip().lower() == "true"
+
+
+def _deleted_row(item: DeleteKey, result: DeleteResult) -> str:
+    name = escape(item.key.decode())
+    rows = [f"<Deleted><Key>{name}</Key>"]
+    if item.version_id is not None:
+        rows.append(f"<VersionId>{escape(item.version_id)}</VersionId>")
+    if result.delete_marker:
+        rows.append(
+            "<DeleteMarker>true</DeleteMarker>"
+            f"<DeleteMarkerVersionId>{result.version_id}</DeleteMarkerVersionId>"
+        )
+    return "".join(rows) + "</Deleted>"
+
+
+def _error_row(item: DeleteKey, error: S3Error) -> str:
+    version = f"<VersionId>{escape(item.version_id)}</VersionId>" if item.version_id else ""
+    return (
+        f"<Error><Key>{escape(item.key.decode())}</Key>{version}<Code>{error.code}</Code>"
+        f"<Message>{escape(error.message)}</Message></Error>"
+    )

@@ -1,0 +1,80 @@
+"""GET of what can't be set here: answered as AWS answers a bucket where it never was.
+
+Clients ask for these before they begin (Cyberduck, Terraform, backup programs) and go on when they
+hear that there is nothing; 501 stops some of them. Setting them is not implemented, and says so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.operations import NEVER_SET
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import xml_reply
+
+_NO_CONFIGURATION: Final = ("NoSuchConfiguration", "The specified configuration does not exist.")
+_NO_LOCK: Final = ("InvalidRequest", "Bucket is missing Object Lock Configuration")
+
+ERRORS: Final = {
+    "GetBucketAnalyticsConfiguration": _NO_CONFIGURATION,
+    "GetBucketEncryption": (
+        "ServerSideEncryptionConfigurationNotFoundError",
+        "The server side encryption configuration was not found",
+    ),
+    "GetBucketIntelligentTieringConfiguration": _NO_CONFIGURATION,
+    "GetBucketInventoryConfiguration": _NO_CONFIGURATION,
+    "GetBucketMetricsConfiguration": _NO_CONFIGURATION,
+    "GetBucketOwnershipControls": (
+        "OwnershipControlsNotFoundError",
+        "The bucket ownership controls were not found",
+    ),
+    "GetBucketReplication": (
+        "ReplicationConfigurationNotFoundError",
+        "The replication configuration was not found",
+    ),
+    "GetObjectLegalHold": _NO_LOCK,
+    "GetObjectLockConfiguration": (
+        "ObjectLockConfigurationNotFoundError",
+        "Object Lock configuration does not exist for this bucket",
+    ),
+    "GetObjectRetention": _NO_LOCK,
+    "GetPublicAccessBlock": (
+        "NoSuchPublicAccessBlockConfiguration",
+        "The public access block configuration was not found",
+    ),
+}
+_NO_MORE: Final = "<IsTruncated>false</IsTruncated>"
+DOCUMENTS: Final = {
+    "GetBucketAccelerateConfiguration": ("AccelerateConfiguration", ""),
+    "GetBucketLogging": ("BucketLoggingStatus", ""),
+    "GetBucketNotificationConfiguration": ("NotificationConfiguration", ""),
+    "GetBucketRequestPayment": ("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
+    "ListBucketAnalyticsConfigurations": ("ListBucketAnalyticsConfigurationResult", _NO_MORE),
+    "ListBucketIntelligentTieringConfigurations": (
+        "ListBucketIntelligentTieringConfigurationsOutput",
+        _NO_MORE,
+    ),
+    "ListBucketInventoryConfigurations": ("ListInventoryConfigurationsResult", _NO_MORE),
+    "ListBucketMetricsConfigurations": ("ListMetricsConfigurationsResult", _NO_MORE),
+}
+"""Root element and content, where AWS tells of a default."""
+if {*ERRORS, *DOCUMENTS} != NEVER_SET:
+    raise AssertionError("the operations that are never set are those with an answer")
+
+
+def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[Reply]]:
+    """What answers one of `NEVER_SET`."""
+
+    async def answer(context: S3Context, request: S3Request) -> Reply:
+        if request.key:
+            version_id = request.query.get("versionId") or None
+            await context.objects.head(request.bucket.id, request.key, version_id)
+        if name in ERRORS:
+            raise S3Error(*ERRORS[name])
+        return xml_reply(*DOCUMENTS[name])
+
+    return answer

@@ -1,0 +1,113 @@
+"""The documents that set up a bucket, read and written: XML here, the same as JSON for operators.
+
+Strictly: what is not known is MalformedXML. Must not know what the documents mean.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final
+
+from garage_lite.core.errors import BodyTooLarge
+from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, word
+from garage_lite.web.s3.protocol.xml import Element, escape
+
+_NUMBER_DIGITS_MAX: Final = 19
+
+
+async def read_body(request: S3Request, bytes_max: int) -> bytes:
+    """Raises MalformedXML for a body that is too long."""
+    try:
+        return await request.body.read_all(bytes_max)
+    except BodyTooLarge as error:
+        raise malformed_xml() from error
+
+
+async def read_document(request: S3Request, root: str, bytes_max: int) -> Element:
+    """The root of the request's body. Raises MalformedXML, also for one that is too long."""
+    return parse_body(await read_body(request, bytes_max), root)
+
+
+def check_children(
+    element: Element, known: Collection[str], repeated: Collection[str] = ()
+) -> None:
+    """Raises MalformedXML for a child that is not `known`, or comes twice and is not `repeated`."""
+    seen: set[str] = set()
+    for child in element.children:
+        if child.name not in known or (child.name in seen and child.name not in repeated):
+            raise malformed_xml()
+        seen.add(child.name)
+
+
+def texts(element: Element, name: str) -> list[str]:
+    return [text_of(child) for child in element.all(name)]
+
+
+def text(element: Element, name: str) -> str | None:
+    """The text of a child, None where it is missing."""
+    child = element.child(name)
+    return None if child is None else text_of(child)
+
+
+def text_of(element: Element) -> str:
+    """The text of an element that must hold nothing else, blanks around it taken off."""
+    if element.children:
+        raise malformed_xml()
+    return element.text.strip()
+
+
+def number(element: Element, name: str) -> int | None:
+    """A child that is a whole number, perhaps negative; None where it is missing."""
+    found = text(element, name)
+    if found is None:
+        return None
+    digits = found.removeprefix("-")
+    if not digits.isascii() or not digits.isdigit() or len(digits) > _NUMBER_DIGITS_MAX:
+        raise malformed_xml()
+    return int(found)
+
+
+# --- the same document as XML and as JSON
+
+Tree = dict[str, Any]
+"""Elements by name, in order: a text, a number, a truth value, a tree, or a list of those."""
+
+
+def tree_xml(tree: Tree) -> str:
+    """The elements of a tree."""
+    return "".join(
+        [
+            f"<{name}>{_inner(value)}</{name}>"
+            for name, values in tree.items()
+            for value in _many(values)
+        ]
+    )
+
+
+def _inner(value: Any) -> str:
+    return tree_xml(value) if isinstance(value, dict) else escape(_plain(value))
+
+
+def _plain(value: Any) -> str:
+    return word(value) if isinstance(value, bool) else str(value)
+
+
+def _many(values: Any) -> list[Any]:
+    return values if isinstance(values, list) else [values]
+
+
+def tree_element(name: str, value: Any) -> Element:
+    """What XML would have said, for one set of rules on both; null counts as left out. Raises
+    MalformedXML for JSON of no such form."""
+    element = Element(name)
+    if isinstance(value, dict):
+        for child, values in value.items():
+            for one in _many(values):
+                if one is not None:
+                    element.children.append(tree_element(str(child), one))
+    elif isinstance(value, str | int):
+        element.text = _plain(value)
+    else:
+        raise malformed_xml()
+    return element

@@ -1,0 +1,77 @@
+"""Tags as S3 writes them: elements of XML, and the value of the header x-amz-tagging. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+from urllib.parse import unquote_plus
+
+from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tag, Tags, checked
+from garage_lite.web.s3.protocol.config_xml import Tree, check_children
+from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body
+from garage_lite.web.s3.protocol.xml import Element
+
+HEADER: Final = "x-amz-tagging"
+
+
+def read_tags(element: Element) -> Tags:
+    """The Tag children of an element, each with a Key and a Value. Raises MalformedXML."""
+    return tuple(_tag(child) for child in element.all("Tag"))
+
+
+def _tag(element: Element) -> Tag:
+    check_children(element, ["Key", "Value"])
+    key, value = element.child("Key"), element.child("Value")
+    if key is None or value is None or key.children or value.children:
+        raise malformed_xml()
+    return Tag(key.text, value.text)
+
+
+def tag_trees(tags: Sequence[Tag]) -> list[Tree]:
+    return [{"Key": tag.key, "Value": tag.value} for tag in tags]
+
+
+def tagging(body: bytes, most: int) -> Tags:
+    """The tags of a Tagging document, at most so many. Raises MalformedXML, InvalidTag."""
+    root = parse_body(body, "Tagging")
+    check_children(root, ["TagSet"])
+    found = root.child("TagSet")
+    if found is None:
+        raise malformed_xml()
+    check_children(found, ["Tag"], ["Tag"])
+    return checked(read_tags(found), most)
+
+
+def tagging_tree(tags: Sequence[Tag]) -> Tree:
+    """What is inside a Tagging document."""
+    return {"TagSet": {"Tag": tag_trees(tags)}}
+
+
+def of_header(value: str | None) -> Tags:
+    """The tags of an object in the form of a URL's query, as x-amz-tagging has them. Raises
+    InvalidArgument, InvalidTag."""
+    if not value:
+        return ()
+    pairs = [pair.partition("=") for pair in value.split("&") if pair]
+    try:
+        tags = [Tag(_decoded(key), _decoded(text)) for key, _, text in pairs]
+    except UnicodeDecodeError:
+        raise _no_header(value) from None
+    if len({tag.key for tag in tags}) < len(tags):
+        raise _no_header(value)
+    return checked(tags, OBJECT_TAGS_MAX)
+
+
+def _decoded(text: str) -> str:
+    return unquote_plus(text, errors="strict")
+
+
+def _no_header(value: str) -> S3Error:
+    return S3Error(
+        "InvalidArgument",
+        "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters"
+        " without tag name duplicates.",
+        ("ArgumentName", HEADER),
+        ("ArgumentValue", value.encode("utf-8", "replace").decode()),
+    )

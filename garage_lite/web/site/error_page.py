@@ -1,0 +1,39 @@
+"""The page of an error, where the site has none of its own."""
+
+from __future__ import annotations
+
+from html import escape
+from http import HTTPStatus
+from typing import Final
+
+from garage_lite.web.http.response import Reply
+from garage_lite.web.s3.protocol.errors import S3Error
+
+_POLICY: Final = "default-src 'none'"
+
+
+def error_page(error: S3Error, *, told: bool = True) -> Reply:
+    """What a visitor is shown; `told`: with the code and the message. As Garage, but for the
+    declarations."""
+    status = f"{error.status} {HTTPStatus(error.status).phrase}"
+    text = f"<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n"
+    if told:
+        text += (
+            f"<ul>\n<li>Code: {escape(error.code)}</li>\n"
+            f"<li>Message: {escape(error.message)}</li>\n</ul>\n"
+        )
+    headers = [
+        ("Content-Type", "text/html; charset=utf-8"),
+        ("Content-Security-Policy", _POLICY),
+        *error_headers(error),
+    ]
+    return Reply(error.status, headers, text.encode("utf-8", "replace"), error_code=error.code)
+
+
+def error_headers(error: S3Error) -> list[tuple[str, str]]:
+    """What an answer about this error says besides."""
+    headers = list(error.headers)
+    if error.status == 416:
+        size = dict(error.details).get("ActualObjectSize", "*")
+        headers.append(("Content-Range", f"bytes */{size}"))
+    return headers

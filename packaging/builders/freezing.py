@@ -1,0 +1,118 @@
+"""One executable that needs no Python: the tree, frozen with the Python of Debian 12.
+
+Every architecture takes the same way: a root of that architecture is unpacked, the locked packages
+are put into it, and PyInstaller runs there, emulated where it is foreign. Nothing of this machine
+gets into the result, so the same tree and the same Debian packages give the same bytes.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import environment
+from armv7 import compiling
+from builders import bootloader, roots, wheels
+from builders.architectures import Architecture
+
+BUILD: Final = environment.ROOT / "build"
+DEBIAN_PACKAGES: Final = (
+    *("python3.11", "libpython3.11", "libc-bin", "binutils"),
+    *("bash", "coreutils", "dash", "grep", "sed"),
+)
+PYINSTALLER_NEEDS: Final = ("altgraph", "packaging", "pyinstaller-hooks-contrib", "setuptools")
+
+
+class Frozen(NamedTuple):
+    file: Path
+    """The program in one file, which unpacks itself at each start."""
+    directory: Path
+    """The same as a folder, which packages and images carry."""
+    root: Path
+    """The system it was frozen in."""
+
+
+def freeze(arch: Architecture, update_key: str = "") -> Frozen:
+    """Build both forms anew; they take updates signed by this key. Ends this program when
+    something fails."""
+    roots.require_root()
+    work = BUILD / arch.debian
+    shutil.rmtree(work, ignore_errors=True)
+    root = work / "root"
+    compiled = compiling.PACKAGES if arch.debian == "armhf" else ()
+    roots.make_root(root, arch, [*DEBIAN_PACKAGES, *(compiling.HEADERS if compiled else ())])
+    run = root / "opt" / "run"
+    ready = [name for name in wheels.locked("run") if name not in compiled]
+    wheels.install("run", ready, arch, run)
+    pyinstaller = bootloader.build(arch, work / "pyinstaller")
+    if compiled:
+        compiling.install(root, work / "compiled", run)
+    tools = root / "opt" / "tools"
+    wheels.install("tools", PYINSTALLER_NEEDS, arch, tools)
+    shutil.copytree(pyinstaller, tools / "PyInstaller")
+    return run_pyinstaller(root, update_key)
+
+
+def run_pyinstaller(root: Path, update_key: str = "") -> Frozen:
+    """Freeze the tree as it is now, in a root that has all that it takes."""
+    for made in ("source", "frozen", "work"):
+        shutil.rmtree(root / made, ignore_errors=True)
+    _copy_tree(root / "source")
+    build_in(root / "source" / "garage_lite", update_key)
+    roots.run_inside(
+        root,
+        [
+            *("python3.11", "-m", "PyInstaller", "--noconfirm", "--log-level", "WARN"),
+            *("--distpath", "/frozen", "--workpath", "/work"),
+            "/source/packaging/garage-lite.spec",
+        ],
+        {
+            "PYTHONPATH": "/opt/run:/opt/tools",
+            "PYTHONHASHSEED": "0",
+            "PYTHONDONTWRITEBYTECODE": "1",
+            "SOURCE_DATE_EPOCH": commit_time(),
+            "HOME": "/root",
+        },
+    )
+    frozen = root / "frozen"
+    return Frozen(frozen / "garage-lite", frozen / "garage-lite-directory", root)
+
+
+def _copy_tree(target: Path) -> None:
+    """What git would ship of the program, and no leftovers of its runs."""
+    ignored = shutil.ignore_patterns("__pycache__", "*.pyc", "node_modules")
+    shutil.copytree(environment.ROOT / "garage_lite", target / "garage_lite", ignore=ignored)
+    (target / "packaging").mkdir()
+    shutil.copy(environment.ROOT / "packaging" / "garage-lite.spec", target / "packaging")
+
+
+def build_in(package: Path, update_key: str) -> None:
+    """Write the key into a copy of the program."""
+    file = package / "updates" / "key.py"
+    text, count = re.subn(
+        r'(?m)^(PUBLIC_KEY: Final = )"\w*"$', rf'\1"{update_key}"', file.read_text()
+    )
+    assert count == 1, file
+    file.write_text(text)
+
+
+def version() -> str:
+    text = (environment.ROOT / "garage_lite" / "__init__.py").read_text()
+    match = re.search(r'^__version__ = "([^"]+)"$', text, re.MULTILINE)
+    if match is None:
+        raise SystemExit("garage_lite/__init__.py holds no __version__")
+    return match[1]
+
+
+def commit_time() -> str:
+    """Seconds since 1970 of the commit being built, so that the build has no time of its own."""
+    git = subprocess.run(
+        ["git", "log", "-1", "--format=%ct"],
+        cwd=environment.ROOT,
+        capture_output=True,
+        text=True,
+    )
+    return git.stdout.strip() or "0"

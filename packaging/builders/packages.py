@@ -1,0 +1,61 @@
+"""The Debian package: one frozen program as a folder, with the service that runs it."""
+
+from __future__ import annotations
+
+import datetime
+import os
+import re
+import shutil
+from pathlib import Path
+from typing import Final
+
+import environment
+from builders import freezing
+from builders.architectures import Architecture
+from builders.freezing import Frozen
+
+RECIPE: Final = environment.ROOT / "packaging" / "debian"
+BUILD_TOOLS: Final = {"dh": "debhelper", "dpkg-buildpackage": "dpkg-dev", "lintian": "lintian"}
+
+
+def build(frozen: Frozen, arch: Architecture, target: Path) -> Path:
+    """Package it, and let lintian find nothing; returns the .deb's path in `target`."""
+    absent = environment.ensure_commands(BUILD_TOOLS)
+    if absent:
+        raise SystemExit(f"needed to build, and not installable here: {', '.join(absent)}")
+    work = freezing.BUILD / arch.debian / "package"
+    shutil.rmtree(work, ignore_errors=True)
+    source = work / "source"
+    shutil.copytree(RECIPE, source / "debian")
+    shutil.copytree(frozen.directory, source / "program", symlinks=True)
+    version = debian_version(freezing.version())
+    stamp = int(freezing.commit_time())
+    (source / "debian" / "changelog").write_text(changelog(version, stamp))
+    # dpkg takes over the times of files that are older than the commit, as in a tree that was
+    # cloned before it.
+    for path in source.rglob("*"):
+        os.utime(path, (stamp, stamp), follow_symlinks=False)
+    options = ("-us", "-uc", "-b", "-d", f"--host-arch={arch.debian}")
+    environment.run(
+        ["dpkg-buildpackage", *options],
+        cwd=source,
+        settings={**os.environ, "SOURCE_DATE_EPOCH": str(stamp)},
+    )
+    made = work / f"garage-lite_{version}_{arch.debian}.deb"
+    environment.run(["lintian", "--fail-on", "error,warning", "--allow-root", made])
+    return Path(shutil.copy2(made, target))
+
+
+def debian_version(version: str) -> str:
+    """1.2rc1 comes before 1.2; so does 1.2~rc1, as Debian writes it."""
+    return re.sub(r"(?<=\d)\.?(a|b|rc|dev)(?=\d)", r"~\1", version)
+
+
+def changelog(version: str, stamp: int) -> str:
+    moment = datetime.datetime.fromtimestamp(stamp, datetime.UTC)
+    return (
+        f"garage-lite ({version}) unstable; urgency=medium\n\n"
+        f"  * Version {version}.\n\n"
+        " -- Garage Lite developers <garage-lite@example.org>"
+        f"  {moment:%a, %d %b %Y %H:%M:%S} +0000\n"
+    )

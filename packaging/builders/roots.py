@@ -1,0 +1,124 @@
+"""Small Debian systems in folders, of any architecture, in which things are built and tried.
+
+They are made by mmdebstrap from the mirror that this machine uses. A foreign one runs under
+qemu-user, by the kernel's binfmt_misc.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import shutil
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import environment
+from builders.architectures import Architecture
+
+BINFMT: Final = Path("/proc/sys/fs/binfmt_misc")
+PUBLIC_MIRRORS: Final = {
+    "Debian": "http://deb.debian.org/debian",
+    "Debian-Security": "http://deb.debian.org/debian-security",
+}
+
+
+LISTING: Final = "unpacked-packages"
+_LIST_THEM: Final = (
+    'for package in "$1"/var/cache/apt/archives/*.deb; do'
+    " dpkg-deb --show --showformat='@ ${Package} ${Version}\\n' \"$package\";"
+    ' dpkg-deb --contents "$package"'
+    r" | sed -En 's/^[-l]\S+ +\S+ +\S+ +\S+ +\S+ \.(\S+).*/\1/p';"
+    f' done > "$1/{LISTING}"'
+)
+"""mmdebstrap runs it with the root's path; a root that is only unpacked has no list of its own."""
+
+
+def require_root() -> None:
+    if os.geteuid() != 0:
+        raise SystemExit("this builds in a root of its own (chroot): run it as root")
+
+
+def make_root(
+    directory: Path,
+    arch: Architecture,
+    packages: Sequence[str],
+    *,
+    suite: str = "bookworm",
+    variant: str = "extract",
+    options: Sequence[str] = (),
+    sources: Sequence[str] = (),
+) -> None:
+    """A new system at `directory`, which is removed first. The variant `extract` only unpacks the
+    packages and runs nothing of them. `sources` are lines for apt, instead of the suite's `main`.
+    """
+    needed = {"mmdebstrap": "mmdebstrap", "unshare": "util-linux"}
+    if is_foreign(arch):
+        needed["arch-test"] = "arch-test"
+    absent = environment.ensure_commands(needed)
+    if absent:
+        raise SystemExit(f"needed to build, and not installable here: {', '.join(absent)}")
+    ensure_emulation(arch)
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    environment.run(
+        [
+            *("mmdebstrap", "--quiet", f"--architectures={arch.debian}", f"--variant={variant}"),
+            *(f"--include={','.join(packages)}", *options),
+            *((f"--extract-hook={_LIST_THEM}",) if variant == "extract" else ()),
+            *(suite, directory),
+            *(sources or (f"deb {mirror()} {suite} main",)),
+        ]
+    )
+
+
+def unpacked_packages(directory: Path) -> list[tuple[str, str, list[str]]]:
+    """Name, version and files of each package that was unpacked there, by name."""
+    found = []
+    for block in (directory / LISTING).read_text().split("@ ")[1:]:
+        head, *files = block.splitlines()
+        name, version = head.split()
+        found.append((name, version, files))
+    return sorted(found)
+
+
+def mirror(archive: str = "Debian") -> str:
+    """Where this machine gets an archive's packages (Debian or Debian-Security); the public place
+    if it is no Debian."""
+    query = ("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages")
+    done = subprocess.run(
+        [*query, "Origin: Debian", f"Label: {archive}"], capture_output=True, text=True
+    )
+    return next(iter(done.stdout.split()), PUBLIC_MIRRORS[archive])
+
+
+def is_foreign(arch: Architecture) -> bool:
+    return platform.machine() != arch.machine
+
+
+def ensure_emulation(arch: Architecture) -> None:
+    """Let this kernel run the architecture's programs. Ends this program if it can't."""
+    if not is_foreign(arch):
+        return
+    entry = BINFMT / arch.emulator
+    if not entry.exists():
+        environment.install_packages(["qemu-user-static"])
+        if not (BINFMT / "register").exists():
+            environment.run(["mount", "-t", "binfmt_misc", "binfmt_misc", BINFMT])
+    if not entry.exists():  # systemd would have done it, where it runs
+        rule = Path(f"/usr/lib/binfmt.d/{arch.emulator}.conf").read_text()
+        (BINFMT / "register").write_text(rule.strip())
+
+
+def run_inside(directory: Path, command: Sequence[str], settings: Mapping[str, str]) -> None:
+    """Run a command in that system with these variables alone; ends this program if it fails."""
+    variables = [f"{name}={value}" for name, value in settings.items()]
+    environment.run(
+        [
+            # What is mounted and started there ends with the command.
+            *("unshare", "--mount", "--pid", "--fork", f"--mount-proc={directory}/proc"),
+            *("chroot", directory, "/usr/bin/env", "-i", "PATH=/usr/bin:/bin:/usr/sbin:/sbin"),
+            *("LC_ALL=C.UTF-8", *variables, *command),
+        ]
+    )

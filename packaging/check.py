@@ -1,0 +1,34 @@
+#!/usr/bin/env python3
+"""Run one of the checks of built programs, packages and images in packaging/checks/.
+
+python3 packaging/check.py installtest dist/garage-lite_0.1.0_amd64.deb
+python3 packaging/check.py installtest --help
+"""
+
+from __future__ import annotations
+
+import argparse
+import runpy
+import sys
+
+CHECKS = (
+    "armtest",
+    "boardtest",
+    "imagetest",
+    "installtest",
+    "repeattest",
+    "smallboard",
+    "updatetest",
+)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser.add_argument("check", choices=CHECKS)
+    name = parser.parse_args(sys.argv[1:2]).check
+    sys.argv = [f"{sys.argv[0]} {name}", *sys.argv[2:]]
+    runpy.run_module(f"checks.{name}", run_name="__main__")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Checks of built programs, packages and images. Run them with packaging/check.py."""

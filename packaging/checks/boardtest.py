@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""Try an ARM program on a whole emulated board: an ARM kernel of Debian's, and 1 GiB of memory.
+
+    python3 packaging/check.py boardtest arm64 dist/garage-lite-0.1.0-arm64
+
+`selftest.py` runs there beside the program, as it would on a real one. What the board has is a
+processor that fits; it is none that can be bought, and its speed says nothing. Run it as root.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import environment
+from builders import freezing, roots
+from builders.architectures import ARCHITECTURES
+
+
+class Board(NamedTuple):
+    kernel: str
+    """Debian's package."""
+    machine: tuple[str, ...]
+    """Of qemu, as the words that start it."""
+
+
+BOARDS: Final = {
+    "arm64": Board(
+        "linux-image-arm64", ("qemu-system-aarch64", "-M", "virt", "-cpu", "cortex-a53")
+    ),
+    "armhf": Board(
+        "linux-image-armmp-lpae",
+        ("qemu-system-arm", "-M", "virt,highmem=off", "-cpu", "cortex-a7"),
+    ),
+}
+SECONDS_MAX: Final = 1800
+PASSED: Final = "board: all passed"
+INIT: Final = f"""\
+#!/bin/busybox sh
+/bin/busybox mkdir -p /proc /sys /dev /tmp /var/tmp
+/bin/busybox --install -s /bin
+export PATH=/bin:/usr/bin LC_ALL=C.UTF-8 SELFTEST_PATIENCE=20
+mount -t devtmpfs none /dev
+mount -t proc none /proc
+mount -t sysfs none /sys
+mount -t tmpfs none /tmp
+mount -t tmpfs none /var/tmp
+ifconfig lo 127.0.0.1 up
+uname -srm
+python3.11 /selftest.py /program/garage-lite && echo '{PASSED}'
+poweroff -f
+"""
+"""The first and only process that the kernel starts: the test, from a file system in memory."""
+
+
+def try_on_board(arch: str, program: Path) -> None:
+    """Run the self-test of a single file, or of a folder's `garage-lite`; ends with its failure."""
+    board = BOARDS[arch]
+    commands = {board.machine[0]: "qemu-system-arm", "cpio": "cpio"}
+    if absent := environment.ensure_commands(commands):
+        raise SystemExit(f"needed to test, and not installable here: {', '.join(absent)}")
+    work = freezing.BUILD / arch / "board"
+    system = work / "system"
+    roots.make_root(system, ARCHITECTURES[arch], ["busybox-static", "python3.11", board.kernel])
+    (kernel,) = (system / "boot").glob("vmlinuz-*")
+    kernel.rename(work / "kernel")
+    for useless in ("boot", "lib/modules", "usr/share", "var"):
+        shutil.rmtree(system / useless)
+    if (program.parent / "_internal").exists():
+        shutil.copytree(program.parent, system / "program", symlinks=True)
+    else:
+        (system / "program").mkdir()
+        shutil.copy2(program, system / "program" / "garage-lite")
+    shutil.copy2(environment.ROOT / "packaging" / "selftest.py", system)
+    (system / "init").write_text(INIT)
+    (system / "init").chmod(0o755)
+    with (work / "files").open("wb") as target:
+        pack = "find . -print0 | cpio --null --create --format=newc --quiet"
+        subprocess.run(["sh", "-c", pack], cwd=system, stdout=target, check=True)
+    command: list[str | Path] = [
+        *(*board.machine, "-smp", "2", "-m", "1024", "-accel", "tcg", "-no-reboot"),
+        *("-nic", "none", "-display", "none", "-monitor", "none", "-serial", "stdio"),
+        *("-kernel", work / "kernel", "-initrd", work / "files"),
+        *("-append", "console=ttyAMA0 quiet panic=-1"),
+    ]
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=SECONDS_MAX
+    )
+    said = done.stdout.decode(errors="replace").replace("\r", "")
+    print(said, file=sys.stderr)
+    if PASSED not in said:
+        raise SystemExit(f"{program.name} failed on an emulated board")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser.add_argument("arch", choices=sorted(BOARDS))
+    parser.add_argument("program", type=Path)
+    arguments = parser.parse_args()
+    roots.require_root()
+    try_on_board(arguments.arch, arguments.program.resolve())
+
+
+if __name__ == "__main__":
+    main()

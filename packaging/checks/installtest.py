@@ -1,0 +1,370 @@
+#!/usr/bin/env python3
+"""Prove that the Debian package installs, serves, upgrades and goes as it should.
+
+    python3 packaging/check.py installtest dist/garage-lite_0.1.0_amd64.deb
+    python3 packaging/check.py installtest --key release.key dist/garage-lite_0.1.0_amd64.deb
+
+The second also updates it by its console; the package was built with that key's public half.
+A clean Debian of each release is made and booted with its own systemd, network and processes
+(systemd-nspawn); nothing of this machine is touched. Run it as root.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import environment
+import release
+from builders import freezing, repository, roots
+from builders.architectures import ARCHITECTURES
+from selftest import family
+
+SUITES: Final = ("bookworm", "trixie")
+PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon")
+BOOT_SECONDS_MAX: Final = 180
+ANSWER_SECONDS_MAX: Final = 180
+EXPOSURE_MAX: Final = 1.5
+"""What `systemd-analyze security` gives the service, of 10."""
+CARETAKER_EXPOSURE_MAX: Final = 2.0
+CARETAKER: Final = "/run/garage-lite-caretaker.socket"
+CONSOLE: Final = "http://127.0.0.1"
+OBJECT: Final = "http://127.0.0.1:3900/kept/object"
+SOURCE: Final = f"deb [trusted=yes] file:/opt/apt {repository.SUITE} {repository.COMPONENT}\n"
+SETTING: Final = "GARAGE_LITE_LOG=info"
+
+
+class Failure(Exception):
+    """Something the package should do, and did not."""
+
+
+class Box:
+    """A booted Debian; `leader` is its first process, as seen from here."""
+
+    def __init__(self, leader: int) -> None:
+        self._leader = leader
+        self._enter = ("nsenter", f"--target={leader}", "--all", "--wdns=/", "env", "-i")
+
+    def run(self, *command: str, check: bool = True, **settings: str) -> str:
+        """The command's output. Failure if it fails and `check`."""
+        variables = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8", **settings}
+        words = [*self._enter, *(f"{name}={value}" for name, value in variables.items()), *command]
+        done = subprocess.run(words, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+        if check and done.returncode:
+            raise Failure(
+                f"{' '.join(command)}: status {done.returncode}\n{done.stdout}{done.stderr}"
+            )
+        return done.stdout
+
+    def until(self, seconds: int, *command: str) -> str:
+        """The command's output once it succeeds."""
+        last = time.monotonic() + seconds
+        while time.monotonic() < last:
+            with contextlib.suppress(Failure):
+                return self.run(*command)
+            time.sleep(0.5)
+        return self.run(*command)
+
+    def cut_power(self) -> None:
+        """Nobody gets to do anything any more."""
+        for process in family(self._leader)[1:]:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(process, signal.SIGSTOP)
+        os.kill(self._leader, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def booted(root: Path) -> Iterator[Box]:
+    """That system, running; powered off on exit."""
+    command = [
+        *("systemd-nspawn", "--quiet", "--boot", f"--directory={root}", "--private-network"),
+        *("--register=no", "--keep-unit", f"--machine={root.name}"),
+    ]
+    with (root.parent / "console.log").open("wb") as log:
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
+        )
+        try:
+            box = Box(_leader(process))
+            state = box.until(BOOT_SECONDS_MAX, "systemctl", "is-system-running", "--wait")
+            print(f"{root.name}: booted, {state.strip()}", flush=True)
+            yield box
+            box.run("systemctl", "poweroff", check=False)
+            process.wait(BOOT_SECONDS_MAX)
+        finally:
+            process.terminate()
+            process.wait()
+
+
+@contextlib.contextmanager
+def watched(root: Path) -> Iterator[Box]:
+    """As `booted`; its log is shown after a failure."""
+    with booted(root) as box:
+        try:
+            yield box
+        except Failure:
+            journal = ("journalctl", "--no-pager", "-n", "60", "-u", "garage-lite*")
+            print(box.run(*journal, check=False), file=sys.stderr)
+            raise
+
+
+def _leader(process: subprocess.Popen[bytes]) -> int:
+    """The first process of the system that this systemd-nspawn starts."""
+    children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
+    for _ in range(BOOT_SECONDS_MAX * 10):
+        if process.poll() is not None:
+            raise Failure("systemd-nspawn ended at once: can this machine run containers?")
+        for child in children.read_text().split():
+            if Path(f"/proc/{child}/comm").read_text().strip() in ("systemd", "init"):
+                return int(child)
+        time.sleep(0.1)
+    raise Failure("no system was started")
+
+
+def repacked(package: Path, directory: Path, version: str) -> Path:
+    """The same package, called another version."""
+    tree = directory / version
+    environment.run(["dpkg-deb", "--raw-extract", package, tree])
+    control = tree / "DEBIAN" / "control"
+    control.write_text(re.sub(r"(?m)^Version: .*$", f"Version: {version}", control.read_text()))
+    made = directory / f"garage-lite_{version}_{package.stem.rpartition('_')[2]}.deb"
+    environment.run(["dpkg-deb", "-Znone", "--build", "--root-owner-group", tree, made])
+    shutil.rmtree(tree)
+    return made
+
+
+# --- what it must do
+
+
+def check_installed(box: Box) -> None:
+    """It serves, port 80 shows the console, and it is shut in."""
+    box.until(ANSWER_SECONDS_MAX, "systemctl", "is-active", "garage-lite.service")
+    page = box.until(ANSWER_SECONDS_MAX, "curl", "-fsSL", f"{CONSOLE}/")
+    _require("Garage Lite" in page, f"port 80 shows something else: {page[:300]}")
+    exposure = _exposure(box, "garage-lite.service")
+    _require(exposure <= EXPOSURE_MAX, f"its exposure is {exposure}")
+    print(f"  serves; exposure {exposure}", flush=True)
+    limits = box.run("systemctl", "show", "--property=MemoryHigh,MemoryMax", "garage-lite.service")
+    _require("infinity" not in limits, f"its memory has no limit: {limits}")
+    control = box.run("dpkg-query", "--control-list", "garage-lite").split()
+    asks = {"config", "templates"} & set(control)
+    _require(not asks, f"it brings questions of debconf: {asks}")
+    told = "journalctl -u avahi-daemon | grep 'garage-lite.service) successfully established'"
+    box.until(ANSWER_SECONDS_MAX, "sh", "-c", told)
+    owner = box.run("stat", "--format=%U %a", "/var/lib/garage-lite").split()
+    _require(owner == ["garage-lite", "750"], f"/var/lib/garage-lite belongs to {owner}")
+
+
+def check_caretaker(box: Box) -> None:
+    """It answers the node's user, through a door that nobody else can open, and is shut in."""
+    ask = f'echo \'{{"verb": "list_disks"}}\' | curl -sS --unix-socket {CARETAKER} telnet://box'
+    answer = box.run("runuser", "-u", "garage-lite", "--", "sh", "-c", ask)
+    _require(answer.startswith('{"done":'), f"the caretaker says {answer}")
+    stranger = box.run("runuser", "-u", "nobody", "--", "sh", "-c", f"{ask} 2>&1", check=False)
+    _require("Couldn't connect" in stranger or "Failed to connect" in stranger, stranger)
+    exposure = _exposure(box, "garage-lite-caretaker.service")
+    _require(exposure <= CARETAKER_EXPOSURE_MAX, f"the caretaker's exposure is {exposure}")
+    print(f"  the caretaker answers the node alone; exposure {exposure}", flush=True)
+
+
+def _exposure(box: Box, unit: str) -> float:
+    report = box.run("systemd-analyze", "security", "--no-pager", unit)
+    found = re.search(rf"exposure level for {re.escape(unit)}: ([\d.]+)", report)
+    if found is None:
+        raise Failure(f"no exposure level in {report[-300:]}")
+    return float(found[1])
+
+
+def set_up(box: Box) -> str:
+    """Claim the node and go through the wizard, as a browser without scripts would. Returns the
+    password."""
+    password = secrets.token_urlsafe(24)
+    issue = box.until(ANSWER_SECONDS_MAX, "cat", "/etc/issue.d/garage-lite.issue")
+    code = re.search(r"Setup code: (\S+)", issue)
+    _require(code is not None, f"no setup code above the login prompt: {issue}")
+    assert code is not None
+    steps: tuple[tuple[str, dict[str, str]], ...] = (
+        ("claim", {"code": code[1], "password": password}),
+        ("storage", {"place": "/var/lib/garage-lite/storage"}),
+        ("cluster", {"cluster": "new"}),
+        ("place", {"name": "box", "zone": "home"}),
+    )
+    for page, fields in steps:
+        data = [word for pair in fields.items() for word in ("--data-urlencode", "=".join(pair))]
+        ask(box, f"setup/{page}", *data, status="303")
+    print("  claimed and set up through port 80", flush=True)
+    return password
+
+
+def ask(box: Box, path: str, *options: str, status: str = "200") -> str:
+    """The answer to a browser's request to the console, which must have this status."""
+    cookies = ("-b", "/tmp/cookies", "-c", "/tmp/cookies")
+    page = ("-H", f"Origin: {CONSOLE}", "-H", "X-Garage-Lite: 1", f"{CONSOLE}/{path}")
+    said = box.run("curl", "-sS", "-w", "\n%{http_code}", *cookies, *options, *page)
+    answer, _, told = said.rpartition("\n")
+    _require(told == status, f"{path}: {told} {answer}")
+    return answer
+
+
+def store_object(box: Box) -> list[str]:
+    """Put one with a new key; returns how to get it back."""
+    made = box.run("garage-lite", "key", "create", "test")
+    key = re.search(r"Key ID:\s+(\S+)", made)
+    secret = re.search(r"Secret key:\s+(\S+)", made)
+    _require(key is not None and secret is not None, f"no key in {made}")
+    assert key is not None and secret is not None
+    box.run("garage-lite", "bucket", "create", "kept")
+    box.run("garage-lite", "bucket", "allow", "--read", "--write", "kept", "--key", key[1])
+    curl = [
+        *("curl", "-fsS", "--aws-sigv4", "aws:amz:garage:s3", "--user", f"{key[1]}:{secret[1]}"),
+        *("-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", OBJECT),
+    ]
+    box.run(*curl, "-T", "/etc/debian_version")
+    return curl
+
+
+class Stored(NamedTuple):
+    """An object."""
+
+    get: list[str]
+    content: str
+
+    def check(self, box: Box, after: str) -> None:
+        _require(box.until(ANSWER_SECONDS_MAX, *self.get) == self.content, f"changed by {after}")
+
+
+def upgrade_by_apt(box: Box) -> None:
+    """The repository is the only source that this machine reaches."""
+    own = ("-oDir::Etc::SourceList=/opt/apt.list", "-oDir::Etc::SourceParts=-")
+    box.run("apt-get", *own, "update")
+    upgrade = ("apt-get", *own, "install", "--yes", "--only-upgrade", "garage-lite")
+    box.run(*upgrade, DEBIAN_FRONTEND="noninteractive")
+
+
+def begin_update(box: Box, password: str, name: str) -> str:
+    """Its owner has no shell: upload the signed file. Returns the version that is being installed
+    from now on."""
+    ask(box, "login", "--data-urlencode", f"password={password}", status="303")
+    offered = ask(box, "api/update", "--upload-file", f"/opt/{name}.update")
+    version: str = json.loads(offered)["version"]
+    ask(box, "api/update", "--data", json.dumps({"version": version, "password": password}))
+    return version
+
+
+def await_update(box: Box, version: str) -> None:
+    service = "systemctl show --property=ActiveState --value garage-lite-update"
+    installed = "dpkg-query --show --showformat='${Status} ${Version}' garage-lite"
+    done = f'[ "$({service}) $({installed})" = "inactive install ok installed {version}" ]'
+    box.until(ANSWER_SECONDS_MAX, "sh", "-c", done)
+
+
+def check_updates(root: Path) -> Stored:
+    """Install, upgrade by apt, update by the console: all is as it was but for the version."""
+    with watched(root) as box:
+        box.run("dpkg", "--install", "/opt/older.deb")
+        check_installed(box)
+        check_caretaker(box)
+        password = set_up(box)
+        stored = Stored(store_object(box), box.run("cat", "/etc/debian_version"))
+        box.run("sh", "-c", f"echo {SETTING} >> /etc/default/garage-lite")
+        upgrade_by_apt(box)
+        _require("0.0.1" not in box.run("dpkg-query", "--show", "garage-lite"), "not upgraded")
+        stored.check(box, "an upgrade")
+        _require(SETTING in box.run("cat", "/etc/default/garage-lite"), "an upgrade lost a setting")
+        print("  upgraded by apt, the object is there", flush=True)
+        if not (root / "opt" / "next.update").exists():
+            return stored
+        await_update(box, begin_update(box, password, "next"))
+        stored.check(box, "an update")
+        print("  updated by its console", flush=True)
+        version = begin_update(box, password, "last")
+        unpacked = "until ls /usr/lib/garage-lite/_internal/*.dpkg-new; do sleep 0.01; done"
+        box.run("timeout", f"{ANSWER_SECONDS_MAX}", "sh", "-c", unpacked)
+        box.cut_power()
+    _require(any(root.glob("usr/lib/garage-lite/_internal/*.dpkg-new")), "the cut came too late")
+    with watched(root) as box:
+        stored.check(box, "a power cut during an update")
+        await_update(box, version)
+        stored.check(box, "the rest of the update")
+        print("  a power cut during an update did no harm", flush=True)
+    return stored
+
+
+def check_end(root: Path, stored: Stored) -> None:
+    """Remove, install again, purge: the object stays until it is to go."""
+    with watched(root) as box:
+        box.run("dpkg", "--remove", "garage-lite")
+        _require(box.run("ls", "/var/lib/garage-lite") != "", "removing it removed the data")
+        box.run("dpkg", "--install", "/opt/newer.deb")
+        stored.check(box, "a new installation")
+        box.run("dpkg", "--purge", "garage-lite")
+        _require(box.run("ls", "/var/lib/garage-lite") != "", "purging removed data without a flag")
+        box.run("dpkg", "--install", "/opt/newer.deb")
+        box.run("dpkg", "--purge", "garage-lite", GARAGE_LITE_PURGE_DATA="yes")
+        left = box.run("find", "/var/lib/garage-lite", "/etc/default/garage-lite", check=False)
+        _require(left == "", f"a purge with the flag left {left}")
+        print("  removed and purged; data went only when asked", flush=True)
+
+
+def _require(holds: bool, what: str) -> None:
+    if not holds:
+        raise Failure(what)
+
+
+def try_on(suite: str, package: Path, key: Path | None) -> None:
+    """The whole life of the package on one release of Debian. `key`: signs its updates."""
+    arch = ARCHITECTURES[package.stem.rpartition("_")[2]]
+    with tempfile.TemporaryDirectory(prefix="garage-lite-install-") as name:
+        root = Path(name) / suite
+        roots.make_root(root, arch, PACKAGES, suite=suite, variant="minbase")
+        shutil.copy(repacked(package, Path(name), "0.0.1"), root / "opt" / "older.deb")
+        shutil.copy(package, root / "opt" / "newer.deb")
+        offered = Path(name) / "offered"
+        offered.mkdir()
+        shutil.copy(package, offered)
+        repository.build(offered, root / "opt" / "apt", None)
+        (root / "opt" / "apt.list").write_text(SOURCE)
+        if key is not None:
+            for number, update in enumerate(("next", "last"), 1):
+                version = f"{freezing.version()}.{number}"
+                made = repacked(package, Path(name), version)
+                _, signed = release.sign_files([made], key, version, since=release.FIRST_VERSION)
+                shutil.copy(signed, root / "opt" / f"{update}.update")
+        try:
+            check_end(root, check_updates(root))
+        except Failure as failure:
+            raise SystemExit(f"{package.name} on {suite}: {failure}") from failure
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser.add_argument("package", type=Path)
+    parser.add_argument("--suite", choices=SUITES, action="append")
+    parser.add_argument("--key", type=Path, help="of the package's updates")
+    arguments = parser.parse_args()
+    if arguments.key:
+        release.with_packages()
+    roots.require_root()
+    absent = environment.ensure_commands({"systemd-nspawn": "systemd-container"})
+    if absent:
+        raise SystemExit("systemd-nspawn is not here and can't be installed")
+    for suite in arguments.suite or SUITES:
+        try_on(suite, arguments.package.resolve(), arguments.key)
+    print(f"{arguments.package.name} installs, upgrades and goes as it should")
+
+
+if __name__ == "__main__":
+    main()

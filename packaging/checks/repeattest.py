@@ -1,0 +1,62 @@
+#!/usr/bin/env python3
+"""Prove that a product can be built again, to the same bytes.
+
+    python3 packaging/check.py repeattest dist/garage-lite_0.1.0_amd64.deb
+
+The last commit is cloned into a new folder elsewhere, everything is made anew there, and all that
+came out is compared with what lies beside the product. Run it as root, on a tree that was committed
+before it was built; what follows the product is given to build.py.
+"""
+
+from __future__ import annotations
+
+import argparse
+import filecmp
+import re
+import sys
+import tempfile
+from pathlib import Path
+
+import environment
+
+
+def build_again(product: Path, clone: Path, options: list[str]) -> Path:
+    """Build what `product` is from a clone of the last commit; returns where the results lie."""
+    kind, arch = kind_and_arch(product.name)
+    environment.run(["git", "clone", "--quiet", "--no-hardlinks", environment.ROOT, clone])
+    command = [sys.executable, "packaging/build.py", kind, "--arch", arch, *options]
+    environment.run(command, cwd=clone)
+    return clone / "dist"
+
+
+def kind_and_arch(name: str) -> tuple[str, str]:
+    """What build.py calls the product of this name."""
+    match = re.fullmatch(r"garage-lite[_-].+[_-]([a-z0-9]+?)(\.deb)?", name)
+    if match is None:
+        raise SystemExit(f"{name} is no product of build.py")
+    return "deb" if match[2] else "binary", match[1]
+
+
+def differing(ours: Path, theirs: Path) -> list[str]:
+    """The files made anew that are absent here or have other bytes. The list of checksums is of
+    all that a folder holds, so it may differ."""
+    names = sorted(path.name for path in theirs.iterdir() if path.name != "SHA256SUMS")
+    _, unequal, absent = filecmp.cmpfiles(ours, theirs, names, shallow=False)
+    return sorted(unequal + absent)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser.add_argument("product", type=Path)
+    arguments, options = parser.parse_known_args()
+    with tempfile.TemporaryDirectory(prefix="garage-lite-again-", dir="/var/tmp") as name:
+        made = build_again(arguments.product, Path(name) / "clone", options)
+        names = sorted(path.name for path in made.iterdir() if path.name != "SHA256SUMS")
+        different = differing(arguments.product.resolve().parent, made)
+    if different:
+        raise SystemExit(f"built again, these have other bytes: {', '.join(different)}")
+    print(f"built again to the same bytes: {', '.join(names)}")
+
+
+if __name__ == "__main__":
+    main()

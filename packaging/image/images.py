@@ -1,0 +1,34 @@
+"""From a package to the file that people flash."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import environment
+from builders import freezing, inventory, roots
+from builders.architectures import Architecture
+from image import disk, pc, raspberry, system
+
+
+def build(arch: Architecture, package: Path, target: Path) -> Path:
+    """Make the image that runs this package; returns its path in `target`, beside which lies the
+    list of all that is inside it."""
+    roots.require_root()
+    absent = environment.ensure_commands(disk.TOOLS)
+    if absent:
+        raise SystemExit(f"needed to build, and not installable here: {', '.join(absent)}")
+    work = disk.fresh(freezing.BUILD / arch.debian / "image")
+    root = work / "root"
+    system.make(root, arch, package)
+    raw = work / f"garage-lite-{freezing.version()}-{arch.debian}.img"
+    if arch.debian == "amd64":
+        pc.build(arch, root, work, raw)
+    else:
+        raspberry.build(root, work, raw)
+    product = target / f"{raw.name}.xz"
+    product.unlink(missing_ok=True)
+    environment.run(["xz", "--threads=0", "--keep", "--force", raw])
+    os.replace(f"{raw}.xz", product)
+    inventory.write_system(target / f"{product.name}.cdx.json", product, root, freezing.version())
+    return product

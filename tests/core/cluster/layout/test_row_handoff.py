@@ -1,0 +1,75 @@
+"""A node that a layout takes its partitions from keeps their rows until those are elsewhere."""
+
+from __future__ import annotations
+
+import asyncio
+
+from garage_lite.core.model.rowkeys import Table
+from tests.core.cluster.replicas import node_id
+from tests.core.cluster.sync.test_anti_entropy import reference, version
+from tests.core.cluster.syncing import Syncing
+from tests.sim.harness.loop import run
+
+PLACES = (7, 8, 100, 255)
+
+
+def owned(w: Syncing, node: int) -> dict[bytes, bytes]:
+    """The rows there that not every node holds."""
+    return {key: value for key, value in w.rows(node).items() if key[0] >= Table.OBJECT}
+
+
+def test_i25_rows_are_dropped_only_once_the_new_owners_hold_the_same_bytes() -> None:
+    async def main() -> None:
+        async with Syncing(4, copies=3, holding=3) as w:
+            await asyncio.sleep(1)
+            for number in range(20):
+                await w[0].write(version(f"k{number}", number + 1, where=PLACES[number % 4]))
+                await w[0].write([reference(number)])
+            await w.rounds(seconds=30)
+            before = owned(w, 2)
+            assert len(before) == 60
+
+            w.cut(3)
+            await w.lay_out(0, 1, 3, copies=3)
+            await w.rounds(seconds=120)
+            assert owned(w, 2) == before, "the new owner holds nothing yet"
+
+            w.heal()
+
+            def given_up() -> bool:
+                left = owned(w, 2)
+                if left != before:
+                    assert all(owned(w, other).items() >= before.items() for other in (0, 1, 3))
+                return not left
+
+            await w.until(given_up, seconds=2000)
+
+    run(main())
+
+
+def test_a_living_owner_hands_its_rows_over_though_the_layout_was_forced() -> None:
+    """Who was said to be dead, with `allow_missing_data`, comes back when all else is done."""
+
+    async def main() -> None:
+        async with Syncing(2, copies=1, holding=1) as w:
+            await asyncio.sleep(1)
+            await w[0].write(version("kept", 1, where=7))
+            before = owned(w, 0)
+            w.cut(1)
+            await w.lay_out(1, copies=1)
+            await w.rounds(0, seconds=60)
+            layout = w.members[0].layout
+            await layout.skip_dead(2, {node_id(0)}, allow_missing_data=True)
+            await w.rounds(0, seconds=60)
+            w.heal()
+            await asyncio.sleep(60)
+            assert [one.number for one in layout.history.active] == [2]
+            w.cut(1)
+            await w.rounds(0, seconds=60)
+            assert owned(w, 0) == before, "nobody else has them"
+
+            w.heal()
+            await w.until(lambda: not owned(w, 0), seconds=2000)
+            assert owned(w, 1) == before
+
+    run(main())

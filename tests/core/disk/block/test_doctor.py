@@ -1,0 +1,116 @@
+"""The doctor on data directories that a power cut or rotten bits have left."""
+
+from __future__ import annotations
+
+import pytest
+
+from garage_lite.core.block.format import BlockName
+from garage_lite.core.block.markers import MARKER_NAME, DataDirectory, decode_remembered
+from garage_lite.core.disk.block.doctor import BlockCheck
+from garage_lite.core.findings import Findings
+from garage_lite.core.ids import BlockHash
+from tests.core.block_world import CONTENTS, ONE, TWO, World, heard
+from tests.core.blocks_on_disk import named
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import run
+
+
+def checked(
+    files: SimFiles, values: dict[str, bytes], used: set[BlockHash]
+) -> tuple[BlockCheck, Findings, list[BlockHash]]:
+    remembered = decode_remembered(values.get("data_directories"))
+    directories = TWO if b"/two" in values.get("data_directories", b"") else ONE
+    findings = Findings()
+    wanted = [DataDirectory(path, capacity) for path, capacity in directories.items()]
+    check = BlockCheck(files, wanted, findings)
+    check.check_markers(remembered)
+    look_again = check.walk(used.__contains__, True, lambda count: None)
+    return check, findings, look_again
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_a_power_cut_at_any_moment_leaves_sound_blocks(seed: int) -> None:
+    async def every_state() -> int:
+        world = World.new(seed)
+        await world.script()
+        states = 0
+        for crash in world.files.crashes(seed, variants=3):
+            values, last = heard(crash.marks)
+            acknowledged = {block for block, word in last.items() if word == "acked"}
+            check, findings, look_again = checked(crash.files, values, acknowledged)
+            assert findings.sound, (crash.kind, findings.told)
+            assert all(map(check.has, acknowledged)), crash.kind
+            assert not acknowledged & set(look_again), crash.kind
+            assert not crash.files.journal, "it only reads"
+            states += 1
+        return states
+
+    assert run(every_state(), seed) > 500
+
+
+async def stored() -> tuple[SimFiles, dict[str, bytes]]:
+    world = World.new(9)
+    await world.open(ONE)
+    for plain in CONTENTS:
+        await world.put(plain)
+    return world.files, world.state.values
+
+
+def test_rot_of_any_byte_of_a_block_is_found_and_set_aside() -> None:
+    files, values = run(stored())
+    block = named(CONTENTS[6])
+    used = {named(plain) for plain in CONTENTS}
+    (path,) = (path for path in files.paths() if block.hex() in path)
+    for byte in range(files.file_size(path)):
+        files.rot(path, byte, byte % 8)
+        check, findings, look_again = checked(files, values, used)
+        files.rot(path, byte, byte % 8)
+        if not findings.sound:
+            assert [each.where for each in findings.told] == [path]
+            assert look_again == [block] and check.is_corrupt(block) and not check.has(block)
+    files.rot(path, 0)
+    check, findings, _ = checked(files, values, used)
+    assert not findings.sound and len(check.set_aside()) == 1
+    assert path not in files.paths() and path + ".corrupted" in files.paths()
+    check, findings, look_again = checked(files, values, used)
+    assert findings.sound and look_again == [block] and check.is_corrupt(block)
+    assert check.set_aside() == []
+
+
+def test_blocks_without_a_use_and_strange_files_are_noted() -> None:
+    files, values = run(stored())
+    block = named(CONTENTS[0])
+    leaf = BlockName(block).path_in("/one").rpartition("/")[0]
+    files.do("create", f"{leaf}/holiday.jpg")
+    check, findings, look_again = checked(files, values, {named(p) for p in CONTENTS[1:]})
+    assert findings.sound and look_again == [block]
+    assert {each.where.rpartition("/")[2] for each in findings.told} >= {"holiday.jpg"}
+    assert check.counted == len(CONTENTS)
+
+
+def test_a_block_in_a_wrong_folder_is_told() -> None:
+    files, values = run(stored())
+    path = next(path for path in files.paths() if named(CONTENTS[0]).hex() in path)
+    files.make_directory("/one/00/00")
+    files.rename(path, f"/one/00/00/{path.rpartition('/')[2]}")
+    _, findings, _ = checked(files, values, {named(plain) for plain in CONTENTS})
+    assert [each.text for each in findings.told] == ["in a wrong folder"]
+
+
+def test_a_disk_that_is_not_mounted_is_told_in_plain_words() -> None:
+    files, values = run(stored())
+    files.remove(f"/one/{MARKER_NAME}")
+    _, findings, _ = checked(files, values, set())
+    assert any("mounted" in finding.text for finding in findings.told)
+    assert not findings.sound
+
+
+def test_a_read_only_directory_stays_as_it_is() -> None:
+    files, _ = run(stored())
+    (path,) = (path for path in files.paths() if named(CONTENTS[6]).hex() in path)
+    files.rot(path, 0)
+    (directory,) = ONE
+    check = BlockCheck(files, [DataDirectory(directory, read_only=True)], Findings())
+    check.walk(lambda block: True, True, lambda count: None)
+    assert list(check.corrupt) == [path]
+    assert check.set_aside() == [] and path in files.paths()

@@ -1,0 +1,214 @@
+"""Each thing that goes wrong is told once, whoever is left to tell it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from garage_lite.core.health.conditions import (
+    AWAY_SECONDS,
+    Condition,
+    Disk,
+    Kind,
+    NodeSeen,
+    Observed,
+    conditions,
+)
+from garage_lite.core.health.events import (
+    EVENTS_MAX,
+    MOMENTS_MS,
+    Event,
+    Turn,
+    kept,
+    news,
+    read_events,
+    still_open,
+)
+
+GOOD = Disk("/data", 50, 100)
+
+
+class House:
+    """Three nodes that judge what they see, and read each other's logs."""
+
+    def __init__(self) -> None:
+        self.now_ms = 0
+        self.off: dict[str, int] = {}
+        self.logs: dict[str, list[Event]] = {"a": [], "b": [], "c": []}
+        self.told: list[str] = []
+        self.more: dict[str, dict[str, Any]] = {}
+
+    def look(self) -> None:
+        """Every living node judges once, one after another."""
+        for me in sorted(set(self.logs) - set(self.off)):
+            nodes = tuple(
+                NodeSeen(node, f"{node}-1", node not in self.off, self.away(node))
+                for node in self.logs
+            )
+            observed = Observed(me, 10_000, nodes, (GOOD,))
+            observed = replace(observed, **self.more.get(me, {}))
+            everything = [event for log in self.logs.values() for event in log]
+            found = conditions(observed, still_open(everything))
+            events = news(found, everything, self.now_ms, observed)
+            self.logs[me] = kept([*self.logs[me], *events])
+            self.told += [f"{me}: {event.about.key} {event.turn.value}" for event in events]
+
+    def away(self, node: str) -> float:
+        return (self.now_ms - self.off.get(node, self.now_ms)) / 1000
+
+    def pass_time(self, seconds: int) -> None:
+        self.now_ms += seconds * 1000
+        self.look()
+
+
+def test_a_node_that_is_off_is_told_once_though_the_teller_dies() -> None:
+    house = House()
+    house.look()
+    house.off["c"] = house.now_ms
+    house.pass_time(AWAY_SECONDS - 1)
+    assert house.told == [], "a restart is no event"
+    house.pass_time(1)
+    house.pass_time(60)
+    assert house.told == ["a: node_off:c begun"]
+    house.off["a"] = house.now_ms
+    house.pass_time(AWAY_SECONDS)
+    assert house.told[1:] == ["b: node_off:a begun"]
+    del house.off["c"], house.off["a"]
+    house.pass_time(30)
+    house.pass_time(30)
+    assert sorted(house.told[2:]) == ["a: node_off:a ended", "a: node_off:c ended"]
+
+
+def test_a_dead_node_is_not_back_when_another_restarts() -> None:
+    """One that has just started does not know for how long the dead one is off."""
+    house = House()
+    house.off["c"] = 0
+    house.pass_time(AWAY_SECONDS)
+    house.off["c"] = house.now_ms
+    house.look()
+    assert house.told == ["a: node_off:c begun"]
+    del house.off["c"]
+    house.look()
+    assert house.told[1:] == ["a: node_off:c ended"]
+
+
+def test_nodes_that_start_together_after_a_day_are_not_called_off() -> None:
+    nodes = (NodeSeen("a", "a-1", True), NodeSeen("b", "b-1", False, 86_400))
+    assert conditions(Observed("a", 20, nodes, (GOOD,))) == []
+    (off,) = conditions(Observed("a", 400, nodes, (GOOD,)))
+    assert off.key == "node_off:b"
+
+
+def test_each_node_speaks_for_its_disks_and_its_clock() -> None:
+    house = House()
+    house.more["b"] = {
+        "disks": (replace(GOOD, failed="I/O error"),),
+        "metadata_failed": "I/O error",
+        "skew_seconds": -3600,
+    }
+    house.look()
+    house.look()
+    assert house.told == [
+        "b: metadata_failed:b begun", "b: disk_failed:b begun", "b: clock_wrong:b begun",
+    ]  # fmt: skip
+    house.more = {}
+    house.look()
+    assert len(house.told) == 6 and all("ended" in told for told in house.told[3:])
+
+
+def test_a_clock_that_holds_writes_is_told_by_others_and_ended_by_its_node() -> None:
+    house = House()
+
+    def nodes(ahead: float | None) -> tuple[NodeSeen, ...]:
+        return tuple(
+            NodeSeen(node, f"{node}-1", True, None, ahead if node == "b" else None)
+            for node in house.logs
+        )
+
+    house.more = {node: {"nodes": nodes(7200)} for node in "ac"}
+    house.more["b"] = {"clock_holds_writes": True, "skew_seconds": 7200}
+    house.look()
+    house.look()
+    assert house.told == ["a: clock_wrong:b begun"]
+    (event,) = house.logs["a"]
+    assert event.about.detail == {"name": "b-1", "seconds": 7200}
+    house.more = {}
+    house.look()
+    assert house.told[1:] == ["b: clock_wrong:b ended"]
+
+
+def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
+    alone = Observed("a", 10_000, (NodeSeen("a", "a-1", True),), clock_holds_writes=True)
+    (event,) = news(conditions(alone), [], 0, alone)
+    assert event.about.key == "clock_wrong:a"
+
+
+@pytest.mark.parametrize(
+    ("free", "told"),
+    [
+        ([12, 10, 11, 12, 13], ["disk_low begun", "disk_low ended"]),
+        ([4, 8, 20], ["disk_full begun", "disk_low begun", "disk_full ended", "disk_low ended"]),
+    ],
+)
+def test_space_that_wavers_is_no_row_of_events(free: list[int], told: list[str]) -> None:
+    house = House()
+    for percent in free:
+        house.more["a"] = {"disks": (GOOD, Disk("/small", percent, 100))}
+        house.pass_time(60)
+    assert house.told == [f"a: {each.replace(' ', ':a ')}" for each in told]
+
+
+def test_damaged_blocks_are_told_once_a_day() -> None:
+    house = House()
+    for count in range(1, 49):
+        house.more["c"] = {"damaged_blocks": count}
+        house.pass_time(MOMENTS_MS // 1000 // 24)
+    assert house.told == ["c: blocks_damaged:c noticed"] * 2
+    house.pass_time(MOMENTS_MS // 1000)
+    assert len(house.told) == 3
+    house.pass_time(MOMENTS_MS // 1000)
+    assert len(house.told) == 3, "no more were found"
+
+
+def test_missing_blocks_are_no_news_while_a_node_is_off_that_may_have_them() -> None:
+    house = House()
+    house.off["a"] = 0
+    house.more["c"] = {"missing_blocks": 3}
+    house.pass_time(10)
+    assert house.told == []
+    del house.off["a"]
+    house.pass_time(10)
+    assert house.told == ["c: blocks_missing:c begun"]
+    house.off["a"] = house.now_ms
+    house.pass_time(10)
+    house.more["c"] = {}
+    house.pass_time(10)
+    assert house.told == ["c: blocks_missing:c begun", "c: blocks_missing:c ended"]
+
+
+def test_a_stuck_layout_names_whom_it_waits_for() -> None:
+    house = House()
+    house.more["a"] = {"waited_for": ("c",), "layout_version": 7}
+    house.look()
+    (event,) = house.logs["a"]
+    assert event.about.detail == {"name": "c-1", "version": 7}
+
+
+def test_logs_are_bounded_and_forget_nothing_open() -> None:
+    about = Condition(Kind.CLOCK_WRONG, "a")
+    first = Event(0, Turn.BEGUN, Condition(Kind.NODE_OFF, "b"))
+    flapping = [Event(n + 1, (Turn.BEGUN, Turn.ENDED)[n % 2], about) for n in range(400)]
+    log: list[Event] = [first]
+    for event in flapping:
+        log = kept([*log, event])
+    assert len(log) == EVENTS_MAX and log[0] is first and log[-1] is flapping[-1]
+    assert still_open(log) == {"node_off:b": first}
+
+
+def test_events_are_read_again_and_strange_ones_passed_over() -> None:
+    event = Event(5, Turn.ENDED, Condition(Kind.DISK_LOW, "a", {"percent": 9}))
+    strange = [[5, "ended", "aliens", "a", {}], [5], "x", None]
+    assert read_events([event.told(), *strange]) == [event]
+    assert read_events(None) == []

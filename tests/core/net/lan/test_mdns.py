@@ -1,0 +1,72 @@
+"""Two processes' worth of multicast DNS over loopback, on a port of their own."""
+
+from __future__ import annotations
+
+import asyncio
+
+from garage_lite.core.net.lan.mdns import GROUP, Surroundings
+from garage_lite.core.net.rpc.sockets import multicast_socket
+from garage_lite.core.wire.discovery.dns import Message, address_record, encode
+from garage_lite.core.wire.discovery.mdns import Offer
+from garage_lite.system import SystemClock
+from tests.core.net.mesh.mesh_world import until
+from tests.process import free_ports
+
+
+def node(name: str, host: str, port: int) -> Surroundings:
+    offer = Offer(name, 80, {"st": "new"}, (host,))
+    return Surroundings("garage", lambda: offer, SystemClock(), port)
+
+
+async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
+    (port,) = free_ports(1)
+    one, other = node("one", "127.0.0.2", port), node("other", "127.0.0.3", port)
+    await one.start()
+    await until(lambda: len(one.around()) == 1)
+    await other.start()
+    await until(lambda: {each.instance for each in one.around()} == {"one", "other"}, 30)
+    await until(lambda: {each.name for each in other.around()} == {"garage", "garage-2"}, 30)
+    assert {one.host, other.host} == {"garage.local", "garage-2.local"}
+    await other.stop()
+    await until(lambda: [each.instance for each in one.around()] == ["one"], 30)
+    await one.stop()
+
+
+async def test_what_another_program_here_says_takes_no_name() -> None:
+    """avahi has the machine's name as well, with addresses that the node has not seen yet."""
+    (port,) = free_ports(1)
+    one = node("one", "127.0.0.2", port)
+    claim = address_record(("garage", "local"), "fe80::1", 120)
+    said = encode(Message(answers=(claim,), is_answer=True))
+    names = []
+    await one.start()
+    for place in ("127.0.0.1", "127.0.0.2", "127.0.0.3"):
+        speaker = multicast_socket(GROUP, port)
+        speaker.join([place])
+        for _ in range(20):
+            speaker.send(said)
+            await asyncio.sleep(0.1)
+        speaker.socket.close()
+        names.append(one.host)
+    await one.stop()
+    assert names[:2] == ["garage.local"] * 2
+    assert names[2] != "garage.local", "nobody heard it"
+
+
+async def test_a_new_address_of_the_machine_takes_no_name() -> None:
+    """A router gave another one, or Wi-Fi came up beside the cable: avahi tells it at once."""
+    (port,) = free_ports(1)
+    hosts = ["127.0.0.2"]
+    one = Surroundings("garage", lambda: Offer("one", 80, {}, tuple(hosts)), SystemClock(), port)
+    await one.start()
+    await until(lambda: one.host is not None)
+    hosts.append("127.0.0.3")
+    speaker = multicast_socket(GROUP, port)
+    speaker.join(["127.0.0.3"])
+    claim = address_record(("garage", "local"), "127.0.0.3", 120)
+    for _ in range(20):
+        speaker.send(encode(Message(answers=(claim,), is_answer=True)))
+        await asyncio.sleep(0.1)
+    speaker.socket.close()
+    assert one.host == "garage.local"
+    await one.stop()

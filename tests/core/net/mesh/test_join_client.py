@@ -1,0 +1,81 @@
+"""A newcomer looks and joins by an invitation, or is told exactly why it can't."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from garage_lite.core.net.mesh.join_client import JoinFailed, JoinFault, enrol, look
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.pairing.invitation import Invitation, network_key
+from garage_lite.system import SystemClock, SystemEntropy
+from tests.core.net.mesh.mesh_world import SECRET, nodes
+
+JOINER, OTHER = (key_from_seed(bytes([n]) * 32) for n in (101, 102))
+CLOCK, ENTROPY = SystemClock(), SystemEntropy()
+SKEW_US_MAX = 60_000_000
+
+
+async def fault_of(invitation: Invitation, key: object = JOINER) -> JoinFault:
+    with pytest.raises(JoinFailed) as caught:
+        await enrol(invitation, key, ENTROPY)  # type: ignore[arg-type]
+    with pytest.raises(JoinFailed) as looked:
+        await look(invitation, key, CLOCK, ENTROPY)  # type: ignore[arg-type]
+    assert looked.value.fault is caught.value.fault, "looking tells beforehand"
+    return caught.value.fault
+
+
+async def test_looking_uses_nothing_up() -> None:
+    async with nodes(1) as (a,):
+        told = {"hostname": "nantes-1", "garageVersion": "9.9"}
+        a.running.tell("status", lambda: told)
+        invitation = await a.running.invite(60)
+        for key in (OTHER, JOINER):
+            sight = await look(invitation, key, CLOCK, ENTROPY)
+            assert (sight.hostname, sight.version, sight.nodes) == ("nantes-1", "9.9", 1)
+            assert abs(sight.skew_us) < SKEW_US_MAX
+        enrolled = await enrol(invitation, JOINER, ENTROPY)
+        assert enrolled.rpc_secret == SECRET.hex() and enrolled.peers == [str(a.peer)]
+        assert SECRET.hex() not in repr(enrolled)
+        assert await enrol(invitation, JOINER, ENTROPY) == enrolled, "the answer may get lost"
+        assert await fault_of(invitation, OTHER) is JoinFault.USED
+
+
+async def test_a_dead_address_beside_a_good_one_does_not_matter() -> None:
+    async with nodes(1) as (a,):
+        invitation = await a.running.invite(60)
+        dead = TcpAddress("127.0.0.1", 1)
+        both = replace(invitation, addresses=(dead, *invitation.addresses))
+        assert (await enrol(both, JOINER, ENTROPY)).peers == [str(a.peer)]
+        nowhere = replace(invitation, addresses=(dead,))
+        assert await fault_of(nowhere) is JoinFault.UNREACHABLE
+
+
+async def test_a_revoked_invitation_says_so() -> None:
+    async with nodes(1) as (a,):
+        invitation = await a.running.invite(60)
+        (listed,) = a.running.admission.invitations()
+        await a.running.admission.revoke(listed.id)
+        assert await fault_of(invitation) is JoinFault.EXPIRED
+
+
+async def test_a_removed_key_stays_out() -> None:
+    async with nodes(1) as (a,):
+        invitation = await a.running.invite(60)
+        await a.running.admission.remove(JOINER.node)
+        assert await fault_of(invitation) is JoinFault.REMOVED
+
+
+async def test_who_is_in_between_learns_nothing() -> None:
+    """Another node answers at the address of the inviting one: it has neither the inviting node's
+    key nor the invitation's secret, and even with the secret it gets no further."""
+    async with nodes(2) as (a, attacker):
+        invitation = await a.running.invite(60)
+        led_astray = replace(invitation, addresses=(await attacker.running.invite(60)).addresses)
+        assert await fault_of(led_astray) is JoinFault.OTHER_NODE
+        stolen = attacker.running.admission
+        stolen._open = [replace(stolen._open[0], network_key=network_key(invitation.secret))]
+        assert await fault_of(led_astray) is JoinFault.OTHER_NODE
+        assert stolen.invitations()[0].joined is None

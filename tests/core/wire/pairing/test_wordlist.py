@@ -1,0 +1,38 @@
+"""Phrases of words: even odds, and read again however people type them."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+
+from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phrase, normal_phrase
+
+
+class Dice:
+    """Bytes that look random and are the same in every run."""
+
+    def __init__(self) -> None:
+        self.thrown = 0
+
+    def __call__(self, count: int) -> bytes:
+        self.thrown += 1
+        return hashlib.blake2b(self.thrown.to_bytes(8, "big")).digest()[:count]
+
+
+def test_six_words_are_beyond_guessing() -> None:
+    assert len(set(WORDS)) == len(WORDS) and len(WORDS) ** 6 > 2**69
+    seen = Counter(new_phrase(Dice(), 30_000).split())
+    assert len(seen) > 0.99 * len(WORDS) and max(seen.values()) < 35, "none is favoured"
+
+
+def test_a_phrase_is_read_as_people_type_it() -> None:
+    phrase = new_phrase(Dice())
+    words = phrase.split()
+    assert len(words) == 6
+    for typed in (phrase.upper(), "-".join(words), "".join(words), f"  {'  '.join(words)}\n"):
+        assert normal_phrase(typed) == phrase
+
+
+def test_a_fingerprint_names_one_key() -> None:
+    names = {fingerprint(bytes([number]) * 32) for number in range(256)}
+    assert len(names) == 256 and all(len(name.split()) == 4 for name in names)

@@ -1,0 +1,260 @@
+"""A simulated box behind the caretaker: disks and the programs that work on them, in memory.
+
+It refuses what a real one would, and keeps every program that was run.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import threading
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from garage_lite.privileged.commands import Ran
+from garage_lite.privileged.disks import Disks, Owner
+from garage_lite.privileged.host import Board
+from garage_lite.privileged.protocol import Refused
+from garage_lite.privileged.server import Desk, verbs
+from garage_lite.privileged.upgrade import FILE, UNIT, Packages
+from garage_lite.updates.manifest import PACKAGE, Installed
+from garage_lite.updates.program import own_architecture
+
+INSTALLED = Installed("0.1.0", 1, own_architecture(), PACKAGE)
+TB = 10**12
+MIB = 2**20
+
+
+@dataclass
+class SimDisk:
+    """One disk with at most one partition."""
+
+    name: str
+    size: int = TB
+    model: str = ""
+    serial: str = ""
+    tran: str = "usb"
+    file_system: str | None = None
+    label: str | None = None
+    in_partition: bool = True
+    """Where its file system is, if it has one."""
+    mounted: str | None = None
+    busy: bool = False
+    """Part of a RAID or a volume."""
+    read_only: bool = False
+    broken: bool = False
+    """It answers nothing that is read."""
+    bytes: bytes = b""
+    uuid: str = ""
+    owner: int = 997
+    smart: dict[str, Any] = field(default_factory=dict)
+
+    def told(self) -> dict[str, Any]:
+        """As lsblk does."""
+        part = self.file_system is not None and self.in_partition
+        content = {
+            "fstype": self.file_system,
+            "label": self.label,
+            "uuid": self.uuid or None,
+            "mountpoints": [self.mounted],
+        }
+        plain = {"fstype": None, "label": None, "uuid": None, "mountpoints": [None]}
+        named: dict[str, Any] = {
+            "name": self.name,
+            "type": "disk",
+            "size": self.size,
+            "model": self.model or None,
+            "serial": self.serial or None,
+            "wwn": None,
+            "tran": self.tran,
+            "rm": False,
+            "ro": self.read_only,
+            **(plain if part else content),
+        }
+        if part:
+            first = f"{self.name}p1" if self.name[-1].isdecimal() else f"{self.name}1"
+            named["children"] = [{**named, "name": first, "type": "part", **content}]
+        return named
+
+
+class SimBox:
+    """The caretaker's `World`."""
+
+    def __init__(self, *disks: SimDisk, with_folders: bool = False) -> None:
+        """`with_folders`: what is mounted becomes a real folder, for a node that writes there."""
+        self.disks = {disk.name: disk for disk in disks}
+        self.ran: list[tuple[str, ...]] = []
+        self.files: dict[str, str] = {}
+        self.missing: set[str] = set()
+        """Programs that are not installed."""
+        self.failing: set[str] = set()
+        """Programs that end with an error."""
+        self.modes: dict[str, int] = {}
+        """Of the files that were written."""
+        self.interfaces = ["eth0", "lo", "wlan0"]
+        self.synchronised = False
+        self.clock: int | None = None
+        """What it was set to."""
+        self.active: set[str] = set()
+        """Services that run."""
+        self.kept = ""
+        """The folder from which the system installs packages."""
+        self.installed = b""
+        """The package that was installed last."""
+        self.ended = ""
+        """How it went off."""
+        self._with_folders = with_folders
+
+    def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
+        program, *arguments = words
+        if program in self.missing:
+            raise Refused("missing", f"{program} is not installed")
+        self.ran.append(words)
+        if program in self.failing:
+            return Ran(1, "", f"{program}: it does not work")
+        match program:
+            case "lsblk":
+                told = [disk.told() for disk in self.disks.values()]
+                return Ran(0, json.dumps({"blockdevices": told}), "")
+            case "smartctl":
+                return Ran(4, json.dumps(self._disk(arguments).smart), "")
+            case "wipefs":
+                return self._wipefs(self._disk(arguments), "--all" in arguments)
+            case "mkfs.ext4":
+                disk = self._disk(arguments)
+                disk.file_system, disk.in_partition = "ext4", False
+                disk.label = arguments[arguments.index("-L") + 1]
+                disk.uuid = arguments[arguments.index("-U") + 1]
+                return Ran(0, "", "")
+            case "chown":
+                (disk,) = (d for d in self.disks.values() if d.mounted == arguments[-1])
+                disk.owner = int(arguments[-2].partition(":")[0])
+                return Ran(0, "", "")
+            case "systemctl":
+                return self._systemctl(*arguments)
+            case "journalctl":
+                return Ran(0, "E: dpkg was interrupted\n", "")
+            case "systemd-run":
+                assert arguments[-2] == "date"
+                self.clock = int(arguments[-1].removeprefix("--set=@"))
+                return Ran(0, "", "")
+            case "timedatectl":
+                return Ran(0, ("yes\n" if self.synchronised else "no\n"), "")
+        raise AssertionError(f"nobody should run {words}")
+
+    def _disk(self, arguments: list[str]) -> SimDisk:
+        assert arguments[-1].startswith("/dev/")
+        return self.disks[arguments[-1].removeprefix("/dev/")]
+
+    def _wipefs(self, disk: SimDisk, wipe: bool) -> Ran:
+        if disk.broken:
+            return Ran(1, "", "Input/output error")
+        if not wipe:
+            return Ran(0, f"0x438 {disk.file_system}" if disk.file_system else "", "")
+        assert disk.mounted is None and not disk.busy, f"{disk.name} was in use"
+        disk.file_system = disk.label = None
+        disk.bytes = b""
+        return Ran(0, "", "")
+
+    def _systemctl(self, verb: str, *arguments: str) -> Ran:
+        if verb == "is-active":
+            return Ran(0 if arguments[-1] in self.active else 3, "", "")
+        if verb == "start":
+            assert arguments == (UNIT,)
+            if "apt-get" in self.failing:
+                return Ran(1, "", f"Job for {UNIT} failed")
+            self.installed = Path(self.kept, FILE).read_bytes()
+        if verb == "--no-block":
+            (self.ended,) = arguments
+        if verb == "restart":
+            self.active.add(arguments[-1])
+        if verb == "enable" and arguments[-1].endswith(".mount"):
+            unit = self.files[f"/etc/systemd/system/{arguments[-1]}"]
+            where = re.search(r"^Where=(.*)$", unit, re.MULTILINE)
+            what = re.search(r"^What=/dev/disk/by-uuid/(.*)$", unit, re.MULTILINE)
+            assert where is not None and what is not None
+            disk = next((d for d in self.disks.values() if d.uuid == what[1]), None)
+            if disk is None:
+                return Ran(1, "", "the device never came")
+            disk.mounted = where[1]
+            if self._with_folders:
+                Path(where[1]).mkdir(parents=True, exist_ok=True)
+        return Ran(0, "", "")
+
+    def read(self, path: str) -> str:
+        return self.files.get(path, "")
+
+    def names(self, path: str) -> list[str]:
+        assert path == "/sys/class/net"
+        return self.interfaces
+
+    def replace(self, path: str, text: str, mode: int = 0o644) -> None:
+        self.files[path], self.modes[path] = text, mode
+
+    def remove(self, path: str) -> None:
+        self.files.pop(path, None)
+        Path(path).unlink(missing_ok=True)
+
+    def is_free(self, device: str) -> bool:
+        disk = next(d for d in self.disks.values() if device.startswith(f"/dev/{d.name}"))
+        return disk.mounted is None and not disk.busy
+
+    def beginning(self, device: str, length: int) -> bytes:
+        disk = self.disks[device.removeprefix("/dev/")]
+        if disk.broken:
+            raise OSError("Input/output error")
+        return disk.bytes[:length].ljust(length, b"\0")
+
+    def owner(self, path: str) -> int:
+        return next(disk.owner for disk in self.disks.values() if disk.mounted == path)
+
+    def new_uuid(self) -> str:
+        return f"5b1e0c44-0000-4000-8000-{len(self.ran):012x}"
+
+
+class Twin:
+    """The caretaker of a simulated box, at a real socket: no node can tell."""
+
+    def __init__(
+        self,
+        path: Path,
+        box: SimBox,
+        users: set[int],
+        *,
+        mounts: str = "/srv",
+        packages: Packages | None = None,
+        idle: float = 1.0,
+    ) -> None:
+        """It ends after `idle` seconds without a visitor."""
+        self.path, self.box = str(path), box
+        self._listening = socket.socket(socket.AF_UNIX)
+        self._listening.bind(self.path)
+        self._listening.listen()
+        packages = packages or Packages(box, INSTALLED, "")
+        done = verbs(Disks(box, Owner(997, 996), mounts=mounts), Board(box), packages)
+        desk = Desk(self._listening, users, done)
+        self._thread = threading.Thread(target=desk.serve, args=(idle,), daemon=True)
+        self._thread.start()
+
+    def raw(self, content: bytes, *, end: bool = True) -> bytes:
+        """The answer to any bytes."""
+        with socket.socket(socket.AF_UNIX) as visitor:
+            visitor.connect(self.path)
+            visitor.sendall(content)
+            if end:
+                visitor.shutdown(socket.SHUT_WR)
+            return visitor.makefile("rb").read()
+
+    def end(self) -> None:
+        """Now, whoever may still come."""
+        self._listening.settimeout(0.01)
+        self.raw(b"\n")  # the last visitor, after whom that counts
+        self.close()
+
+    def close(self) -> None:
+        """Once nobody comes any more."""
+        self._thread.join(30)
+        assert not self._thread.is_alive()
+        self._listening.close()

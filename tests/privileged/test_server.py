@@ -1,0 +1,96 @@
+"""The socket: who is let in, what hostile visitors get, and that the next one is served."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from garage_lite.privileged import server as module
+from garage_lite.privileged.client import Caretaker
+from garage_lite.privileged.disks import Disks, Owner
+from garage_lite.privileged.host import Board
+from garage_lite.privileged.protocol import REQUEST_BYTES_MAX, VERBS, Refused
+from garage_lite.privileged.server import verbs
+from garage_lite.privileged.upgrade import Packages
+from tests.privileged.host import INSTALLED, SimBox, SimDisk, Twin
+
+
+@pytest.fixture
+def opened(tmp_path: Path) -> Iterator[Twin]:
+    box = SimBox(SimDisk("sda", model="Samsung T7"), SimDisk("sdb", file_system="ext4"))
+    found = Twin(tmp_path / "door", box, {os.getuid()})
+    yield found
+    found.close()
+
+
+def test_every_verb_is_done() -> None:
+    box = SimBox()
+    packages = Packages(box, INSTALLED, "")
+    assert verbs(Disks(box, Owner(1, 1)), Board(box), packages).keys() == VERBS.keys()
+
+
+async def test_a_node_asks(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "garage_lite.caretaker")
+    caretaker = Caretaker(opened.path)
+    first, second = await caretaker.ask("list_disks")
+    assert (first["model"], first["state"], second["state"]) == ("Samsung T7", "empty", "full")
+    made = await caretaker.ask("format_disk", disk=first["id"], confirmation="")
+    assert made == {"path": opened.box.disks["sda"].mounted}
+    with pytest.raises(Refused) as refused:
+        await caretaker.ask("format_disk", disk=second["id"], confirmation="")
+    assert refused.value.code == "unconfirmed"
+    told = [record.getMessage() for record in caplog.records]
+    assert any(f"User {os.getuid()}" in line and "format_disk disk='sda-" in line for line in told)
+    assert any("refused" in line for line in told)
+
+
+async def test_no_log_shows_a_password(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.DEBUG)
+    asked = {"network": "Café", "country": "FR"}
+    await Caretaker(opened.path).ask("join_wifi", passphrase="correct horse", **asked)
+    assert "join_wifi" in caplog.text and "correct horse" not in caplog.text
+
+
+async def test_a_bug_in_a_verb_ends_nothing(opened: Twin) -> None:
+    caretaker = Caretaker(opened.path)
+    opened.box.disks["sda"].size = "huge"  # type: ignore[assignment]
+    for _ in range(2):
+        with pytest.raises(Refused) as refused:
+            await caretaker.ask("list_disks")
+        assert refused.value.code == "failed"
+
+
+async def test_without_a_caretaker(tmp_path: Path) -> None:
+    with pytest.raises(Refused) as refused:
+        await Caretaker(str(tmp_path / "nobody")).ask("list_disks")
+    assert refused.value.code == "absent"
+
+
+def test_others_are_turned_away_by_what_the_kernel_says(tmp_path: Path) -> None:
+    found = Twin(tmp_path / "door", SimBox(), {os.getuid() + 1})
+    answer = json.loads(found.raw(b'{"verb": "list_disks"}\n'))
+    assert answer["refused"] == "forbidden" and not found.box.ran
+    found.close()
+
+
+def test_hostile_visitors(opened: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "TALK_SECONDS_MAX", 0.2)
+    silent = socket.socket(socket.AF_UNIX)
+    silent.connect(opened.path)  # says nothing, and keeps the others waiting only so long
+    for content in (b"", b"\0" * 100, b"GET / HTTP/1.1\r\n\r\n", b"x" * REQUEST_BYTES_MAX * 9):
+        try:
+            answer = opened.raw(content)
+        except (BrokenPipeError, ConnectionResetError):
+            continue  # it was long enough to be cut off
+        assert json.loads(answer)["refused"] == "malformed"
+    with socket.socket(socket.AF_UNIX) as hasty:
+        hasty.connect(opened.path)
+        hasty.sendall(b'{"verb": "list_disks"}\n')
+    silent.close()
+    assert len(json.loads(opened.raw(b'{"verb": "list_disks"}\n', end=False))["done"]) == 2

@@ -1,0 +1,125 @@
+"""What root installs for a node: nothing that was not signed, whole, newer and a plain file."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.privileged.protocol import Refused
+from garage_lite.privileged.upgrade import Packages
+from garage_lite.updates.manifest import signed
+from garage_lite.updates.package import HEAD, PACKAGE_FILE, Offer
+from tests.privileged.host import INSTALLED, SimBox
+from tests.updates.programs import KEY, NEW, manifest_of
+
+CONTENT = b"a package" * 1000
+
+
+class Scene(NamedTuple):
+    box: SimBox
+    packages: Packages
+    node: Path
+    """The folder where an update is offered."""
+    root: Path
+
+    def refusal(self) -> str:
+        with pytest.raises(Refused) as refused:
+            self.packages.install()
+        assert not self.box.installed and not os.listdir(self.root)
+        return refused.value.message
+
+
+@pytest.fixture
+def scene(tmp_path: Path) -> Scene:
+    """A good update is offered."""
+    box, node, root = SimBox(), tmp_path / "node", tmp_path / "root"
+    node.mkdir()
+    root.mkdir()
+    box.kept = str(root)
+    public = bytes(KEY.verify_key).hex()
+    packages = Packages(box, INSTALLED, public, offered=str(node), kept=str(root))
+    offer(node)
+    return Scene(box, packages, node, root)
+
+
+def offer(node: Path, name: str = "new.deb", version: str = NEW) -> None:
+    """As the console does it."""
+    file = node.parent / name
+    file.write_bytes(CONTENT)
+    manifest = manifest_of(file, version)
+    offered = Offer(LocalFiles(), str(node))
+    taking = offered.take(*manifest.products)
+    taking.write(CONTENT)
+    taking.end()
+    taking.close()
+    offered.complete(signed(manifest, KEY, name))
+
+
+def test_a_signed_package_is_installed(scene: Scene) -> None:
+    assert scene.packages.install() == NEW
+    assert scene.box.installed == CONTENT and not os.listdir(scene.root)
+    Offer(LocalFiles(), str(scene.node)).withdraw()
+    assert not os.listdir(scene.node)
+
+
+def test_nothing_is_offered(scene: Scene) -> None:
+    Offer(LocalFiles(), str(scene.node)).withdraw()
+    assert "No update is offered" in scene.refusal()
+
+
+def test_why_it_failed_is_told(scene: Scene) -> None:
+    scene.box.failing = {"apt-get"}
+    assert scene.refusal() == "apt-get: E: dpkg was interrupted"
+
+
+def test_a_program_or_an_old_version_is_refused(scene: Scene) -> None:
+    offer(scene.node, name="program")
+    assert "another form" in scene.refusal()
+    offer(scene.node, version="0.0.9")
+    assert "older than the installed" in scene.refusal()
+
+
+def damaged(node: Path) -> None:
+    (node / PACKAGE_FILE).write_bytes(CONTENT[:-1] + b"!")
+
+
+def endless(node: Path) -> None:
+    (node / PACKAGE_FILE).write_bytes(CONTENT * 2)
+
+
+def unsigned(node: Path) -> None:
+    file = node / HEAD
+    file.write_bytes(file.read_bytes().replace(b"2026", b"2027"))
+
+
+def linked(node: Path) -> None:
+    (node / PACKAGE_FILE).rename(node / "elsewhere")
+    (node / PACKAGE_FILE).symlink_to("elsewhere")
+
+
+def piped(node: Path) -> None:
+    (node / HEAD).unlink()
+    os.mkfifo(node / HEAD)
+
+
+@pytest.mark.parametrize(
+    ("spoil", "told"),
+    [
+        (damaged, "is not the signed one"),
+        (endless, "is longer than the signed one"),
+        (unsigned, "signature is wrong"),
+        (linked, "Too many levels of symbolic links"),
+        (piped, "is no plain file"),
+    ],
+)
+@pytest.mark.timeout(10)
+def test_a_node_that_was_broken_into_gets_nothing_installed(
+    scene: Scene, spoil: Callable[[Path], None], told: str
+) -> None:
+    spoil(scene.node)
+    assert told in scene.refusal()

@@ -1,0 +1,73 @@
+"""A default key and bucket on nodes of a cluster whose peers are not there yet."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+import pytest
+
+from garage_lite.core.model.buckets import Permission
+from garage_lite.node import Node
+from garage_lite.server.default_bucket import defaults_made
+from tests.sim.harness.cluster import Cluster
+from tests.sim.harness.loop import SimLoop, run
+
+KEY = ("GK" + "31" * 12, "5" * 64)
+
+
+def has_all(node: Node) -> bool:
+    if node.directory.key(KEY[0]) is None:
+        return False
+    bucket = node.directory.resolve("photos")
+    return bucket.permissions_of(KEY[0]) == Permission.ALL
+
+
+def test_a_node_waits_for_its_peers_and_serves_meanwhile(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3)
+        await cluster.start()
+        await asyncio.sleep(60)
+        for number in (1, 2):
+            cluster.nodes[number].kill(power=False)
+        await asyncio.sleep(60)
+
+        async def serve(node: Node) -> None:
+            async with defaults_made(node, "photos", KEY):
+                assert not node.directory.access_keys()
+                await cluster.nodes[1].start()
+                await asyncio.sleep(60)
+                assert has_all(node)
+
+        await cluster.nodes[0].run(serve)
+        for number in (0, 1):
+            await cluster.nodes[number].stop()
+
+    run(main(), 3)
+    said = [record.message for record in caplog.records if "default access key" in record.message]
+    assert len(said) == 2
+    assert "made later" in said[0]
+    assert said[1] == "The default access key and bucket are made."
+
+
+def test_what_is_there_is_left_as_it_is() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3, nodes=1, copies=1)
+        await cluster.start()
+
+        async def serve(node: Node) -> None:
+            for _ in range(2):
+                async with defaults_made(node, "photos", KEY):
+                    assert has_all(node)
+                    assert len(node.directory.buckets()) == 1
+
+        await cluster.nodes[0].run(serve)
+        await cluster.nodes[0].stop()
+
+    run(main(), 3)

@@ -1,0 +1,32 @@
+"""How a node's doors close."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import cast
+
+from garage_lite.core.workers.registry import Background
+from garage_lite.server.listeners import DRAIN_SECONDS, close_together
+from garage_lite.web.http.server import Door
+
+
+class Stalled:
+    """A door with a client, or workers with a step, that hold it open until all others are closing,
+    too."""
+
+    def __init__(self, closing: asyncio.Barrier) -> None:
+        self._closing = closing
+        self.allowed = 0.0
+
+    async def stop(self, drain_seconds: float = 0.0) -> None:
+        self.allowed = drain_seconds
+        await self._closing.wait()
+
+
+async def test_stalled_clients_and_slow_workers_are_waited_for_together() -> None:
+    closing = asyncio.Barrier(4)
+    workers = Stalled(closing)
+    doors = [Stalled(closing) for _ in range(3)]
+    async with asyncio.timeout(10):
+        await close_together(cast(list[Door], doors), cast(Background, workers))
+    assert [door.allowed for door in doors] == [DRAIN_SECONDS] * 3

@@ -1,0 +1,37 @@
+"""The node's process, when it is told to end."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+
+HANGS = """
+import asyncio, time
+from garage_lite.server import main as server
+
+async def serve():
+    ending = server.stop_signal()
+    print("ready", flush=True)
+    await ending.wait()
+    time.sleep(60)
+
+server.STOP_SECONDS_MAX = 0.5
+asyncio.run(serve())
+"""
+
+
+def test_a_node_that_hangs_as_it_stops_ends_in_time() -> None:
+    """As it does where a disk does not answer any more."""
+    with subprocess.Popen(
+        [sys.executable, "-c", HANGS], stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    ) as process:
+        try:
+            assert process.stdout is not None
+            assert process.stdout.readline() == b"ready\n"
+            process.send_signal(signal.SIGTERM)
+            _, told = process.communicate(timeout=10)
+        finally:
+            process.kill()
+    assert process.returncode == 0
+    assert b"did not stop in time" in told

@@ -1,0 +1,192 @@
+"""Over long links: work on many things costs no round trip for each, and slow answers count."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TypeVar
+
+import pytest
+
+from garage_lite.core.cluster.table.paxos_acceptor import PREPARE
+from garage_lite.core.cluster.table.service import FIRST, WRITE
+from garage_lite.core.crdt import Lww
+from garage_lite.core.ids import VersionId
+from garage_lite.core.model.lifecycle import DAY_MS, Calendar
+from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, Table, inline_row, object_prefix, object_row
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.table.schema import Update
+from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
+from garage_lite.core.workers.lifecycle_scan import BucketWalk, Store
+from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.node import Node
+from tests.core.store.world import Bytes
+from tests.sim.cases.test_completions import KEY, begun, complete, part
+from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
+from tests.sim.cases.test_many_removals import stored
+from tests.sim.harness.clients import content
+from tests.sim.harness.cluster import Cluster
+from tests.sim.harness.convergence import raw_rows
+from tests.sim.harness.faults import block_paths
+from tests.sim.workloads.pairs import small_and_late
+
+T = TypeVar("T")
+
+
+async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
+    """At the third node."""
+    start = cluster.loop.time()
+    result = await at(cluster, 2, work)
+    assert round((cluster.loop.time() - start) / ROUND_TRIP) <= round_trips
+    return result
+
+
+async def put_many(node: Node, count: int, size: int) -> None:
+    bodies = {b"%d" % n: Bytes(random.Random(n).randbytes(size), chunk=size) for n in range(count)}
+    await asyncio.gather(*(node.objects.put(PutRequest(BUCKET, *one)) for one in bodies.items()))
+
+
+def test_small_blocks_travel_side_by_side() -> None:
+    run_on(lambda cluster: within(8, cluster, lambda node: put_many(node, 60, 20_000)))
+
+
+def test_a_page_of_objects_that_a_node_has_missed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def mended(node: Node) -> None:
+        for number in (0, 200, 399):
+            version = await node.objects.head(BUCKET.id, b"%d" % number)
+            held = node.tables.durable().get(inline_row(BUCKET.id, version.id))
+            assert held == random.Random(number).randbytes(20)
+
+    async def test(cluster: Cluster) -> None:
+        await cluster.nodes[2].stop()
+        await at(cluster, 0, lambda node: put_many(node, 400, 20))
+        await cluster.nodes[2].start()
+        await asyncio.sleep(5)
+        page = await within(5, cluster, lambda node: node.listing.objects(BUCKET.id))
+        assert len(page.entries) == 400
+        await within(3, cluster, mended)
+
+    monkeypatch.setattr(SyncWorker, "_plan", lambda self: None)
+    run_on(test)
+
+
+def test_whether_anything_is_left_in_a_folder() -> None:
+    async def test(cluster: Cluster) -> None:
+        keys = [DeleteKey(b"a/%d" % number) for number in range(2000)]
+        await at(cluster, 0, lambda node: node.objects.delete_many(BUCKET, keys))
+        page = await within(
+            3,
+            cluster,
+            lambda node: node.listing.objects(BUCKET.id, prefix=b"a/", delimiter=b"/", limit=1),
+        )
+        assert not page.entries
+
+    run_on(test)
+
+
+def test_a_copy_of_many_parts() -> None:
+    async def test(cluster: Cluster) -> None:
+        assert cluster.nodes[0].running is not None
+        storage = cluster.nodes[0].running.storage
+        storage.options = replace(storage.options, part_bytes_min=1)
+        upload = await begun(cluster)
+        bodies = [b"part %d" % number for number in range(50)]
+        parts = (part(cluster, 0, upload, *one) for one in enumerate(bodies, 1))
+        await complete(cluster, 0, upload, *await asyncio.gather(*parts))
+        await asyncio.sleep(2)
+        copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, b"copy")
+        await within(6, cluster, lambda node: node.copies.copy_object(copy))
+        assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
+
+    run_on(test)
+
+
+def test_a_copied_part_does_not_cross_the_lines_again() -> None:
+    async def test(cluster: Cluster) -> None:
+        await at(cluster, 2, lambda node: put_many(node, 1, 20 << 20))
+        request = CopyPartRequest(Source(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
+        source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
+        cluster.network.weather.bytes_per_second = 1e6
+        await within(3, cluster, lambda node: node.copies.copy_part(request, source))
+
+    run_on(test)
+
+
+def test_old_versions_of_many_keys_expire_side_by_side() -> None:
+    async def expire(node: Node) -> int:
+        rules = {"rules": [{"id": "old", "enabled": True, "noncurrent_days": 1}]}
+        bucket = replace(VERSIONED, lifecycle=Lww(1, rules))
+        walk = BucketWalk(Store(node.tables, node.objects, node.uploads), bucket, Calendar())
+        return (await walk.step(None, node.tables.now_ms() + 3 * DAY_MS)).expired
+
+    async def test(cluster: Cluster) -> None:
+        for _ in range(2):
+            await stored(cluster, VERSIONED, 60)
+        await asyncio.sleep(2)
+        assert await within(4, cluster, expire) == 60
+
+    run_on(test)
+
+
+def test_the_blocks_of_deleted_objects_are_let_go_side_by_side() -> None:
+    async def test(cluster: Cluster) -> None:
+        def left() -> int:
+            running = cluster.nodes[2].running
+            assert running is not None
+            pages = raw_rows(running, bytes([Table.PAGE]), bytes([Table.PAGE + 1]))
+            return sum(map(bool, pages.values()))
+
+        await at(cluster, 0, lambda node: put_many(node, 128, 4000))
+        keys = [DeleteKey(b"%d" % number) for number in range(128)]
+        await at(cluster, 0, lambda node: node.objects.delete_many(BUCKET, keys))
+        await asyncio.sleep(CASCADE_DELAY_MS / 1000 - 5)
+        assert left() == 128
+        await cluster.until(lambda: left() < 128)
+        await within(20, cluster, lambda _: cluster.until(lambda: not left()))
+
+    run_on(test)
+
+
+def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
+    async def test(cluster: Cluster) -> None:
+        behind = cluster.nodes[2]
+        await behind.stop()
+        await at(cluster, 0, lambda node: put_many(node, 41, 4000))
+        await behind.start()
+        await cluster.until(lambda: len(block_paths(behind)) > 10, 600)
+        await within(35, cluster, lambda _: cluster.until(lambda: len(block_paths(behind)) == 41))
+
+    run_on(test)
+
+
+def test_a_slow_answer_that_makes_the_quorum_saves_a_write_from_being_done_again() -> None:
+    """It is late at one node, which alone has a version stamped higher. The other one's answer
+    comes while the writer asks what was first, and it answers nothing more."""
+
+    async def test(cluster: Cluster) -> None:
+        async def ahead(node: Node) -> None:
+            stamp = Stamp(node.tables.stamp() + 20_000_000, 0, VersionId(bytes(16)))
+            marker = ObjectVersion(stamp, Kind.DELETE_MARKER, 0, floor=Floor.ALL)
+            row = object_row(object_prefix(BUCKET.id, KEY), stamp)
+            await node.tables.rows.write([Update(row, marker.encode())])
+
+        await at(cluster, 2, ahead)
+        await asyncio.sleep(2)
+        slow = cluster.nodes[1].id
+        write = cluster.network.hold(lambda node, called, _: (node, called) == (slow, WRITE))
+        question = cluster.network.hold(
+            lambda node, called, _: node == slow and called in (FIRST, PREPARE)
+        )
+        writing = asyncio.ensure_future(put(cluster, 0, b"once", None))
+        await question.met.wait()
+        write.let_go()
+        assert (await writing).replaces is None
+        question.let_go()
+
+    with small_and_late():
+        run_on(test)

@@ -1,0 +1,91 @@
+"""Reads that last longer than what they read."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from garage_lite.core.cluster.block.read_leases import LEASE_SECONDS
+from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.table.schema import Update
+from garage_lite.node import Node
+from tests.core.store.world import Bytes, pattern
+from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
+from tests.sim.harness.loop import SimLoop, run
+
+BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
+KEY = b"key"
+BLOCK = 4096
+CONTENT = pattern(20 * BLOCK)
+LONG = 2400.0
+
+
+async def put(node: Node, content: bytes) -> None:
+    await node.objects.put(PutRequest(BUCKET, KEY, Bytes(content)))
+
+
+async def read_slowly(node: Node, seconds: float) -> bytes:
+    version = await node.objects.head(BUCKET.id, KEY)
+    stream = await node.objects.read(BUCKET.id, version, 0, version.size)
+    pieces = []
+    async for piece in stream:
+        pieces.append(piece)
+        await asyncio.sleep(seconds * BLOCK / len(CONTENT))
+    return b"".join(pieces)
+
+
+def block_files(node: SimNode) -> list[str]:
+    return [
+        path for path in node.files.paths() if path.startswith("/node/data/") and len(path) > 60
+    ]
+
+
+async def begun() -> Cluster:
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, SimLoop)
+    cluster = Cluster(loop, 11, nodes=4, copies=3, block_bytes=BLOCK)
+    await cluster.start()
+    row = Update(everywhere_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
+    await cluster.nodes[0].run(lambda node: node.tables.write([row]))
+    await cluster.nodes[0].run(lambda node: put(node, CONTENT))
+    await asyncio.sleep(2)
+    return cluster
+
+
+@pytest.mark.parametrize("reader", [1, 3])
+def test_what_is_overwritten_meanwhile_is_read_to_its_end(reader: int) -> None:
+    async def main() -> None:
+        cluster = await begun()
+        reading = asyncio.create_task(
+            cluster.nodes[reader].run(lambda node: read_slowly(node, LONG))
+        )
+        await asyncio.sleep(60)
+        await cluster.nodes[0].run(lambda node: put(node, b"new"))
+        assert await reading == CONTENT
+        for node in cluster.nodes:
+            await node.stop()
+
+    run(main(), 11)
+
+
+def test_a_reader_that_is_gone_keeps_nothing_for_long() -> None:
+    async def main() -> None:
+        cluster = await begun()
+        reading = asyncio.create_task(cluster.nodes[3].run(lambda node: read_slowly(node, LONG)))
+        await asyncio.sleep(LONG / 4)
+        cluster.nodes[3].kill(power=False)
+        with pytest.raises(NodeDied):
+            await reading
+        assert block_files(cluster.nodes[0])
+        await cluster.nodes[0].run(lambda node: put(node, b"new"))
+        await asyncio.sleep(LEASE_SECONDS + 3 * BLOCK_DELETE_DELAY_MS / 1000)
+        for node in cluster.nodes[:3]:
+            assert not block_files(node)
+            await node.stop()
+
+    run(main(), 11)

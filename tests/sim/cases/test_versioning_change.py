@@ -1,0 +1,255 @@
+"""Writes that began before a bucket's versioning was changed, and end after it."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TypeVar
+
+import pytest
+
+from garage_lite.core.crdt import Lww
+from garage_lite.core.errors import OperationAborted, Unavailable
+from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
+from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
+from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, survivors
+from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
+from garage_lite.core.store.copy import CopyRequest, Source
+from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
+from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.objects.commit import decoded
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.table.schema import Update
+from garage_lite.node import Node
+from tests.core.store.world import Bytes
+from tests.sim.harness.cluster import Cluster, NodeDied
+from tests.sim.harness.loop import SimLoop, run
+from tests.sim.harness.network import Weather
+
+T = TypeVar("T")
+
+KEY = b"key"
+AGES = 2 * BLOCK_DELETE_DELAY_MS / 1000
+Verb = Callable[[Node, Bucket], Awaitable[None]]
+
+
+async def put_small(node: Node, bucket: Bucket) -> None:
+    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new")))
+
+
+async def put_big(node: Node, bucket: Bucket) -> None:
+    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(50_000))))
+
+
+async def put_if(node: Node, bucket: Bucket) -> None:
+    version = await node.objects.head(bucket.id, KEY)
+    guard = WriteCondition(if_match=f'"{version.etag_text}"')
+    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new"), guard=guard))
+
+
+async def copy(node: Node, bucket: Bucket) -> None:
+    await node.copies.copy_object(CopyRequest(Source(bucket.id, b"other"), bucket, KEY))
+
+
+async def complete(node: Node, bucket: Bucket) -> None:
+    upload, _ = await node.uploads.create(CreateRequest(bucket, KEY, "GK1"))
+    request = PartRequest(bucket, KEY, upload, 1, Bytes(bytes(50_000)))
+    part = await node.uploads.put_part(request)
+    claims = [PartClaim(1, part.etag_text)]
+    await node.uploads.complete(CompleteRequest(bucket, KEY, upload, claims))
+
+
+async def delete(node: Node, bucket: Bucket) -> None:
+    await node.objects.delete(bucket, KEY)
+
+
+async def delete_if(node: Node, bucket: Bucket) -> None:
+    version = await node.objects.head(bucket.id, KEY)
+    condition = WriteCondition(if_match=f'"{version.etag_text}"')
+    (result,) = await node.objects.delete_many(bucket, [DeleteKey(KEY, condition=condition)])
+    assert not isinstance(result, Exception)
+
+
+VERBS = [put_small, put_big, put_if, copy, complete, delete, delete_if]
+
+
+class Scene:
+    """A bucket of three nodes with an object of 50 KB, and the bucket as it was then."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.before = Bucket(BucketId(b""), 0)
+
+    async def begin(self) -> None:
+        async def make(node: Node) -> Bucket:
+            bucket_id = await node.buckets.create(global_alias="photos")
+            bucket = node.directory.bucket_by_id(bucket_id)
+            for key in (KEY, b"other"):
+                await node.objects.put(PutRequest(bucket, key, Bytes(bytes(50_001))))
+            return bucket
+
+        await asyncio.sleep(2)  # until each node has heard what the others lack
+        self.before = await self.at(0, make)
+        await asyncio.sleep(2)
+
+    async def at(self, number: int, work: Callable[[Node], Awaitable[T]]) -> T:
+        return await self.cluster.nodes[number].run(work)
+
+    async def set(self, number: int, state: Versioning) -> None:
+        await self.at(number, lambda node: node.buckets.set_versioning(self.before.id, state))
+
+    async def versions(self, number: int) -> list[ObjectVersion]:
+        prefix = object_prefix(self.before.id, KEY)
+        rows = await self.at(number, lambda node: node.tables.versions(prefix, ()))
+        return survivors(decoded(rows))
+
+    async def read(self, number: int, version_id: str) -> bytes:
+        async def work(node: Node) -> bytes:
+            version = await node.objects.head(self.before.id, KEY, version_id)
+            stream = await node.objects.read(self.before.id, version, 0, version.size)
+            return b"".join([piece async for piece in stream])
+
+        return await self.at(number, work)
+
+
+def play(act: Callable[[Scene], Awaitable[None]], nodes: int = 3, seed: int = 5) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        weather = Weather(delay=0.1, jitter=0)
+        cluster = Cluster(
+            loop, seed, nodes=nodes, copies=nodes, weather=weather, block_bytes=1 << 20
+        )
+        await cluster.start()
+        scene = Scene(cluster)
+        await scene.begin()
+        await act(scene)
+        for node in cluster.nodes:
+            await node.stop()
+
+    run(main(), seed)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("verb", VERBS)
+def test_what_was_there_when_versioning_was_enabled_stays(verb: Verb, nodes: int) -> None:
+    async def act(scene: Scene) -> None:
+        await scene.set(nodes - 1, Versioning.ENABLED)
+        await scene.at(0, lambda node: verb(node, scene.before))
+        newest, oldest = await scene.versions(nodes - 1)
+        assert newest.version_id != NULL_VERSION_ID
+        assert oldest.version_id == NULL_VERSION_ID
+        await asyncio.sleep(AGES)
+        for number in range(nodes):
+            assert await scene.versions(number) == [newest, oldest]
+            assert await scene.read(number, NULL_VERSION_ID) == bytes(50_001)
+
+    play(act, nodes)
+
+
+@pytest.mark.parametrize("verb", [put_small, put_big, complete, delete])
+def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> None:
+    async def act(scene: Scene) -> None:
+        scene.cluster.freeze(0)
+        await scene.set(2, Versioning.ENABLED)
+        scene.cluster.thaw()
+        await scene.at(0, lambda node: verb(node, scene.before))
+        newest, oldest = await scene.versions(1)
+        assert (newest.null, oldest.null) == (False, True)
+        await asyncio.sleep(AGES)
+        for number in range(3):
+            assert [v.stamp for v in await scene.versions(number)] == [newest.stamp, oldest.stamp]
+            assert await scene.read(number, NULL_VERSION_ID) == bytes(50_001)
+
+    play(act)
+
+
+@pytest.mark.parametrize("verb", [put_small, put_big, delete])
+def test_what_is_suspended_meanwhile_takes_the_null_version_alone(verb: Verb) -> None:
+    async def act(scene: Scene) -> None:
+        await scene.set(1, Versioning.ENABLED)
+        enabled = await scene.at(0, lambda node: node.directory.find("photos"))
+        await scene.at(0, lambda node: put_small(node, enabled))
+        await scene.set(1, Versioning.SUSPENDED)
+        await scene.at(
+            0, lambda node: verb(node, replace(enabled, versioning=scene.before.versioning))
+        )
+        newest, middle = await scene.versions(2)
+        assert (newest.null, middle.null) == (True, False)
+
+    play(act)
+
+
+class Busy:
+    """Clients that act on what they knew of the bucket some time ago."""
+
+    def __init__(self, scene: Scene, seed: int) -> None:
+        self.scene = scene
+        self.chance = random.Random(seed)
+        self.kept: dict[str, bytes] = {}
+        """Version id -> content, of versions that stay for good."""
+        self.failed = 0
+
+    async def work(self, until: float) -> None:
+        loop = self.scene.cluster.loop
+        while loop.time() < until:
+            number = self.chance.randrange(3)
+            try:
+                await self.scene.at(number, self._put)
+            except (NodeDied, Unavailable, OperationAborted):
+                self.failed += 1
+                await asyncio.sleep(0.5)
+
+    async def _put(self, node: Node) -> None:
+        bucket = await node.directory.find("photos")
+        await asyncio.sleep(self.chance.uniform(0, 3))
+        content = self.chance.randbytes(self.chance.choice([20, 9_000]))
+        version = await node.objects.put(PutRequest(bucket, KEY, Bytes(content)))
+        if not version.null:
+            self.kept[version.version_id] = content
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -> None:
+    async def act(scene: Scene) -> None:
+        busy, cluster, loop = Busy(scene, seed), scene.cluster, scene.cluster.loop
+        clients = [asyncio.create_task(busy.work(loop.time() + 25)) for _ in range(5)]
+        await asyncio.sleep(5)
+        frozen = busy.chance.choice([None, 0, 1, 2])
+        if frozen is not None:
+            cluster.freeze(frozen)
+        await scene.set((frozen or 0) - 1, Versioning.ENABLED)
+        at_change = await scene.versions((frozen or 0) - 1)
+        await asyncio.sleep(3)
+        cluster.thaw()
+        await asyncio.gather(*clients)
+        await asyncio.sleep(AGES)
+        assert busy.kept and at_change[-1].null
+        for number in range(3):
+            alive = await scene.versions(number)
+            (null,) = [version for version in alive if version.null]
+            for version_id, content in busy.kept.items():
+                assert await scene.read(number, version_id) == content
+            assert len(await scene.read(number, NULL_VERSION_ID)) == null.size
+
+    play(act, seed=seed)
+
+
+@pytest.mark.parametrize("verb", [put_small, delete])
+def test_a_change_that_did_not_get_far_is_finished_by_whoever_meets_it(verb: Verb) -> None:
+    async def act(scene: Scene) -> None:
+        enabled = Lww(scene.cluster.nodes[0].clock.now_us(), int(Versioning.ENABLED))
+        row = Update(bucket_state_row(scene.before.id), BucketState(enabled).encode())
+        await scene.at(2, lambda node: node.tables.write([row]))
+        await scene.at(0, lambda node: verb(node, scene.before))
+        assert [version.null for version in await scene.versions(1)] == [False, True]
+        await asyncio.sleep(60)
+        for number in range(3):
+            bucket = await scene.at(number, lambda node: node.directory.find("photos"))
+            assert bucket.versioning == enabled
+
+    play(act)

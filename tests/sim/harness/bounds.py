@@ -1,0 +1,133 @@
+"""Every queue, buffer and window of the nodes against its limit, looked at again and again in a
+run. What is over its limit even once is a fault: a node on a small board would be out of memory.
+
+Knows where the nodes keep what waits; a gauge that no longer finds it fails the run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.block.pacing import BLOCKS_MAX
+from garage_lite.core.cluster.block import pipelined_commit
+from garage_lite.core.cluster.block.fetcher import TIDYING_MAX
+from garage_lite.core.cluster.block.flow_control import WAITING_MAX, WINDOWS_BYTES_MAX
+from garage_lite.core.cluster.block.sender import TOLD_MAX
+from garage_lite.core.ids import PARTITIONS
+from garage_lite.core.limits import (
+    COMMIT_QUEUE_BYTES_MAX,
+    LINGERING_BYTES_MAX,
+    READ_LEASES_MAX,
+    SETTINGS_FEED_ROWS_MAX,
+    TRANSACTION_BYTES_MAX,
+)
+from garage_lite.core.net.rpc.session import CONTROL_BYTES_MAX, SEND_BYTES_MAX
+from garage_lite.core.wire.frames import BODY_BYTES_MAX
+from garage_lite.core.wire.mux import CALLS_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES
+from garage_lite.core.workers.block.resync import AHEAD_BLOCKS
+from garage_lite.core.workers.runtime.variables import RESYNC_WORKERS_MAX
+from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.node import Node
+from tests.sim.harness.cluster import Cluster, SimNode
+
+EVERY_TURNS: Final = 150
+"""Of the event loop; a queue that is filled in one turn is still full some turns later."""
+
+
+class Level(NamedTuple):
+    what: str
+    value: int
+    most: int
+
+
+def levels(node: SimNode) -> Iterator[Level]:
+    """What waits in one node, and how much of it may."""
+    running, peers = node.running, node.peers
+    if running is None or peers is None:
+        return
+    yield from _of_sessions([link.session for link in peers.links.values() if link.session])
+    budget: Any = peers.budget
+    yield Level("messages taken beyond the budget", -budget._messages, 0)
+    yield Level("windows granted beyond the budget", -budget._windows, 0)
+    yield from _of_tables(running, len(peers.network.running_nodes))
+    yield from _of_blocks(running)
+
+
+def _of_sessions(sessions: Sequence[Any]) -> Iterator[Level]:
+    for session in sessions:
+        outbox, inbox = session._outbox, session._inbox
+        yield Level("bytes to be sent", outbox.waiting, SEND_BYTES_MAX + MESSAGE_BYTES_MAX)
+        yield Level("bytes of control", outbox.control_waiting, CONTROL_BYTES_MAX + BODY_BYTES_MAX)
+        yield Level("own calls", session._own_calls, CALLS_MAX)
+        yield Level("calls of a peer", inbox._theirs, 2 * CALLS_MAX)
+        for call in session._calls.values():
+            if call.stream is not None:
+                held = sum(map(len, call.stream._pieces))
+                yield Level("bytes of a stream", held, WINDOW_BYTES)
+
+
+def _of_tables(node: Node, nodes: int) -> Iterator[Level]:
+    tables: Any = node.tables
+    for calls in (tables._quorum._calls, tables.registers._calls):
+        for size in calls._lingering.values():
+            yield Level("bytes of lingering writes", size, LINGERING_BYTES_MAX)
+    metadata: Any = node.metadata
+    most = COMMIT_QUEUE_BYTES_MAX + TRANSACTION_BYTES_MAX
+    yield Level("bytes waiting for the log", metadata._waiting_bytes, most)
+    changes = len(tables.settings._feed._changes)
+    yield Level("changes of settings remembered", changes, SETTINGS_FEED_ROWS_MAX)
+    for worker in _workers(node, SyncWorker):
+        yield Level("places to sync", worker.places_left, 2 * PARTITIONS * (nodes + 1))
+
+
+def _of_blocks(node: Node) -> Iterator[Level]:
+    yield Level("bytes of bodies beyond the budget", -node.storage.budget.free, 0)
+    blocks: Any = node.storage.blocks
+    sender = blocks.sender
+    stragglers = sender.stragglers
+    if len(stragglers._blocks) > 1:
+        yield Level("bytes of stragglers", stragglers.held, stragglers.total)
+    yield Level("nodes being told of references", len(sender._telling), TOLD_MAX)
+    yield Level("blocks being tidied", len(blocks.fetcher._tidying), TIDYING_MAX)
+    for flight in sender._flights.values():
+        yield Level("windows of blocks under way", flight.windows_bytes, WINDOWS_BYTES_MAX)
+    yield Level("offers waiting for blocks", blocks.offers._waiting, pipelined_commit.WAITING_MAX)
+    service = sender._service
+    for permits in (service.incoming, service.outgoing, service.background):
+        yield Level("bytes of blocks beyond the permits", -permits.free, 0)
+        yield Level("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
+    resync = node.background.resync
+    yield Level("blocks resynced at once", len(resync._busy), BLOCKS_MAX + RESYNC_WORKERS_MAX - 1)
+    yield Level("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
+    yield Level("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
+
+
+def _workers(node: Node, kind: type[Any]) -> list[Any]:
+    runner: Any = node.background.runner
+    return [entry.worker for entry in runner._entries if isinstance(entry.worker, kind)]
+
+
+class Watch:
+    """Looks at all nodes of a cluster now and then; notes each thing that was over its limit,
+    and how far what is measured ever rose."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.over: dict[str, str] = {}
+        self.highest: dict[str, int] = {}
+        self._cluster = cluster
+        self._turns = 0
+
+    def turn(self) -> None:
+        """The loop has made one more turn."""
+        self._turns += 1
+        if self._turns % EVERY_TURNS == 0:
+            self.look()
+
+    def look(self) -> None:
+        for node in self._cluster.nodes:
+            for what, value, most in levels(node):
+                if value > self.highest.get(what, 0):
+                    self.highest[what] = value
+                if value > most:
+                    self.over[what] = f"node {node.number} had {value} {what}; {most} are allowed"

@@ -1,0 +1,235 @@
+"""What must be true of the nodes' disks once all trouble is over and they had time."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+
+from garage_lite.core.block.resync import entry_key
+from garage_lite.core.ids import PARTITIONS, VERSION_ID_BYTES, BlockHash, DataId, NodeId
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
+from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.objects import ObjectVersion, below_floor
+from garage_lite.core.model.rowkeys import (
+    STAMP_BYTES,
+    Table,
+    block_refs_prefix,
+    checked_ref,
+    counter_row,
+    due_us_of,
+    pending_row,
+    stamp_of,
+)
+from garage_lite.core.workers.block.rebalance import walk
+from garage_lite.node import Node
+from tests.core.table.recount import recount
+from tests.sim.harness.checkers import differing_rows, missing_blocks, orphan_blocks
+
+if TYPE_CHECKING:
+    from tests.sim.harness.simulation import Run
+
+SETTLE_SECONDS: Final = 900.0
+"""Long enough for a round of sync, and for what is to be deleted to be deleted."""
+LOOK_MS: Final = 600_000
+"""Within which what was left behind is looked for, where a workload lets that happen."""
+PAUSE_SECONDS: Final = 5.0
+_LOCAL: Final = 0x80
+
+
+async def alike(run: Run) -> None:
+    """All nodes come to one layout, and all replicas to hold the same, count the same and have the
+    blocks they need: mostly at once, and never later than that."""
+    until = run.cluster.loop.time() + SETTLE_SECONDS
+    while wrong := await _differences(run):
+        if run.cluster.loop.time() > until:
+            run.wrong += wrong
+            return
+        await asyncio.sleep(PAUSE_SECONDS)
+
+
+async def at_rest(run: Run) -> None:
+    """Give the cluster its time, then look at every disk."""
+    for node in run.cluster.up():
+        if node.was_killed:
+            await node.run(_scrub)
+    await asyncio.sleep(SETTLE_SECONDS)
+    run.wrong += budgets_given_back(run)
+    run.wrong += await _differences(run)
+    rows: dict[bytes, bytes] = {}
+    for node in run.cluster.up():
+        run.wrong += await node.run(orphans)
+        if node.running is not None:
+            rows |= raw_rows(node.running, bytes((Table.OBJECT,)), bytes((_LOCAL,)))
+            rows |= raw_rows(node.running, *(bytes((Table.REF_CHECK + n,)) for n in (0, 1)))
+    run.wrong += left_over(rows, int(run.cluster.nodes[0].clock.now_us() // 1000))
+
+
+async def _differences(run: Run) -> list[str]:
+    unsettled = unsettled_layouts(run)
+    return unsettled or [*replicas_that_differ(run), *miscounted(run), *await without_blocks(run)]
+
+
+def unsettled_layouts(run: Run) -> list[str]:
+    """Every change of the layout has ended, in the same version on all nodes."""
+    active = {n.number: n.running.layout.history.active for n in run.cluster.up() if n.running}
+    first = next(iter(active.values()))
+    if len(first) == 1 and all(versions == first for versions in active.values()):
+        return []
+    numbers = {node: [version.number for version in versions] for node, versions in active.items()}
+    return [f"the layout does not come to rest; versions by node: {numbers}"]
+
+
+async def _scrub(node: Node) -> None:
+    """A file that was made right before a crash has no reference yet: this is what finds it."""
+    await node.background.scrub.command("start")
+
+
+def budgets_given_back(run: Run) -> list[str]:
+    """No memory is lent out when nobody asks for anything."""
+    return [
+        f"node {node.number} has lent {budget.total - budget.free} bytes to nobody"
+        for node in run.cluster.up()
+        if node.running is not None
+        for budget in (node.running.storage.budget,)
+        if budget.free != budget.total
+    ]
+
+
+def raw_rows(node: Node, start: bytes, end: bytes) -> dict[bytes, bytes]:
+    return {
+        key: value
+        for keys, values in node.metadata.scan(start, end)
+        for key, value in zip(keys, values, strict=True)
+    }
+
+
+def replicas_that_differ(run: Run) -> list[str]:
+    """Every replicated row is on all holders of its partition in the same bytes. Counters are
+    each replica's own."""
+    nodes = {node.id: node.running for node in run.cluster.up() if node.running is not None}
+    lookup = next(iter(nodes.values())).layout.lookup
+    by_table = {
+        table: {
+            node: raw_rows(running, bytes((table,)), bytes((table + 1,)))
+            for node, running in nodes.items()
+        }
+        for table in Table
+        if table < _LOCAL and table != Table.COUNTER
+    }
+    wrong: list[str] = []
+    for table, rows in by_table.items():
+        used = {key[1] for of_node in rows.values() for key in of_node}
+        for partition in sorted(used & set(range(PARTITIONS))):
+            data = table == Table.BLOCK_REF
+            holders: set[NodeId] = set(lookup.nodes)
+            if table >= Table.OBJECT:
+                sets = lookup.write_sets(partition, data=data)
+                holders = {node for each in sets for node in each.nodes}
+            replicas = {
+                node.hex()[:8]: {k: v for k, v in rows[node].items() if k[1] == partition}
+                for node in sorted(holders & set(nodes))
+            }
+            wrong += [f"{table.name} {line}" for line in differing_rows(replicas)]
+    return wrong
+
+
+def miscounted(run: Run) -> list[str]:
+    """Each holder of the bucket's counters has counted what its own rows add up to."""
+    wrong = []
+    for node in run.cluster.up():
+        running, bucket = node.running, run.bucket.id
+        if running is None or not running.layout.lookup.holds(node.id, bucket[0]):
+            continue
+        start = bytes((Table.OBJECT, bucket[0])), bytes((_LOCAL,))
+        counted = running.metadata.get(counter_row(bucket))
+        found = Counters.decode(counted) if counted else Counters()
+        right = recount(bucket, raw_rows(running, *start))
+        if found != right:
+            wrong.append(f"node {node.number} has counted {found}, and there are {right}")
+    return wrong
+
+
+async def without_blocks(run: Run) -> list[str]:
+    """Blocks that are referred to, at nodes that should hold them and don't."""
+    wrong: list[str] = []
+    for node in run.cluster.up():
+        if node.running is None:
+            continue
+        holds = functools.partial(node.running.layout.lookup.holds, node.id, data=True)
+        rows = raw_rows(node.running, bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,)))
+        live = [key for key, value in rows.items() if not BlockRef.decode(value).deleted]
+        needed = {key[2:34] for key in live if holds(key[1])}
+        files = await node.run(block_files) if needed else set()
+        wrong += [f"node {node.number}: {line}" for line in missing_blocks(files, needed)]
+    return wrong
+
+
+async def block_files(node: Node) -> set[BlockHash]:
+    store = node.background.store
+    found = {copy.name.block async for copy in walk(store)}
+    return {block for block in found if store.files.has(block)}  # some went meanwhile
+
+
+async def orphans(node: Node) -> list[str]:
+    """Block files that nobody refers to and that are not queued to go."""
+    files = await block_files(node)
+    referenced = set()
+    queued = set()
+    for block in files:
+        start = block_refs_prefix(block)
+        refs = raw_rows(node, start, start + b"\xff" * 17)
+        if any(value and not BlockRef.decode(value).deleted for value in refs.values()):
+            referenced.add(block)
+        if node.metadata.get(entry_key(block)) is not None:
+            queued.add(block)
+    return orphan_blocks(files, referenced, queued)
+
+
+def left_over(rows: Mapping[bytes, bytes], now_ms: int) -> list[str]:
+    """Of the rows of all nodes: what nobody will ever ask for and nobody will ever take away.
+    Data that may still be written is its writer's until its lease has run out, in a day; a
+    reference that came without its page is looked at then."""
+    wrong: list[str] = []
+    used: set[bytes] = set()
+    for prefix, versions in _by_name(rows).items():
+        wrong += [f"below a floor: {prefix.hex()} {gone.stamp}" for gone in below_floor(versions)]
+        used |= {version.id for version in versions if not version.void}
+    parts = b"".join(
+        value for key, value in rows.items() if key[0] in (Table.PART, Table.PART_LIST)
+    )
+    noted = {
+        checked_ref(key)
+        for key in rows
+        if key[0] == Table.REF_CHECK and now_ms <= due_us_of(key) // 1000 + LOOK_MS
+    }
+    for key, value in rows.items():
+        if key[0] == Table.PENDING and is_forgotten(Pending.decode(value), now_ms):
+            wrong.append(f"data that nobody gives up: {key.hex()}")
+        if key[0] != Table.BLOCK_REF or BlockRef.decode(value).deleted:
+            continue
+        data = DataId(key[-VERSION_ID_BYTES:])
+        pending = rows.get(pending_row(BlockRef.decode(value).bucket, data))
+        if pending is None:
+            excused = key in noted
+        else:
+            excused = Pending.decode(pending).state < PendingState.DONE
+        if data not in used and parts.find(data) < 0 and not excused:
+            wrong.append(f"a reference that belongs to nobody: {key.hex()}")
+    return wrong
+
+
+def is_forgotten(pending: Pending, now_ms: int) -> bool:
+    """Whether somebody should have looked after it by now."""
+    return pending.state < PendingState.DONE and now_ms > pending.lease_until_ms + LOOK_MS
+
+
+def _by_name(rows: Mapping[bytes, bytes]) -> dict[bytes, list[ObjectVersion]]:
+    """The versions of each object key, newest first."""
+    found: dict[bytes, list[ObjectVersion]] = defaultdict(list)
+    for key in sorted(rows):
+        if key[0] == Table.OBJECT:
+            found[key[:-STAMP_BYTES]].append(ObjectVersion.decode(stamp_of(key), rows[key]))
+    return found

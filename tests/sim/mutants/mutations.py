@@ -1,0 +1,430 @@
+"""The seeded faults: one rule of the protocol left out or bent, each by a small patch."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.pipelined_commit import Offers
+from garage_lite.core.cluster.layout.election import LayoutElection
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.quorum_io import QuorumRows
+from garage_lite.core.cluster.table.service import Flags, Question, RowService
+from garage_lite.core.cluster.table.settings_lease import SettingsLease
+from garage_lite.core.disk.replica import Replica
+from garage_lite.core.layout.history import LayoutHistory
+from garage_lite.core.layout.lookup import Lookup
+from garage_lite.core.layout.trackers import Tracker
+from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import BlockRef, Pending
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.rowkeys import Table, stamp_of
+from garage_lite.core.model.uploads import Upload
+from garage_lite.core.quorum import Consistency, Quorums, quorums
+from garage_lite.core.sync.digest import Digest, compare
+from garage_lite.core.table import preconditions
+from garage_lite.core.table.preconditions import Rule
+from garage_lite.core.table.read_merge import Answer
+from garage_lite.core.table.schema import Update
+from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
+from tests.sim.mutants.paxos import BALLOTS
+from tests.sim.mutants.runner import Mutant, Patch
+
+ONE_OBJECT: Final = ("pairs", "overwrite without quorum", "registers")
+MANY: Final = ("listings in pairs", "sets")
+LAYOUT: Final = ("layouts", "moves", "from one copy to three")
+DATA: Final = ("deduplicated at rest", "writers die", "uploads at rest")
+LOST: Final = ("a disk is lost", "lost disks")
+ENDED: Final = ("writers die", "uploads", "uploads at rest")
+
+
+# --- quorums
+
+
+def _smaller(read: int = 0, write: int = 0) -> Callable[[int, Consistency], Quorums]:
+    def smaller(copies: int, mode: Consistency) -> Quorums:
+        right = quorums(copies, mode)
+        return replace(right, read=max(1, right.read - read), write=max(1, right.write - write))
+
+    return smaller
+
+
+def _by_those_who_stay(original: Any) -> Any:
+    return lambda self, current, planned, rivals: original(self, current, planned, current.roles)
+
+
+def _newest_only(original: Any) -> Any:
+    def write_sets(self: Lookup, partition: int, *, data: bool = False) -> Any:
+        return original(self, partition, data=data)[-1:]
+
+    return write_sets
+
+
+def _not_asked(original: Any) -> Any:
+    """A replica leaves out what it believes to be deleted; the coordinator can't join it."""
+
+    async def read(self: RowService, question: Question, *arguments: Any) -> Answer:
+        answer: Answer = await original(self, question, *arguments)
+        rows = {
+            key: value
+            for key, value in answer.rows.items()
+            if key[0] != Table.OBJECT or not ObjectVersion.decode(stamp_of(key), value).is_tombstone
+        }
+        return answer._replace(rows=rows)
+
+    return read
+
+
+async def _unrepaired(*_: object) -> dict[bytes, bytes]:
+    return {}
+
+
+def _undurable(original: Any) -> Any:
+    async def apply(self: Replica, changes: Any, *arguments: Any, **options: Any) -> None:
+        """Versions of objects are acknowledged before their record is on the disk."""
+        if all(change.key[0] != Table.OBJECT for change in changes):
+            await original(self, changes, *arguments, **options)
+            return
+        task = asyncio.ensure_future(original(self, changes, *arguments, **options))
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())
+        await asyncio.sleep(0)
+        if task.done():
+            task.result()
+
+    return apply
+
+
+QUORUMS: Final = (
+    Mutant(
+        "write quorum one less",
+        ONE_OBJECT,
+        named("garage_lite.core.layout.lookup.quorums", _smaller(write=1)),
+    ),
+    Mutant(
+        "read quorum one less",
+        ONE_OBJECT,
+        named("garage_lite.core.layout.lookup.quorums", _smaller(read=1)),
+    ),
+    Mutant(
+        "ranges are not cut where an answer ends",
+        ("answers end apart", *MANY),
+        named("garage_lite.core.cluster.table.quorum_io._RANGES", ()),
+    ),
+    Mutant("no read repair", ("registers",), setting(QuorumRows, "_repair", _unrepaired)),
+    Mutant("replicas hide tombstones", MANY, around(RowService, "read", _not_asked)),
+    Mutant("acknowledged before durable", ("power goes",), around(Replica, "apply", _undurable)),
+    Mutant(
+        "late writes count as on time",
+        ("registers", "beside blind"),
+        named("garage_lite.core.cluster.table.quorum_io._on_time", lambda late: True),
+    ),
+    Mutant(
+        "no write is ever late",
+        ("pairs", "registers"),
+        named(
+            "garage_lite.core.cluster.table.service.RowService._newest", lambda self, prefix: None
+        ),
+    ),
+)
+
+
+# --- rows and merges
+
+
+def _keep_all(versions: Any) -> list[ObjectVersion]:
+    return []
+
+
+def _no_fence(change: Any, get: Any) -> None:
+    """Nothing was ever given up."""
+
+
+def _resurrected(self: BlockRef, other: BlockRef) -> BlockRef:
+    return BlockRef(max(self.bucket, other.bucket), self.deleted and other.deleted)
+
+
+def _earlier(kind: type[Upload] | type[Pending]) -> Patch:
+    """The merge prefers the state that is less far."""
+
+    def wrap(original: Any) -> Any:
+        def merge(self: Any, other: Any) -> Any:
+            return (
+                original(self, other)
+                if self.state == other.state
+                else min(self, other, key=lambda row: row.state)
+            )
+
+        return merge
+
+    return around(kind, "merge", wrap)
+
+
+def _unfenced(patching: MP) -> None:
+    """Replicas take what a fence stands against. It looks at the same rows as the checks of a
+    writer, STILL_WRITING and UPLOAD_OPEN, so that each of them alone keeps a writer off."""
+    for module in ("table.apply", "cluster.table.service", "cluster.table.paxos_acceptor"):
+        patching.setattr(f"garage_lite.core.{module}.fence_against", _no_fence)
+
+
+def _all_sure(plan: Any, versions: Any) -> Any:
+    """What a version removes goes as soon as the version is met, at a quorum or not."""
+    return versions
+
+
+async def _settled_here(tables: Tables, key: bytes) -> None:
+    """Whatever other replicas know."""
+    cause = tables.durable().get(key)
+    if cause is None:
+        return
+    sure = [
+        Update(row, ObjectVersion.decode(stamp_of(row), value)._replace(sure=True).encode())
+        for row, value in tables.durable().with_prefix(cause[: -rowkeys.STAMP_BYTES])
+        if row < cause
+    ]
+    await tables.rows.write(sure, (), Flags.MERGE)
+
+
+def _without(rule: Rule) -> Patch:
+    def wrap(original: Any) -> Any:
+        def check(one: preconditions.Check, row: bytes | None, alone: bool) -> None:
+            if one.rule is not rule:
+                original(one, row, alone)
+
+        return check
+
+    return around(preconditions, "_check_row", wrap)
+
+
+ROWS: Final = (
+    Mutant(
+        "what is below a floor stays",
+        ("sets at rest", "deduplicated at rest"),
+        named("garage_lite.core.table.apply.below_floor", _keep_all),
+    ),
+    Mutant(
+        "what was given up is taken",
+        ("a commit comes late", "writers die"),
+        both(_unfenced, _without(Rule.STILL_WRITING)),
+    ),
+    Mutant(
+        "what was aborted is completed",
+        ("an abort overtakes", "uploads"),
+        both(_unfenced, _without(Rule.UPLOAD_OPEN)),
+    ),
+    Mutant("no check: not_done", ("a commit is missed", *ENDED), _without(Rule.NOT_DONE)),
+    Mutant(
+        "no check: not_completed", ("an abort comes late", *ENDED), _without(Rule.NOT_COMPLETED)
+    ),
+    Mutant(
+        "a replica removes what is older at once",
+        ("overwrites are given up",),
+        named("garage_lite.core.table.apply._for_sure", _all_sure),
+    ),
+    Mutant(
+        "a replica settles removals by itself",
+        ("overwrites are given up",),
+        named("garage_lite.core.workers.table.cascade.settle", _settled_here),
+    ),
+    Mutant(
+        "delete markers are counted as objects",
+        ("registers",),
+        named("garage_lite.core.table.apply._has_object", bool),
+    ),
+    Mutant("deleted block references come back", DATA, setting(BlockRef, "merge", _resurrected)),
+    Mutant("uploads go back", ("uploads", "uploads at rest"), _earlier(Upload)),
+    Mutant("pending data goes back", ("a writer is gone", *DATA), _earlier(Pending)),
+)
+
+
+# --- layouts
+
+
+def _deaf_to_writes(original: Any) -> Any:
+    def advanced(self: ClusterLayout, history: LayoutHistory) -> LayoutHistory:
+        return history.advanced(self.node, None)
+
+    return advanced
+
+
+def _all_synced(original: Any) -> Any:
+    def advanced(self: LayoutHistory, node: Any, oldest: int | None) -> LayoutHistory:
+        """Says at once that all its rows are with their new holders."""
+        history: LayoutHistory = original(self, node, oldest)
+        number = history.ack_floor()
+        return replace(history, trackers=history.trackers.raised(Tracker.SYNC, node, number))
+
+    return advanced
+
+
+def _reads_newest(self: LayoutHistory) -> int:
+    return self.current.number
+
+
+LAYOUTS: Final = (
+    Mutant(
+        "the ack floor is not checked",
+        ("a gateway is behind", *LAYOUT),
+        setting(ClusterLayout, "refuse_stale", pass_over),
+    ),
+    Mutant(
+        "versions are acknowledged under writes",
+        ("a write is slow", *LAYOUT),
+        both(  # a replica that has acknowledged refuses what is older, too
+            around(ClusterLayout, "_advanced", _deaf_to_writes),
+            setting(ClusterLayout, "refuse_stale", pass_over),
+        ),
+    ),
+    Mutant(
+        "a node says it has synced and has not",
+        ("rows come late", *LAYOUT),
+        around(LayoutHistory, "advanced", _all_synced),
+    ),
+    Mutant(
+        "reads use the newest layout at once",
+        ("rows come late", *LAYOUT),
+        setting(LayoutHistory, "read_version", _reads_newest),
+    ),
+    Mutant(
+        "writes go to the newest layout alone",
+        ("rows come late", *LAYOUT),
+        around(Lookup, "write_sets", _newest_only),
+    ),
+    Mutant(
+        "a minority elects a layout",
+        ("two layouts",),
+        named("garage_lite.core.layout.election.majority", lambda voters: 1),
+    ),
+    Mutant(
+        "nodes that leave are not asked",
+        ("two layouts",),
+        around(LayoutElection, "elect", _by_those_who_stay),
+    ),
+    Mutant(
+        "the choice of others is ignored",
+        ("two layouts",),
+        named(
+            "garage_lite.core.cluster.layout.election.to_propose", lambda votes, planned: planned
+        ),
+    ),
+)
+
+# --- keeping replicas the same, and what was lost
+
+
+def _all_alike(self: Digest, other: Digest) -> list[int]:
+    return []
+
+
+def _nothing_to_push(original: Any) -> Any:
+    def compare(mine: Any, theirs: Any) -> Any:
+        return original(theirs, theirs)
+
+    return compare
+
+
+def _never(self: Recovering, *_: object) -> bool:
+    return False
+
+
+def _always(self: Recovering, *_: object) -> bool:
+    return True
+
+
+KEEPING: Final = (
+    Mutant(
+        "digests never differ",
+        ("sets at rest", "deduplicated at rest"),
+        setting(Digest, "differing", _all_alike),
+    ),
+    Mutant(
+        "nothing is pulled or pushed",
+        ("sets at rest", "deduplicated at rest"),
+        named("garage_lite.core.cluster.sync.exchange.compare", _nothing_to_push(compare)),
+    ),
+    Mutant(
+        "an emptied node answers as if it knew",
+        LOST,
+        setting(Recovering, "may_answer", _always),
+    ),
+    Mutant(
+        "an emptied node knows what is newest",
+        ("the newest is forgotten", *LOST),
+        both(  # a recovering node can't confirm the bucket's state either
+            setting(Recovering, "knows_newest", _always),
+            named("garage_lite.core.cluster.table.service._KEPT_IN_MIND", ()),
+        ),
+    ),
+    Mutant("no node is ever recovering", LOST, setting(Recovering, "is_recovering", _never)),
+    Mutant(
+        "settings are changed without telling",
+        ("revocations",),
+        setting(SettingsLease, "settle", nothing),
+    ),
+    Mutant(
+        "a lease never lapses",
+        ("revocations",),
+        setting(SettingsLease, "valid", property(lambda self: True)),
+    ),
+)
+
+
+# --- blocks
+
+
+def _unreferred(original: Any) -> Any:
+    async def refer(self: Blocks, blocks: Any, rows: Any) -> list[Any]:
+        """No file is missed."""
+        await original(self, blocks, rows)
+        return []
+
+    return refer
+
+
+def _looks_for_none(self: RowService, changes: Any) -> list[Any]:
+    return []
+
+
+BLOCKS: Final = (
+    Mutant(
+        "an offer is taken before its blocks",
+        ("blocks come late",),
+        setting(Offers, "_until_held", nothing),
+    ),
+    Mutant(
+        "references that come by sync bring no block",
+        ("deduplicated", "uploads"),
+        setting(RowService, "_looks_for_blocks", _looks_for_none),
+    ),
+    Mutant(
+        "blocks go at once",
+        ("a reader is slow", *DATA),
+        both(  # the cascade waits for readers, too
+            named("garage_lite.core.block.resync.DELETE_DELAY_US", 1),
+            named("garage_lite.core.table.write_batch.CASCADE_DELAY_MS", 0),
+        ),
+    ),
+    Mutant(
+        "missing blocks are not put again",
+        ("a copy needs blocks", "deduplicated", "copies"),
+        around(Blocks, "refer", _unreferred),
+    ),
+    Mutant(
+        "tombstones are forgotten at once",
+        ("an old write comes back", *MANY),
+        named("garage_lite.core.table.write_batch.TOMBSTONE_DELAY_MS", 0),
+    ),
+)
+
+MUTANTS: Final[Sequence[Mutant]] = (
+    *QUORUMS,
+    *ROWS,
+    *LAYOUTS,
+    *BALLOTS,
+    *KEEPING,
+    *BLOCKS,
+)

@@ -1,0 +1,218 @@
+"""Seeded faults of what is decided by ballot, beside writes without one (core/paxos.py and
+core/table/cas.py say the rules).
+
+Two rules are left out of the small model alone (tests/core/paxos_mutants.py), for here another one
+hides it: that a replacement names what it replaces (without versioning it removes that anyway), and
+that a chosen row brings its ballot along (who accepted it remembers that, too).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from garage_lite.core.cluster.table import paxos_registers
+from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.paxos_acceptor import BallotService
+from garage_lite.core.cluster.table.paxos_proposer import voters
+from garage_lite.core.cluster.table.service import Flags
+from garage_lite.core.errors import CallerError
+from garage_lite.core.layout.lookup import Lookup
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.rowkeys import Stamp, object_row
+from garage_lite.core.paxos import NOTHING, Accept, Accepted, Acceptor, Ballot, Proposal, Verdict
+from garage_lite.core.store.objects import commit
+from garage_lite.core.table import cas
+from garage_lite.core.table.cas import VERSIONS
+from garage_lite.core.table.schema import Update
+from tests.sim.mutants.patches import around, both, named, pass_over, setting
+from tests.sim.mutants.runner import Mutant
+
+DECIDED: Final = ("pairs", "racers", "conditional", "beside blind")
+LATE: Final = ("a late write is met", *DECIDED)
+OVERTAKEN: Final = ("a creator is overtaken", "beside blind")
+
+
+def _accepting(self: Acceptor, ballot: Ballot, proposal: Proposal, notes: Any) -> Acceptor:
+    """Whatever it has promised."""
+    return replace(self, promised=ballot, accepted=ballot, proposal=proposal)
+
+
+def _promising(self: Acceptor, ballot: Ballot) -> Acceptor:
+    """And takes back what it promised to a higher one."""
+    return replace(self, promised=ballot)
+
+
+def _carries_nothing(known: Any) -> tuple[()]:
+    return ()
+
+
+def _seen_by_none(*_: object) -> frozenset[bytes]:
+    return frozenset()
+
+
+def _forgetful(self: Acceptor, notes: Any) -> Acceptor:
+    return self
+
+
+def _none_undecided(slots: Any, rows: Any, merge: Any) -> tuple[None, None]:
+    return None, None
+
+
+def _by_the_clock(versions: Any, id_: Any) -> Stamp:
+    """The successor's clock is that of nothing it was decided on."""
+    newest = max(versions, default=Stamp(0, 0, id_))
+    return Stamp(max(0, newest.clock - 10_000_000), newest.successor + 1, id_)
+
+
+def _one_answers(lookup: Lookup, register: bytes) -> Any:
+    return [each._replace(needed=1) for each in lookup.write_sets(register[1])]
+
+
+def _unchecked(prefix: bytes, version: Any, check: Any, *others: Any) -> Any:
+    return cas.conditional(prefix, version, pass_over, *others)
+
+
+def _newest_votes(lookup: Lookup, register: bytes) -> Any:
+    return voters(lookup, register)[-1:]
+
+
+def _shown(original: Any) -> Any:
+    """What a replica accepts is among its rows at once, chosen or not."""
+
+    async def accept(self: BallotService, register: bytes, request: Accept, *others: Any) -> Any:
+        refused = await original(self, register, request, *others)
+        if refused is None:
+            rows = [Update(*row) for row in request.proposal.rows]
+            await self._rows.write(rows, (), Flags.MERGE)
+        return refused
+
+    return accept
+
+
+def _judging(change: Any) -> Any:
+    """Changes the verdicts of the judges that a function makes."""
+
+    def wrap(make: Any) -> Any:
+        def made(*arguments: Any) -> Any:
+            judge = make(*arguments)
+            return lambda known, ballot: change(judge(known, ballot))
+
+        return made
+
+    return wrap
+
+
+def _refusing_at_once(verdict: Verdict[Any]) -> Verdict[Any]:
+    refused = isinstance(verdict.result, CallerError)
+    return replace(verdict, proposal=NOTHING, confirms=()) if refused else verdict
+
+
+def _never_voiding(original: Any) -> Any:
+    """Whoever is refused after a proposal of its own leaves that as it is."""
+
+    def deciding(*arguments: Any) -> Any:
+        steps = original(*arguments)
+        request = next(steps)
+        while True:
+            empty = isinstance(request, Accept) and request.proposal == NOTHING
+            answer = Accepted() if empty else (yield request)
+            try:
+                request = steps.send(answer)
+            except StopIteration as end:
+                return end.value
+
+    return deciding
+
+
+async def _hastily(
+    tables: Tables,
+    prefix: bytes,
+    late: ObjectVersion,
+    riders: Any,
+    clock: int,
+    checks: Sequence[Any] = (),
+) -> ObjectVersion:
+    """A late write is written again above what was met, without a ballot."""
+    stamp = Stamp(tables.stamp(clock), 0, late.id)
+    placed = late._replace(stamp=stamp, replaces=late.stamp)
+    row = Update(object_row(prefix, stamp), placed.encode())
+    await tables.write([row, *(Update(*rider) for rider in riders)], checks=checks, new=False)
+    return placed
+
+
+PROPOSER = "garage_lite.core.cluster.table.paxos_proposer"
+BALLOTS: Final = (
+    Mutant(
+        "an acceptor accepts below its promise", DECIDED, setting(Acceptor, "accept", _accepting)
+    ),
+    Mutant(
+        "an acceptor promises what it has outbid",
+        ("outbid", *DECIDED),
+        setting(Acceptor, "prepare", _promising),
+    ),
+    Mutant(
+        "ballots are decided by one replica", DECIDED, named(f"{PROPOSER}.voters", _one_answers)
+    ),
+    Mutant(
+        "what is undecided is passed over",
+        DECIDED,
+        named("garage_lite.core.paxos.decided", _none_undecided),
+    ),
+    Mutant(
+        "successors go by another clock",
+        DECIDED,
+        named("garage_lite.core.table.cas.successor_of", _by_the_clock),
+    ),
+    Mutant(
+        "conditions are not looked at",
+        DECIDED,
+        named("garage_lite.core.store.objects.commit.conditional", _unchecked),
+    ),
+    Mutant(
+        "readers pass over what is undecided",
+        DECIDED,
+        named("garage_lite.core.table.cas.must_settle", lambda *_: False),
+    ),
+    Mutant(
+        "ballots are decided in the newest layout alone",
+        ("races across layouts",),
+        named(f"{PROPOSER}.voters", _newest_votes),
+    ),
+    Mutant("what is accepted shows at once", DECIDED, around(BallotService, "accept", _shown)),
+    Mutant(
+        "a decision settles nothing",
+        LATE,
+        named("garage_lite.core.table.cas._settled", lambda *_: ((), ())),
+    ),
+    Mutant(
+        "a refusal settles nothing",
+        LATE,
+        around(commit, "conditional", _judging(_refusing_at_once)),
+    ),
+    Mutant(
+        "a refused proposal is not voided",
+        ("a creator is refused later",),
+        both(  # what settles the version that a refusal rests on voids, too
+            around(commit, "conditional", _judging(_refusing_at_once)),
+            around(paxos_registers, "deciding", _never_voiding),
+        ),
+    ),
+    Mutant(
+        "a late write is written again without a ballot",
+        LATE,
+        named("garage_lite.core.store.objects.commit.finished", _hastily),
+    ),
+    Mutant("notes are not kept", OVERTAKEN, setting(Acceptor, "_noting", _forgetful)),
+    Mutant(
+        "readers do not see what is undecided",
+        DECIDED,
+        named("garage_lite.core.table.read_merge._undecided", _seen_by_none),
+    ),
+    Mutant(
+        "an accept does not carry what it was decided on",
+        ("a refusal rests on one", *DECIDED),
+        named(f"{PROPOSER}.VERSIONS", VERSIONS._replace(carried=_carries_nothing)),
+    ),
+)

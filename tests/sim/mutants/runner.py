@@ -1,0 +1,127 @@
+"""Seeded faults of the protocol: each must be caught by a workload.
+
+    python -m tests.sim.mutants.runner [--afresh] [--save] [NAME ...]
+
+Runs all of them, or those whose name holds a NAME; ends with 1 if one survives. What caught each
+last time (tests/sim/caught.json) is tried first, unless `--afresh`; `--save` writes what caught it
+now. A mutant is a patch of one rule, given back afterwards. A simulator that lets one live can't
+see that rule being broken. The list is tests/sim/mutants/mutations.py.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import logging
+import sys
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import pytest
+
+from tests.sim.harness.simulation import simulate
+from tests.sim.workloads.scenarios import EVERY_WORKLOAD
+
+Patch = Callable[[pytest.MonkeyPatch], None]
+
+CAUGHT: Final = Path(__file__).with_name("caught.json")
+SECONDS: Final = 40.0
+"""Of the processor, for one mutant: all of them in less than half an hour."""
+TURNS_MAX: Final = 500_000
+"""Of the event loop: a mutant that makes a run go on for ever is caught by that, sooner."""
+
+
+@dataclass(frozen=True)
+class Mutant:
+    name: str
+    workloads: tuple[str, ...]
+    """Any of which should catch it, the likeliest first."""
+    patch: Patch
+
+
+class Place(NamedTuple):
+    workload: str
+    seed: int
+
+
+@dataclass(frozen=True)
+class Caught:
+    at: Place
+    by: str
+
+
+def known() -> dict[str, Place]:
+    """By mutant: what caught it last time."""
+    return {name: Place(*place) for name, place in json.loads(CAUGHT.read_text()).items()}
+
+
+def hunt(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | None:
+    """Run until a run complains that does not complain without the mutant; None: it survived all
+    places, or for so long."""
+    until = time.process_time() + seconds
+    for place in places:
+        with pytest.MonkeyPatch.context() as patching:
+            mutant.patch(patching)
+            by = _complaint(place)
+        if by is not None and _complaint(place) is None:
+            return Caught(place, by)
+        if time.process_time() > until:
+            break
+    return None
+
+
+def everywhere(mutant: Mutant) -> Iterable[Place]:
+    """All its workloads in turn, seed by seed."""
+    return (Place(name, seed) for seed in itertools.count() for name in mutant.workloads)
+
+
+def _complaint(place: Place) -> str | None:
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr("tests.sim.harness.loop.TURNS_MAX", TURNS_MAX)
+        try:
+            simulate(EVERY_WORKLOAD[place.workload], place.seed)
+        except (TypeError, AttributeError, NameError):
+            raise  # the mutant itself is broken
+        except Exception as error:
+            return f"{type(error).__name__}: {error}".splitlines()[0]
+    return None
+
+
+def main(arguments: list[str]) -> int:
+    from tests.sim.mutants.mutations import MUTANTS
+
+    logging.disable(logging.CRITICAL)
+    names = [argument for argument in arguments if not argument.startswith("--")]
+    places = known() if CAUGHT.exists() else {}
+    survived = []
+    for mutant in MUTANTS:
+        if names and not any(name in mutant.name for name in names):
+            continue
+        began = time.process_time()
+        first = (
+            [] if "--afresh" in arguments else [places[n] for n in (mutant.name,) if n in places]
+        )
+        try:
+            caught = hunt(mutant, itertools.chain(first, everywhere(mutant)), SECONDS)
+            how = (
+                f"{caught.at.workload} {caught.at.seed}: {caught.by[:80]}" if caught else "SURVIVED"
+            )
+        except Exception as error:
+            caught, how = None, f"DOES NOT FIT: {error!r}"
+        spent = time.process_time() - began
+        sys.stdout.write(f"{mutant.name:<48} {spent:6.1f} CPU-s  {how}\n")
+        sys.stdout.flush()
+        if caught is None:
+            survived.append(mutant.name)
+        elif "--save" in arguments:
+            places[mutant.name] = caught.at
+            CAUGHT.write_text(json.dumps(places, indent=1, sort_keys=True) + "\n")
+    sys.stdout.write(f"{len(survived)} survived {survived or ''}\n")
+    return 1 if survived else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

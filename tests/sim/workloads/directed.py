@@ -1,0 +1,346 @@
+"""Troubles that come at the one moment which a rule of the protocol is there for.
+
+Each workload lets just that befall the cluster; when exactly, and whom, the seed says. Names of
+workloads in tests/sim/workloads/general.py.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Collection
+from typing import Any, Final
+
+from garage_lite.core.cluster.layout.gossip import ENDPOINT as LAYOUT
+from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
+from garage_lite.core.cluster.table.service import FIRST, WRITE, Flags
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.ids import NodeId, partition_of
+from garage_lite.core.model.rowkeys import Table, object_prefix
+from garage_lite.core.net.rpc.session import Request
+from tests.sim.harness.clients import SIZES, Client
+from tests.sim.harness.network import Hold
+from tests.sim.harness.simulation import Run
+from tests.sim.workloads.pairs import NODES, by_pairs, forgetting, healed, small_and_late
+
+LAYOUT_TRIES: Final = 40
+MOVE_SECONDS: Final = 20.0
+SYNC: Final = "sync/"
+BALLOT: Final = "ballot/"
+ROWS: Final = "rows/"
+"""All their endpoints."""
+
+
+def holding(
+    run: Run,
+    endpoint: str,
+    to: Collection[int],
+    by: Collection[int] = (),
+    table: Table | None = None,
+) -> Hold:
+    """Calls of `endpoint` (or of those that begin so) to some nodes; `by`: from these alone;
+    `table`: writes of its rows alone."""
+    receivers, senders = set(run.cluster.ids(to)), set(run.cluster.ids(by))
+
+    def stops(node: NodeId, called: str, request: Request) -> bool:
+        if node not in receivers or not called.startswith(endpoint):
+            return False
+        if senders and request.peer not in senders:
+            return False
+        return table is None or writes_to(table, request.payload)
+
+    return run.cluster.network.hold(stops)
+
+
+def writes_to(table: Table, payload: Any) -> bool:
+    return any(change[0][0] == table for change in payload[1])
+
+
+async def met(hold: Hold, seconds: float = 10.0) -> None:
+    """Until a call waits; where none comes the run goes on without it."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await hold.met.wait()
+
+
+# --- ballots
+
+
+async def outbid(run: Run) -> None:
+    """Two create a key. The lower one's prepare comes to the third node after the higher one's,
+    whose accept comes last."""
+    high, low, third = run.random.sample(NODES, 3)
+    run.cluster.nodes[high].clock.skew_us += 10_000_000
+    apart = [holding(run, BALLOT, [one], [other]) for one, other in ((high, low), (low, high))]
+    lower = holding(run, PREPARE, [third], [low])
+    last = holding(run, ACCEPT, [third], [high])
+    ending = asyncio.create_task(run.client("high", high).create("key"))
+    other = asyncio.create_task(run.client("low", low).create("key"))
+    await met(last)
+    await met(lower)
+    lower.let_go()
+    await asyncio.wait([other], timeout=run.random.uniform(0.2, 3))
+    last.let_go()
+    for hold in apart:
+        hold.let_go()
+    await asyncio.gather(ending, other)
+
+
+async def a_creator_is_overtaken(run: Run) -> None:
+    """What it proposes comes to one node. Another client finishes it, sees it and replaces it,
+    before the creator asks again."""
+    creator, other, third = run.random.sample(NODES, 3)
+    slow = holding(run, ACCEPT, [other, third], [creator])
+    creating = asyncio.create_task(run.client("creator", creator).create("key"))
+    await met(slow)
+    run.cluster.isolate([third])
+    client = run.client("other", other)
+    seen = await client.get("key")
+    if seen.found is not None:
+        await client.swap("key", seen.found)
+    run.cluster.network.heal()
+    slow.let_go()
+    await creating
+    await run.client("third", third).get("key")
+
+
+async def a_late_write_is_met(run: Run) -> None:
+    """A write comes to one node after a deletion that was stamped higher, and is slow to another.
+    Before its writer knows that it was late, somebody else decides on it."""
+    ahead, writer, other = run.random.sample(NODES, 3)
+    value = small(run)
+    with small_and_late():
+        run.cluster.nodes[ahead].clock.skew_us = 20_000_000
+        run.cluster.isolate([ahead])
+        await run.client("ahead", ahead).delete("key")
+        await forgetting(run)
+        slow = holding(run, ROWS, [other], [writer])
+        asking = holding(run, FIRST, [ahead], [writer])
+        writing = asyncio.create_task(run.client("writer", writer).put("key", value))
+        await met(asking)
+        run.cluster.isolate([ahead])
+        client = run.client("other", other)
+        if run.random.random() < 0.5:
+            await client.swap("key", value)
+        else:
+            await client.create("key")
+            await client.delete("key")
+        run.cluster.network.heal()
+        asking.let_go()
+        await writing
+        slow.let_go()
+        await healed(run)
+        await by_pairs(run, ask)
+
+
+async def a_creator_is_refused_later(run: Run) -> None:
+    """It is outbid, so that one other node alone accepts what it proposed: the one that knows of a
+    deletion stamped higher than all. It asks the third and finds what was written meanwhile."""
+    alone, creator, other = run.random.sample(NODES, 3)
+    with small_and_late():
+        run.cluster.nodes[alone].clock.skew_us = 20_000_000
+        run.cluster.isolate([alone])
+        await run.client("alone", alone).delete("key")
+        await forgetting(run)
+        apart = holding(run, BALLOT, [other], [creator]), holding(run, BALLOT, [alone], [other])
+        first = holding(run, PREPARE, [alone], [creator])
+        creating = asyncio.create_task(run.client("creator", creator).create("key"))
+        await met(first)
+        register = object_prefix(run.bucket.id, b"key")
+        await run.cluster.nodes[other].run(lambda node: node.tables.registers.settle(register))
+        first.let_go()
+        again = holding(run, PREPARE, [alone], [creator])
+        await asyncio.sleep(run.random.uniform(0.5, 2))
+        run.cluster.isolate([alone])
+        await run.client("other", other).put("key", small(run))
+        for hold in apart:
+            hold.let_go()
+        await creating
+        run.cluster.network.heal()
+        again.let_go()
+        await healed(run)
+        await by_pairs(run, ask)
+
+
+async def a_refusal_rests_on_one(run: Run) -> None:
+    """Replica, who alone has what another client's write left: it is refused because of that, the
+    news of the refusal is slow, and then that replica is away."""
+    decider = outsider(run)
+    alone, other, away = run.random.sample([n for n in range(4) if n != decider], 3)
+    with small_and_late():
+        run.cluster.isolate([alone])
+        await run.client("alone", alone).put("key", small(run))
+        for one, two in itertools.combinations(range(4), 2):
+            run.cluster.network.drop(*run.cluster.ids((one, two)))
+        await asyncio.sleep(0.1)
+        await healed(run)
+        run.cluster.isolate([away])
+        slow = holding(run, LEARN, range(4), [decider])
+        await run.client("decider", decider).create("key")
+        run.cluster.network.heal()
+        run.cluster.isolate([alone])
+        await asyncio.sleep(run.random.uniform(1, 3))
+        await run.client("reader", run.random.choice((other, away))).get("key")
+        slow.let_go()
+        await healed(run)
+
+
+async def a_reader_is_first(run: Run) -> None:
+    """A write is on its way to two nodes when a reader finds it at the third and brings it there.
+    Another has replaced it by the time it comes: it is not written a second time."""
+    writer, reader, other = run.random.sample(NODES, 3)
+    slow = holding(run, WRITE, [reader, other], [writer])
+    writing = asyncio.create_task(run.client("writer", writer).put("key", small(run)))
+    await met(slow)
+    await run.client("reader", reader).get("key")
+    await run.client("other", other).put("key", small(run))
+    slow.let_go()
+    await writing
+    for number in NODES:
+        await run.client("reader", number).get("key")
+
+
+# --- layouts that move
+
+
+async def change(run: Run, chosen: Collection[int]) -> None:
+    for _ in range(LAYOUT_TRIES):
+        try:
+            return await run.cluster.change_layout(min(chosen), chosen)
+        except GarageLiteError:
+            await asyncio.sleep(0.5)
+
+
+async def a_gateway_is_behind(run: Run) -> None:
+    """A node without a role hears nothing of it while all roles go to other nodes."""
+    behind = 6
+    client = run.client("behind", behind)
+    for key in ("a", "b"):
+        await client.put(key)
+    hidden = (
+        holding(run, LAYOUT, [behind]),
+        holding(run, LAYOUT, range(behind), [behind]),
+    )
+    await change(run, (3, 4, 5))
+    await asyncio.sleep(MOVE_SECONDS + run.random.uniform(0, 3))
+    for hold in hidden:
+        hold.let_go()
+    # The first that is refused teaches it the layout; reads are refused for more than its age.
+    await client.put("a", small(run))
+    await client.get("b")
+    for key in ("a", "b"):
+        await run.client("new", 4).get(key)
+
+
+def outsider(run: Run) -> int:
+    """Of the nodes with a role the one that holds nothing of the bucket."""
+    running = run.cluster.nodes[0].running
+    assert running is not None
+    holders = running.layout.lookup.write_sets(partition_of(run.bucket.id))[0].nodes
+    outside = set(running.layout.history.current.roles) - set(holders)
+    return next(node.number for node in run.cluster.nodes if node.id in outside)
+
+
+async def a_write_is_slow(run: Run) -> None:
+    """Of a node that holds nothing of the bucket: all roles go to other nodes while its write is
+    on its way."""
+    writer = outsider(run)
+    owners = [n for n in range(4) if n != writer]
+    client = run.client("slow", writer)
+    await client.put("key", small(run))
+    slow = holding(run, WRITE, owners, [writer], Table.OBJECT)
+    moving = asyncio.create_task(change(run, (4, 5, 6)))
+    writing = asyncio.create_task(client.put("key", small(run)))
+    await moving
+    await asyncio.sleep(run.random.uniform(3, 8))
+    slow.let_go()
+    await writing
+    for number in (4, 5, 6):
+        await run.client(f"new {number}", number).get("key")
+
+
+async def rows_come_late(run: Run) -> None:
+    """To the new holders of a layout, while clients read what is there and write more."""
+    client = run.client("old", 0)
+    for key in ("a", "b", "c"):
+        await client.put(key)
+    sides = [*range(6)]
+    late = (
+        holding(run, SYNC, sides),
+        run.cluster.network.hold(
+            lambda node, called, request: called == WRITE and bool(request.payload[2] & Flags.MERGE)
+        ),
+    )
+    await change(run, (3, 4, 5))
+    for _ in range(3):
+        await asyncio.sleep(run.random.uniform(0.5, 3))
+        reader, writer = run.random.sample(range(6), 2)
+        await run.client(f"at {reader}", reader).get(run.random.choice("abc"))
+        await run.client(f"at {writer}", writer).put("d", small(run))
+        await run.client(f"at {reader}", reader).get("d")
+    for hold in late:
+        hold.let_go()
+    await asyncio.sleep(5)
+
+
+# --- what was lost
+
+
+async def the_newest_is_forgotten(run: Run) -> None:
+    """By a node whose disk is lost; the next writer's clock is behind, it has missed the last
+    write, and the third node is away."""
+    lost, behind, knows = run.random.sample(NODES, 3)
+    run.cluster.nodes[knows].clock.skew_us = 600_000_000
+    run.cluster.nodes[behind].clock.skew_us = -600_000_000
+    node = run.cluster.nodes[lost]
+    with small_and_late():
+        run.cluster.isolate([behind])
+        await run.client("knows", knows).put("key", small(run))
+        node.kill(power=False)
+        run.cluster.empty(lost)
+        await forgetting(run)
+        await node.start()
+        await asyncio.sleep(run.random.uniform(2, 10))
+        run.cluster.isolate([knows])
+        await run.client("behind", behind).put("key", small(run))
+        await forgetting(run)
+        await by_pairs(run, ask)
+
+
+def small(run: Run) -> int:
+    """A value that travels with its row."""
+    return of_size(run, 0)
+
+
+def of_size(run: Run, which: int) -> int:
+    """A new value whose content has that one of the sizes."""
+    value = run.journal.value()
+    while value % len(SIZES) != which:
+        value = run.journal.value()
+    return value
+
+
+async def ask(client: Client) -> None:
+    await client.get("key")
+
+
+# --- pages
+
+
+async def answers_end_apart(run: Run) -> None:
+    """One node has missed what comes first and what was deleted last: its page reaches further
+    than those of others."""
+    missed, writer, _ = run.random.sample(NODES, 3)
+    client = run.client("writer", writer)
+    old = [f"k{number}" for number in range(run.random.randint(3, 6))]
+    with small_and_late():
+        await asyncio.gather(*(client.put(name, small(run)) for name in old))
+        await asyncio.sleep(1)
+        run.cluster.isolate([missed])
+        new = [f"a{number}" for number in range(run.random.randint(4, 9))]
+        await asyncio.gather(*(client.put(name, small(run)) for name in new))
+        await client.delete_many(old)
+        await forgetting(run)
+        for reader in NODES:
+            await run.client(f"reader {reader}", reader).listing()

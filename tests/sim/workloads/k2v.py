@@ -1,0 +1,311 @@
+"""K2V in a simulated cluster: what clients do, and what must be true of it whatever befalls it.
+
+A value is a number that was never written before, so whoever reads it knows by whom it was
+written. A write supersedes what the read before it has shown; nothing else may go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from dataclasses import dataclass, field
+from typing import Final
+
+from garage_lite.core.model.k2v import Context, Item, Marker, is_newer
+from garage_lite.core.store.k2v.polls import Seen
+from garage_lite.core.store.k2v.ranges import Range, Room
+from garage_lite.core.store.k2v.service import Insert, Kind
+from garage_lite.node import Node
+from tests.sim.harness.clients import Client
+from tests.sim.harness.cluster import SimNode
+from tests.sim.harness.convergence import SETTLE_SECONDS, unsettled_layouts
+from tests.sim.harness.history import Kind as OperationKind
+from tests.sim.harness.history import Outcome
+from tests.sim.harness.simulation import Run
+
+PARTITION_KEYS: Final = (b"inbox", b"trash")
+SORT_KEYS: Final = (b"1", b"2", b"3")
+STEPS: Final = 12
+PATIENCE_SECONDS: Final = 60
+CLIENTS: Final = 3
+
+Name = tuple[bytes, bytes]
+Values = frozenset[int | None]
+
+
+@dataclass
+class Done:
+    """One write or read of an item."""
+
+    name: Name
+    begin: float
+    end: float = math.inf
+    outcome: Outcome = Outcome.UNKNOWN
+    value: int | None = None
+    """What was written; None deletes."""
+    replaces: Values = frozenset()
+    """What the writer had been shown."""
+    found: Values | None = None
+    """What was read."""
+    context: Context = field(default_factory=dict)
+
+
+@dataclass
+class Book:
+    """What all clients of a run did."""
+
+    writes: list[Done] = field(default_factory=list)
+    reads: list[Done] = field(default_factory=list)
+    wrong: list[str] = field(default_factory=list)
+
+
+class K2vClient(Client):
+    """One client; it remembers what it has read."""
+
+    def __init__(self, run: Run, name: str, book: Book) -> None:
+        super().__init__(name, run.cluster, run.bucket, run.journal)
+        self.book = book
+        self.known: dict[Name, tuple[Values, Context]] = {}
+        self.marker: Marker | None = None
+        self.view: dict[bytes, Item] = {}
+        """What polls of the first partition key have told it."""
+
+    async def write(self, name: Name, *, aware: bool, delete: bool = False) -> None:
+        shown, seen = self.known.get(name, (frozenset(), {})) if aware else (frozenset(), {})
+        value = None if delete else self.journal.value()
+        done = Done(name, self._now(), value=value, replaces=shown)
+        self.book.writes.append(done)
+        raw = None if value is None else b"%d" % value
+        operation = self._begin(OperationKind.PUT, f"k2v {name}", value)
+
+        async def insert(node: Node) -> None:
+            await node.k2v.insert(self.bucket.id, [Insert(*name, raw, seen)])
+
+        await self._run(operation, insert)
+        done.outcome, done.end = operation.outcome, operation.end
+
+    async def read(self, name: Name, at: SimNode | None = None) -> Done:
+        done = Done(name, self._now())
+        operation = self._aside(f"read {name}")
+
+        async def read(node: Node) -> Item:
+            return await node.k2v.get(self.bucket.id, *name) or Item()
+
+        item = await self._run(operation, read, at)
+        self._noted(done, operation.outcome, item)
+        return done
+
+    async def page(self) -> None:
+        """All items of a partition key at once."""
+        partition_key = self.random.choice(PARTITION_KEYS)
+        begin, operation = self._now(), self._aside("page")
+        backwards = self.random.random() < 0.3
+
+        async def page(node: Node) -> dict[bytes, Item]:
+            wanted = Range(reverse=backwards)
+            bucket, kind = self.bucket.id, Kind(tombstones=True)
+            found = await node.k2v.items(bucket, partition_key, wanted, kind, Room())
+            return dict(found.entries)
+
+        items = await self._run(operation, page)
+        for sort_key in SORT_KEYS if items is not None else ():
+            done = Done((partition_key, sort_key), begin)
+            self._noted(done, operation.outcome, (items or {}).get(sort_key, Item()))
+
+    def _noted(self, done: Done, outcome: Outcome, item: Item | None) -> None:
+        done.outcome, done.end = outcome, self._now()
+        if item is not None:
+            done.found, done.context = values_of(item), item.context
+            self.known[done.name] = done.found, done.context
+            self.book.reads.append(done)
+
+    async def poll(self, name: Name) -> None:
+        """Wait a little for what is newer than what was read."""
+        _, seen = self.known.get(name, (frozenset(), {}))
+        done = Done(name, self._now())
+
+        async def poll(node: Node) -> Item | None:
+            return await node.k2v.poll(self.bucket.id, *name, seen, 3.0)
+
+        item = await self._run(self._aside("poll"), poll)
+        if item is not None:
+            if not item.newer_than(seen):
+                self.book.wrong.append(f"{self.name}: a poll of {name} told nothing new")
+            self._noted(done, Outcome.OK, item)
+
+    async def follow(self, seconds: float = 1.0, at: SimNode | None = None) -> bool:
+        """Ask what is new in the first partition key; whether that was answered."""
+        marker = self.marker
+        operation = self._aside("follow")
+
+        async def poll(node: Node) -> Seen | None:
+            bucket = self.bucket.id
+            return await node.k2v.poll_range(bucket, PARTITION_KEYS[0], Range(), marker, seconds)
+
+        seen = await self._run(operation, poll, at)
+        if seen is not None:
+            for sort_key, item in seen.items.items():
+                self.view[sort_key] = self.view.get(sort_key, Item()).merge(item)
+            self.marker = seen.marker
+        return operation.outcome is Outcome.OK
+
+    async def step(self) -> None:
+        name = self.random.choice(PARTITION_KEYS), self.random.choice(SORT_KEYS)
+        match self.random.randrange(10):
+            case 0 | 1:
+                await self.read(name)
+                await self.write(name, aware=True)
+            case 2:
+                await self.write(name, aware=True)
+            case 3:
+                await self.write(name, aware=False)
+            case 4:
+                await self.write(name, aware=True, delete=True)
+            case 5:
+                await self.page()
+            case 6:
+                await self.poll(name)
+            case 7 | 8:
+                await self.follow()
+            case _:
+                await self.read(name)
+
+
+def values_of(item: Item) -> Values:
+    return frozenset(None if value is None else int(value) for value in item.values())
+
+
+class Items:
+    """The workload: clients insert, read, overwrite, delete and wait at any node. One run after
+    the other."""
+
+    def __init__(self) -> None:
+        self._book = Book()
+        self._clients: list[K2vClient] = []
+
+    async def drive(self, run: Run) -> None:
+        self._book = book = Book()
+        self._clients = [K2vClient(run, f"client {number}", book) for number in range(CLIENTS)]
+
+        async def work(client: K2vClient) -> None:
+            for _ in range(STEPS):
+                await client.step()
+                await asyncio.sleep(client.random.choice((0, 0.01, 0.3)) * client.random.random())
+
+        await run.together(*(work(client) for client in self._clients))
+
+    async def rest(self, run: Run) -> None:
+        """Look at every node, then at all that was seen."""
+        book = self._book
+        last = K2vClient(run, "at rest", book)
+        await run.cluster.until(lambda: all(map(_has_its_rows, run.cluster.up())), PATIENCE_SECONDS)
+        # A new owner is not read from before that, and may hold a failed write alone.
+        await run.cluster.until(lambda: not unsettled_layouts(run), SETTLE_SECONDS)
+        for partition_key in PARTITION_KEYS:
+            for sort_key in SORT_KEYS:
+                await _agree(run, last, (partition_key, sort_key))
+        for client in self._clients:
+            await _caught_up(run, client, last)
+        run.wrong += [*book.wrong, *lost(book), *gone_back(book), *stale(book), *invented(book)]
+
+
+def _has_its_rows(node: SimNode) -> bool:
+    """Until then it answers by the others, and its own failed writes may show at any moment."""
+    return node.running is not None and not node.running.background.is_recovering()
+
+
+async def _agree(run: Run, client: K2vClient, name: Name) -> None:
+    """Once every node was asked, so that what one knew alone is known, all say the same."""
+    for _ in range(2):
+        found = [await _answered(client, name, node) for node in run.cluster.nodes]
+    if len({(done.found, tuple(sorted(done.context.items()))) for done in found}) != 1:
+        run.wrong.append(f"nodes differ about {name}: {[done.found for done in found]}")
+
+
+async def _answered(client: K2vClient, name: Name, node: SimNode) -> Done:
+    """Also by a node that has to get back first what it has lost."""
+    for _ in range(PATIENCE_SECONDS):
+        done = await client.read(name, node)
+        if done.outcome is Outcome.OK:
+            break
+        await asyncio.sleep(1)
+    return done
+
+
+async def _caught_up(run: Run, client: K2vClient, last: K2vClient) -> None:
+    """What polls have told a client, all together, is what there is."""
+    node = run.cluster.up()[0]
+    while True:
+        marker = client.marker
+        if not await client.follow(1.0, node):
+            run.wrong.append(f"{client.name} can't follow at rest")
+            return
+        if client.marker == marker:
+            break
+    for sort_key in SORT_KEYS:
+        found, context = last.known[PARTITION_KEYS[0], sort_key]
+        told = client.view.get(sort_key, Item())
+        if is_newer(context, told.context) or values_of(told) != found:
+            run.wrong.append(f"{client.name} was told {told} of {sort_key!r}, there is {found}")
+
+
+# --- what must be true
+
+
+def lost(book: Book) -> list[str]:
+    """What was acknowledged is there, unless somebody who was shown it has written since."""
+    final = {done.name: done.found or frozenset() for done in book.reads}
+    return [
+        f"lost: {write}"
+        for write in book.writes
+        if write.outcome is Outcome.OK
+        and write.value is not None
+        and write.value not in final.get(write.name, frozenset())
+        and not _superseded(book, write, math.inf)
+    ]
+
+
+def _superseded(book: Book, write: Done, by: float) -> bool:
+    return any(
+        write.value in other.replaces
+        for other in book.writes
+        if other.name == write.name and other.begin < by and other.outcome is not Outcome.FAILED
+    )
+
+
+def stale(book: Book) -> list[str]:
+    """A read shows what was acknowledged before it began, or what has superseded that."""
+    return [
+        f"stale: {read} after {write}"
+        for read in book.reads
+        for write in book.writes
+        if write.name == read.name
+        and write.outcome is Outcome.OK
+        and write.end < read.begin
+        and write.value is not None
+        and write.value not in (read.found or ())
+        and not _superseded(book, write, read.end)
+    ]
+
+
+def gone_back(book: Book) -> list[str]:
+    """No read has seen less than one that had ended before it began."""
+    return [
+        f"went back: {later} after {earlier}"
+        for earlier in book.reads
+        for later in book.reads
+        if later.name == earlier.name
+        and earlier.end < later.begin
+        and is_newer(earlier.context, later.context)
+    ]
+
+
+def invented(book: Book) -> list[str]:
+    """What is read was written."""
+    written = {(write.name, write.value) for write in book.writes}
+    return [
+        f"invented: {read}"
+        for read in book.reads
+        for value in read.found or ()
+        if (read.name, value) not in written
+    ]

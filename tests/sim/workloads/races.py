@@ -1,0 +1,145 @@
+"""Writes of which one alone may win, while the nodes that vote on them change.
+
+Objects are created, swapped and deleted on conditions; buckets take global names and give them
+back. Meanwhile roles move, be it to other nodes altogether, and some nodes hear of it late.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from collections.abc import Sequence
+from typing import Any, Final
+
+from garage_lite.core.errors import (
+    BucketAlreadyExists,
+    NoSuchBucket,
+    PreconditionFailed,
+)
+from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.node import Node
+from tests.sim.harness.checkers import not_linearizable, stale_reads
+from tests.sim.harness.clients import Client
+from tests.sim.harness.cluster import SimNode
+from tests.sim.harness.history import Kind, Operation
+from tests.sim.harness.simulation import Run
+from tests.sim.workloads.pairs import roles_move
+
+CLIENTS: Final = 3
+KEYS: Final = ("key 0", "key 1")
+NAMES: Final = ("name-0", "name-1")
+CHANGES: Final = 2
+"""Of the layout, in a run."""
+
+
+class Founder(Client):
+    """A client who makes buckets: of a name's register the value is which bucket it leads to."""
+
+    async def found(self, name: str) -> None:
+        value = self.journal.value()
+
+        async def create(node: Node) -> None:
+            verbs: Any = copy.copy(node.buckets)
+            verbs._new_bucket = lambda: Bucket(_id_of(value), node.tables.now_ms())
+            try:
+                await verbs.create(global_alias=name)
+            except BucketAlreadyExists as error:
+                raise PreconditionFailed from error
+
+        await self._write(Kind.CREATE, name, value, create)
+
+    async def dissolve(self, name: str, expected: int) -> None:
+        async def delete(node: Node) -> None:
+            try:
+                await node.buckets.delete(_id_of(expected))
+            except NoSuchBucket as error:
+                raise PreconditionFailed from error
+
+        await self._write(Kind.SWAP, name, None, delete, expected)
+
+    async def look_up(self, name: str, at: SimNode | None = None) -> Operation:
+        operation = self._begin(Kind.GET, name)
+
+        async def find(node: Node) -> int | None:
+            await node.directory.fresh()
+            try:
+                return int.from_bytes((await node.directory.find(name)).id)
+            except NoSuchBucket:
+                return None
+
+        operation.found = await self._run(operation, find, at)
+        return operation
+
+
+def _id_of(value: int) -> BucketId:
+    return BucketId(value.to_bytes(BUCKET_ID_BYTES))
+
+
+async def across_layouts(run: Run) -> None:
+    over = asyncio.Event()
+
+    async def work(client: Founder) -> None:
+        while not over.is_set():
+            if client.random.random() < 0.7:
+                await _on_condition(client, client.random.choice(KEYS))
+            else:
+                await _by_name(client, client.random.choice(NAMES))
+            await asyncio.sleep(client.random.choice((0.02, 0.5, 3)))
+
+    async def operate() -> None:
+        for _ in range(CHANGES):
+            await _change(run)
+        over.set()
+
+    clients = [Founder(f"client {n}", run.cluster, run.bucket, run.journal) for n in range(CLIENTS)]
+    await run.together(operate(), *map(work, clients))
+
+
+async def _on_condition(client: Founder, key: str) -> None:
+    known = (await client.get(key)).found
+    if known is None or client.random.random() < 0.3:
+        await client.create(key)
+    elif client.random.random() < 0.3:
+        await client.delete_if(key, known)
+    else:
+        await client.swap(key, known)
+
+
+async def _by_name(client: Founder, name: str) -> None:
+    known = (await client.look_up(name)).found
+    asked = [op.expected for op in client.journal.operations if op.key == name]
+    if known is None or known in asked:  # of two who delete a bucket both may be told that it went
+        await client.found(name)
+    else:
+        await client.dissolve(name, known)
+
+
+async def _change(run: Run) -> None:
+    """Some nodes, none or all of whom had a role, are the cluster from now on. It is told by one
+    that may be cut off from the others right then."""
+    nodes = range(len(run.cluster.nodes))
+    chosen = run.random.sample(nodes, run.random.choice((3, 3, 4)))
+    await asyncio.sleep(run.random.uniform(0, 2))
+    if run.random.random() < 0.5:
+        run.cluster.isolate(run.random.choice((chosen, chosen[:1], [run.random.choice(nodes)])))
+    await roles_move(run, chosen, chosen)
+
+
+async def look(run: Run) -> None:
+    """At the end every node is asked for every object and every name."""
+    client = Founder("at rest", run.cluster, run.bucket, run.journal)
+    for node in run.cluster.nodes:
+        for key in KEYS:
+            await client.get(key, node)
+        for name in NAMES:
+            await client.look_up(name, node)
+
+
+def one_winner(run: Run) -> Sequence[str]:
+    """Objects are read as they are. A name may be unknown to who asks while it is being taken."""
+    operations = run.journal.operations
+    names = [op for op in operations if op.key in NAMES]
+    writes = [op for op in names if op.kind is not Kind.GET]
+    others = [op for op in operations if op.key not in NAMES]
+    return [*not_linearizable(others), *not_linearizable(writes), *stale_reads(names)]

@@ -1,0 +1,95 @@
+"""Registers the directed scenarios (directed.py, aborts.py) and all other workloads by name.
+
+A few seeds of each are enough: the trouble comes in every run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from tests.sim.harness.history import Kind, Outcome
+from tests.sim.harness.simulation import Run, Workload
+from tests.sim.workloads import aborts, directed
+from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, prompt, regular
+
+
+def readable(run: Run) -> Sequence[str]:
+    """No read fails: who is asked has all it takes."""
+    return [
+        f"can't be read: {op}"
+        for op in run.journal.operations
+        if op.kind is Kind.GET and op.outcome is Outcome.FAILED
+    ]
+
+
+SCENARIOS: Final[dict[str, Workload]] = {
+    "outbid": Workload(directed.outbid, (linearizable,), (), look, nodes=(3,), seeds=3),
+    "a creator is overtaken": Workload(
+        directed.a_creator_is_overtaken, (linearizable,), (), look, nodes=(3,), seeds=3
+    ),
+    "a late write is met": Workload(
+        directed.a_late_write_is_met, (linearizable,), (), look, nodes=(3,), seeds=10
+    ),
+    "a creator is refused later": Workload(
+        directed.a_creator_is_refused_later, (linearizable,), (), look, nodes=(3,), seeds=6
+    ),
+    "a refusal rests on one": Workload(
+        directed.a_refusal_rests_on_one, (linearizable,), (), look, nodes=(4,), seeds=10
+    ),
+    "a reader is first": Workload(
+        directed.a_reader_is_first, (linearizable,), (), look, nodes=(3,), seeds=3
+    ),
+    "a gateway is behind": Workload(
+        directed.a_gateway_is_behind, (linearizable, readable), (), look, (3,), spare=4, seeds=2
+    ),
+    "a write is slow": Workload(
+        directed.a_write_is_slow, (linearizable,), (), look, nodes=(4,), spare=3, seeds=2
+    ),
+    "rows come late": Workload(
+        directed.rows_come_late, (linearizable,), (), look, nodes=(3,), spare=3, seeds=2
+    ),
+    "the newest is forgotten": Workload(
+        directed.the_newest_is_forgotten, (linearizable,), (), look, nodes=(3,), seeds=3
+    ),
+    "a commit comes late": Workload(
+        aborts.a_commit_comes_late, (linearizable, readable), (), aborts.rest, (3,), seeds=2
+    ),
+    "blocks come late": Workload(
+        aborts.blocks_come_late, (linearizable, readable), (), aborts.rest, (3,), seeds=6
+    ),
+    "a commit is missed": Workload(
+        aborts.a_commit_is_missed, (linearizable, readable), (), look, nodes=(3,), seeds=10
+    ),
+    "overwrites are given up": Workload(
+        aborts.overwrites_are_given_up, (linearizable, readable), (), look, nodes=(3,), seeds=4
+    ),
+    "a writer is gone": Workload(
+        aborts.a_writer_is_gone, (linearizable, readable), (), aborts.rest, (3,), seeds=2
+    ),
+    "an abort overtakes": Workload(
+        aborts.an_abort_overtakes, (linearizable, readable), (), look, nodes=(3,), seeds=20
+    ),
+    "an abort comes late": Workload(
+        aborts.an_abort_comes_late, (linearizable, readable), (), look, nodes=(3,), seeds=20
+    ),
+    "an old write comes back": Workload(
+        aborts.an_old_write_comes_back, (linearizable,), (), look, nodes=(3,), seeds=2
+    ),
+    "a reader is slow": Workload(aborts.a_reader_is_slow, (), (), nodes=(4,), seeds=2),
+    "a copy needs blocks": Workload(
+        aborts.a_copy_needs_blocks, (regular,), (), nodes=(3,), seeds=3
+    ),
+    "answers end apart": Workload(
+        directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3
+    ),
+}
+
+BUSY: Final[dict[str, Workload]] = {
+    f"{name}, busy": replace(one, turn_seconds=(0.001, 0.01, 0.05), seeds=1 + one.seeds // 15)
+    for name, one in WORKLOADS.items()
+    if prompt not in one.checks
+}
+
+EVERY_WORKLOAD: Final[dict[str, Workload]] = {**WORKLOADS, **SCENARIOS, **BUSY}

@@ -1,0 +1,131 @@
+"""Who uses a block, and what its loss takes along."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from blake3 import blake3
+
+from garage_lite.core.errors import NoSuchKey
+from garage_lite.core.ids import BucketId
+from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.node import Node
+from garage_lite.web.admin.handlers.blocks import purge_blocks
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.fields import Fields
+from tests.core.blocks_on_disk import named, noise
+from tests.core.store.world import Bytes
+from tests.sim.cases.test_conditional import BUCKET, run_on
+from tests.sim.harness.cluster import Cluster
+from tests.web.admin.conftest import HERE, Lone
+from tests.web.admin.handlers.test_objects import Content, put
+
+CONTENT = noise(1, 50_000)
+BLOCK = blake3(CONTENT).hexdigest()
+
+
+async def error_of(lone: Lone, name: str, body: Any) -> str:
+    answer = await lone.do(name, {"node": "self", "body": body})
+    return str(answer["error"][HERE.hex()])
+
+
+async def used_twice(lone: Lone) -> str:
+    """One block in an object and in the part of an upload."""
+    bucket = await lone.bucket()
+    await put(lone, bucket, b"key", CONTENT)
+    row = lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket)))
+    uploads = lone.context.uploads
+    upload, _ = await uploads.create(CreateRequest(row, b"parts", "GK0"))
+    await uploads.put_part(PartRequest(row, b"parts", upload, 1, Content(CONTENT)))
+    return bucket
+
+
+async def test_who_uses_a_block(lone: Lone) -> None:
+    bucket = await used_twice(lone)
+    info = await lone.here("GetBlockInfo", {"blockHash": BLOCK[:7]})
+    assert info == await lone.here("GetBlockInfo", {"blockHash": BLOCK})
+    assert (info["blockHash"], info["refcount"]) == (BLOCK, 2)
+    links = [version["backlink"] for version in info["versions"]]
+    assert {"object": {"bucketId": bucket, "key": "key"}} in links
+    (upload,) = [link["upload"] for link in links if "upload" in link]
+    assert (upload["bucketId"], upload["key"]) == (bucket, "parts")
+    assert not any(version["versionDeleted"] for version in info["versions"])
+    for text, code in (
+        ("0" * 64, "NoSuchBlock"),
+        ("ffff", "NoSuchBlock"),
+        ("abc", "InvalidRequest"),
+    ):
+        assert (await error_of(lone, "GetBlockInfo", {"blockHash": text})).startswith(code)
+
+
+async def test_purging_a_block_takes_what_needs_it(lone: Lone) -> None:
+    bucket = await used_twice(lone)
+    await put(lone, bucket, b"other", CONTENT[:40_000])
+    assert await lone.here("PurgeBlocks", [BLOCK]) == {
+        "blocksPurged": 1,
+        "blockRefsPurged": 2,
+        "versionsDeleted": 1,
+        "objectsDeleted": 1,
+        "uploadsDeleted": 1,
+    }
+    info = await lone.here("GetBlockInfo", {"blockHash": BLOCK})
+    assert info["refcount"] == 0
+    assert all(version["refDeleted"] for version in info["versions"])
+    missing = await lone.refused("InspectObject", {"bucketId": bucket, "key": "key"})
+    assert missing.code == "NoSuchKey"
+    assert (await lone.do("InspectObject", {"bucketId": bucket, "key": "other"}))["versions"]
+
+
+def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
+    lost, shared = noise(2, 1 << 20), noise(3, 50_000)
+
+    async def test(cluster: Cluster) -> None:
+        async def write(key: bytes, content: bytes) -> None:
+            request = PutRequest(BUCKET, key, Bytes(content, chunk=1 << 20))
+            await cluster.nodes[0].run(lambda node: node.objects.put(request))
+
+        async def read(number: int, key: bytes) -> bytes:
+            async def whole(node: Node) -> bytes:
+                version = await node.objects.head(BUCKET.id, key)
+                stream = await node.objects.read(BUCKET.id, version, 0, version.size)
+                return b"".join([piece async for piece in stream])
+
+            return await cluster.nodes[number].run(whole)
+
+        async def lose(node: Node) -> None:
+            await node.storage.blocks.store.files.delete(named(lost))
+
+        async def purge(node: Node) -> Any:
+            context = SimpleNamespace(
+                storage=node.storage,
+                blocks=node.storage.blocks.store,
+                directory=node.directory,
+                uploads=node.uploads,
+                resync=node.background.resync,
+            )
+            fields = Fields({"blockHashes": [named(lost).hex()]})
+            return await purge_blocks(cast(AdminContext, context), fields)
+
+        await write(b"both", lost + shared)
+        await write(b"shared", shared)
+        await asyncio.sleep(5)
+        for node in cluster.nodes:
+            await node.run(lose)
+        counts = await cluster.nodes[1].run(purge)
+        assert (counts["blockRefsPurged"], counts["objectsDeleted"]) == (1, 1)
+        for _ in range(2):
+            for number in range(3):
+                with pytest.raises(NoSuchKey):
+                    await read(number, b"both")
+                assert await read(number, b"shared") == shared
+            await asyncio.sleep(1500)  # what nobody refers to is deleted after ten minutes
+        for node in cluster.up():
+            assert node.running is not None
+            store = node.running.storage.blocks.store
+            assert store.files.has(named(shared)) and store.facts(named(shared)).live == 1
+
+    run_on(test)

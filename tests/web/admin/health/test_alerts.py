@@ -1,0 +1,201 @@
+"""Alerts leave the node by webhook and e-mail, once an event, and no secret is shown."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from email import message_from_string
+from email.policy import default
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from garage_lite.core.errors import QuorumNotReached
+from garage_lite.core.health.events import Turn
+from garage_lite.core.store.settings import SharedSettings
+from garage_lite.web.admin.health.messages import Message
+from garage_lite.web.admin.health.monitor import Watcher
+from garage_lite.web.admin.health.webhook import NotSent, Webhook, post
+from garage_lite.web.admin.protocol.context import Space
+from tests.web.admin.conftest import Lone, lone
+
+__all__ = ["lone"]
+
+GB = 10**9
+LETTER = {"host": "127.0.0.1", "security": "none", "sender": "a@example.org"}
+
+
+@dataclass
+class Receiver:
+    """What came, and with what it is answered."""
+
+    url: str = ""
+    got: list[Any] = field(default_factory=list)
+    status: int = 200
+
+
+@asynccontextmanager
+async def webhook() -> AsyncIterator[Receiver]:
+    receiver = Receiver()
+
+    async def take(request: web.BaseRequest) -> web.Response:
+        receiver.got.append((request.headers["Content-Type"], (await request.read()).decode()))
+        return web.Response(status=receiver.status)
+
+    server = web.Server(take)
+    listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
+    receiver.url = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}/s3cr3t-path"
+    try:
+        yield receiver
+    finally:
+        listener.close()
+        await server.shutdown(1)
+
+
+@asynccontextmanager
+async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
+    """Just enough SMTP to take letters."""
+    letters: list[str] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"220 here\r\n")
+        while line := await reader.readline():
+            if line.upper().startswith(b"DATA"):
+                writer.write(b"354 go on\r\n")
+                letters.append((await reader.readuntil(b"\r\n.\r\n")).decode())
+            if line.upper().startswith(b"QUIT"):
+                writer.write(b"221 bye\r\n")
+                break
+            writer.write(b"250 good\r\n")
+        writer.close()
+
+    server = await asyncio.start_server(serve, "127.0.0.1", 0)
+    try:
+        yield server.sockets[0].getsockname()[1], letters
+    finally:
+        server.close()
+
+
+def full(lone: Lone, percent: int) -> None:
+    space = Space(percent * GB, 100 * GB)
+    object.__setattr__(lone.context, "metadata_space", lambda: space)
+
+
+async def test_an_event_is_sent_once_when_it_begins_and_when_it_ends(lone: Lone) -> None:
+    async with webhook() as hook, mail_server() as (port, letters):
+        settings = {
+            "language": "fr",
+            "webhook": {"url": hook.url},
+            "mail": {**LETTER, "port": port, "to": ["b@example.org", "c@example.org"]},
+        }
+        await lone.do("UpdateAlertSettings", settings)
+        watcher = Watcher(lone.context)
+        full(lone, 50)
+        assert await watcher.look() == []
+        full(lone, 4)
+        assert [event.turn for event in await watcher.look()] == [Turn.BEGUN]
+        assert await watcher.look() == []
+        assert await Watcher(lone.context).look() == [], "nor after a restart"
+        (trouble,) = (await lone.do("ListClusterTroubles"))["troubles"]
+        assert trouble["kind"] == "disk_full" and trouble["detail"]["percent"] == 4
+        full(lone, 50)
+        assert [event.turn for event in await watcher.look()] == [Turn.ENDED]
+        assert (await lone.do("ListClusterTroubles"))["troubles"] == []
+        turns = [event["turn"] for event in await lone.do("ListClusterEvents")]
+        assert turns == ["ended", "begun"]
+    assert len(hook.got) == len(letters) == 2
+    kind, body = hook.got[0]
+    told = json.loads(body)
+    assert kind == "application/json" and told["event"]["kind"] == "disk_full"
+    assert "Un disque de attic est plein" in told["text"] == told["content"]
+    letter = message_from_string(letters[0], policy=default)
+    assert letter["To"] == "b@example.org, c@example.org"
+    assert "[Garage Lite] Un disque de attic est plein" in letter["Subject"]
+
+
+async def test_what_could_not_be_sent_is_sent_later(lone: Lone) -> None:
+    async with webhook() as hook:
+        await lone.do("UpdateAlertSettings", {"webhook": {"url": hook.url, "plain": True}})
+        hook.status = 500
+        watcher = Watcher(lone.context)
+        full(lone, 4)
+        await watcher.look()
+        (failed,) = await lone.do("SendTestAlert")
+        assert failed == {"by": "webhook", "error": "127.0.0.1 answers with status 500."}
+        hook.status = 200
+        await watcher.look()
+        await watcher.look()
+    texts = [body for _, body in hook.got]
+    assert len(texts) == 3 and texts[0] == texts[2] and "test alert" in texts[1]
+    assert "A disk of attic is full" in texts[2] and hook.got[2][0].startswith("text/plain")
+
+
+async def test_what_can_not_be_noted_everywhere_is_told_all_the_same(
+    lone: Lone, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Most nodes are off: no setting can be changed, and just then there is something to tell."""
+    change = SharedSettings.change
+
+    async def cut_off(*_: Any) -> None:
+        raise QuorumNotReached("two nodes are off")
+
+    monkeypatch.setattr(SharedSettings, "change", cut_off)
+    watcher = Watcher(lone.context)
+    full(lone, 4)
+    assert len(await watcher.look()) == 1
+    assert await watcher.look() == []
+    assert await lone.do("ListClusterEvents") == []
+    monkeypatch.setattr(SharedSettings, "change", change)
+    assert await watcher.look() == []
+    assert len(await lone.do("ListClusterEvents")) == 1
+
+
+async def test_secrets_are_kept_and_never_shown(lone: Lone) -> None:
+    mail = {**LETTER, "security": "tls", "user": "me", "to": ["b@example.org"]}
+    body = {"mail": {**mail, "password": "hunter2"}, "webhook": {"url": "https://a.example/s3cr3t"}}
+    shown = await lone.do("UpdateAlertSettings", body)
+    assert shown["mail"]["hasPassword"] and shown["webhook"]["host"] == "a.example"
+    assert "hunter2" not in str(shown) and "s3cr3t" not in str(shown)
+    assert (await lone.do("UpdateAlertSettings", {"mail": mail}))["mail"]["hasPassword"]
+    elsewhere = {**mail, "host": "evil.example"}
+    shown = await lone.do("UpdateAlertSettings", {"mail": elsewhere})
+    assert not shown["mail"]["hasPassword"], "it is not sent to another host"
+    shown = await lone.do("UpdateAlertSettings", {"mail": {"remove": True}})
+    assert shown["mail"] is None and shown["webhook"] is not None
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {"language": "xx"},
+        {"webhook": {"url": "file:///etc/passwd"}},
+        {"webhook": {}},
+        {"mail": {**LETTER, "to": []}},
+        {"mail": {**LETTER, "to": ["a@b\nBcc: c@d"]}},
+        {"mail": {**LETTER, "to": ["a@b"], "host": "a b"}},
+        {"mail": {**LETTER, "to": ["a@b"], "port": 70_000}},
+        {"mail": {**LETTER, "to": ["a@b"], "password": "x"}},
+        {"mail": {**LETTER, "to": ["a@b"], "security": "maybe"}},
+    ],
+)
+async def test_settings_that_can_not_work_are_refused(lone: Lone, body: dict[str, Any]) -> None:
+    assert (await lone.refused("UpdateAlertSettings", body)).status == 400
+    assert (await lone.do("GetAlertSettings"))["mail"] is None
+
+
+@pytest.mark.parametrize(
+    ("url", "told"),
+    [
+        ("http://127.0.0.1:1/s3cr3t", "127.0.0.1 can't be reached: it refuses the connection."),
+        ("http://[::1/s3cr3t", "the webhook can't be reached: the address is not valid."),
+        ("ftp://there/s3cr3t", "there can't be reached: it does not speak HTTP."),
+    ],
+)
+async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> None:
+    with pytest.raises(NotSent) as failure:
+        await post(Webhook(url), Message("title", "text", {}))
+    assert failure.value.message == told

@@ -1,0 +1,67 @@
+"""Those who ask the disks in a thread touch nothing else of the node there.
+
+Its rows, peers and layout belong to the event loop and have no locks. A mere look at the metadata's
+status puts the newest rows in order: beside a write, that lost rows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from types import FrameType
+from typing import Any, Final
+
+import pytest
+
+from garage_lite.server.listeners import _telling
+from garage_lite.web.admin.health.monitor import Watcher
+from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.protocol.context import AdminContext
+from tests.core.net.mesh.mesh_world import nodes
+from tests.web.admin.conftest import Lone, lone
+from tests.web.admin.handlers.test_peers import beside
+
+__all__ = ["lone"]
+
+CORE: Final = "garage_lite.core."
+FOR_THREADS: Final = {
+    "block.placement",
+    "disk.block.directories",
+    "disk.block.files",
+    "disk.fs.files",
+    "health.conditions",
+    "wire.pairing.wordlist",
+    "wire.pairing.recovery_kit",
+}
+
+
+async def tell_peers(context: AdminContext) -> None:
+    assert context.mesh is not None
+    async with _telling(context.mesh, context) as told:
+        assert told()["dataPartition"]["total"] > 0
+
+
+ASKERS: Final[dict[str, Callable[[AdminContext], Any]]] = {
+    "watcher": lambda context: Watcher(context).look(),
+    "troubles": lambda context: call(context, "ListClusterTroubles", None),
+    "recovery kit": lambda context: call(context, "CreateRecoveryKit", None),
+    "peers": tell_peers,
+}
+
+
+@pytest.mark.parametrize("asker", ASKERS)
+async def test_only_the_disks_are_asked_in_a_thread(lone: Lone, asker: str) -> None:
+    entered: set[str] = set()
+
+    def note(frame: FrameType, event: str, argument: object) -> None:
+        module = frame.f_globals.get("__name__", "")
+        if module.startswith(CORE):
+            entered.add(module.removeprefix(CORE))
+
+    async with nodes(1) as (node,):
+        watched = ThreadPoolExecutor(initializer=lambda: sys.setprofile(note))
+        asyncio.get_running_loop().set_default_executor(watched)
+        await ASKERS[asker](beside(lone, node))
+        assert entered and entered <= FOR_THREADS

@@ -1,0 +1,120 @@
+"""The administrator's password and sessions outlast a restart, and end when they should."""
+
+from __future__ import annotations
+
+import pytest
+
+from garage_lite.core.disk.fs.atomic import replace_whole
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.limits import SLOW_HASH_BYTES
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.web.console.auth.account import ACCOUNT_NAME, Account
+from garage_lite.web.console.auth.passwords import complaint
+from garage_lite.web.console.auth.sessions import IDLE_SECONDS_MAX, SESSIONS_MAX, Sessions
+from garage_lite.web.console.auth.setup_code import normal
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimClock, SimEntropy
+
+WHERE = "/state"
+
+
+class Box:
+    """One machine over its restarts."""
+
+    def __init__(self) -> None:
+        self.files, self.clock, self.entropy = SimFiles(), SimClock(), SimEntropy(7)
+
+    def account(self) -> Account:
+        slow_hash = SlowHash(Budget(SLOW_HASH_BYTES))
+        return Account(self.files, WHERE, self.clock, self.entropy, lambda: slow_hash)
+
+
+async def test_the_first_password_needs_the_code_and_voids_it() -> None:
+    box = Box()
+    account = box.account()
+    code = account.setup_code()
+    assert code is not None and box.account().setup_code() == code, "the same after a restart"
+    assert account.opens(code.lower().replace("-", "").replace("0", "o"))
+    assert not account.opens("") and not account.opens("AAAA-AAAA")
+    assert await account.claim("a long password")
+    assert not await account.claim("somebody else's"), "he was too late"
+    assert not account.opens(code)
+    again = box.account()
+    assert again.is_claimed and await again.is_password("a long password")
+    assert not await again.is_password("somebody else's")
+
+
+async def test_sessions_are_kept_as_hashes_and_end() -> None:
+    box = Box()
+    account = box.account()
+    account.setup_code()
+    await account.claim("a long password")
+    cookie = await account.log_in("10.0.0.1", "Firefox")
+    kept = box.files.open(f"{WHERE}/{ACCOUNT_NAME}", OpenMode.READ).read_at(0, 9999)
+    assert cookie.encode() not in kept and b"a long password" not in kept
+    again = box.account()
+    found = again.session(cookie)
+    assert found is not None and found.agent == "Firefox"
+    await again.set_password("another password")
+    assert again.session(cookie) is None and box.account().session(cookie) is None
+
+
+async def test_a_reset_makes_the_next_one_set_a_password() -> None:
+    box = Box()
+    account = box.account()
+    account.setup_code()
+    await account.claim("a long password")
+    cookie = await account.log_in("10.0.0.1", "Firefox")
+    replace_whole(box.files, WHERE, "reset-admin", b"7KQ2-9MXV\n")
+    await account.obey_reset()
+    assert not account.is_claimed and account.session(cookie) is None
+    assert account.opens("7kq29mxv")
+    await account.obey_reset()
+    assert await account.claim("yet another one")
+
+
+def test_a_damaged_file_is_told() -> None:
+    box = Box()
+    box.files.make_directory(WHERE)
+    replace_whole(box.files, WHERE, ACCOUNT_NAME, b'{"password": 1}')
+    with pytest.raises(DataDirError, match=r"console\.json can't be read"):
+        box.account()
+
+
+def test_idle_sessions_end_and_the_oldest_gives_way() -> None:
+    sessions = Sessions()
+    tokens = [bytes([n]) * 32 for n in range(SESSIONS_MAX + 1)]
+    for n, token in enumerate(tokens):
+        sessions.begin(token, n, "10.0.0.1", "")
+    assert sessions.find(tokens[0].hex(), SESSIONS_MAX) is None
+    last = tokens[-1].hex()
+    used = SESSIONS_MAX + IDLE_SECONDS_MAX
+    assert sessions.find(last, used) is not None
+    assert sessions.find(last, used + IDLE_SECONDS_MAX) is not None, "it was used meanwhile"
+    assert sessions.find(last, used + 2 * IDLE_SECONDS_MAX + 1) is None
+    assert sessions.find("no hex", 0) is None
+
+
+@pytest.mark.parametrize(
+    ("password", "found"),
+    [
+        ("short", "short"),
+        ("1234567890", "common"),
+        ("aaaaaaaaaaaaa", "common"),
+        ("password2026!", "common"),
+        ("garage-pi4-42", "common"),
+        ("correct horse battery", None),
+        ("Xk3v-99pQ-tz", None),
+        ("x" * 257, "long"),
+    ],
+)
+def test_passwords(password: str, found: str | None) -> None:
+    assert complaint(password, ["pi4.local"]) == found
+
+
+def test_codes_are_read_as_people_write_them() -> None:
+    assert normal("7kq2 9mxv") == normal("7KQ2-9MXV") == "7KQ2-9MXV"
+    assert normal("ILO0-1111") == "1100-1111"
+    assert normal("7KQ2-9MX") == normal("7KQ2-9MXU") == ""

@@ -1,0 +1,66 @@
+"""Who is let in, by Host and Origin."""
+
+from __future__ import annotations
+
+import pytest
+
+from garage_lite.web.console.auth.origin_check import Asked, Guard
+
+GUARD = Guard(["pi4"], "https://box.example.org")
+
+
+def status(host: str, origin: str | None = None, method: str = "GET", **more: object) -> int:
+    asked = Asked(method, host, origin, **more)  # type: ignore[arg-type]
+    refused = GUARD.refusal(asked)
+    return 200 if refused is None else refused.status
+
+
+@pytest.mark.parametrize(
+    "host",
+    ["192.168.1.7", "192.168.1.7:3903", "[fd00::1]:3903", "localhost:3903", "PI4", "pi4.local:80",
+     "garage.local", "garage-2.local:3903", "box.example.org"],
+)  # fmt: skip
+def test_own_names(host: str) -> None:
+    assert status(host) == 200
+
+
+@pytest.mark.parametrize(
+    "host",
+    ["", "evil.example", "garage.local.evil.example", "evil.local", "box.example.org:81", "a@b",
+     "192.168.1.7.evil.example", "[::1", "localhost:x"],
+)  # fmt: skip
+def test_foreign_names(host: str) -> None:
+    assert status(host) == 421
+
+
+def test_only_own_pages_may_change_something() -> None:
+    json = {"content_type": "application/json; charset=utf-8"}
+    own = "http://garage.local:3903"
+    assert status("garage.local:3903", own, "POST", **json) == 200
+    assert status("garage.local:3903", own, "POST", marked=True) == 200
+    assert status("garage.local:3903", own, "POST") == 415
+    assert status("garage.local:3903", None, "POST", **json) == 403
+    for foreign in (
+        "http://garage.local:3902", "http://blog.garage.local:3903", "https://garage.local:3903",
+        "http://garage.local", "null", "http://evil.example",
+    ):  # fmt: skip
+        assert status("garage.local:3903", foreign, "POST", **json) == 403
+        assert status("garage.local:3903", foreign) == 403
+
+
+def test_ports_that_go_without_saying() -> None:
+    assert status("garage.local:80", "http://garage.local") == 200
+    assert status("garage.local", "https://garage.local", secure=True) == 200
+
+
+def test_behind_a_proxy_its_own_origin_counts() -> None:
+    assert status("box.example.org", "https://box.example.org", "POST", marked=True) == 200
+    assert status("box.example.org", "http://box.example.org", "POST", marked=True) == 403
+
+
+def test_a_form_needs_the_origin_alone() -> None:
+    own = Asked("POST", "localhost", "http://localhost", "application/x-www-form-urlencoded")
+    assert GUARD.refusal(own, form=True) is None
+    foreign = Asked("POST", "localhost", "http://localhost:8080")
+    refused = GUARD.refusal(foreign, form=True)
+    assert refused is not None and refused.status == 403

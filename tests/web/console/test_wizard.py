@@ -1,0 +1,105 @@
+"""The wizard's rules: how it goes on, who may claim, what a layout survives, what to paste."""
+
+from __future__ import annotations
+
+import pytest
+
+from garage_lite.core.disk.fs.atomic import replace_whole
+from garage_lite.core.errors import DataDirError
+from garage_lite.web.console.auth.local_network import is_near
+from garage_lite.web.console.state.machine import Place
+from garage_lite.web.console.state.wizard_state import PAGES, Event, Progress, State
+from garage_lite.web.console.wizard.bucket import PURPOSES
+from garage_lite.web.console.wizard.durability_text import copies_in_words
+from garage_lite.web.console.wizard.snippets import (
+    EXAMPLE_HOST,
+    EXAMPLE_KEY,
+    EXAMPLE_SECRET,
+    Access,
+    snippets,
+)
+from garage_lite.web.console.wizard.storage import capacity_of
+from tests.sim.harness.files import SimFiles
+
+WHERE = "/state"
+GB = 10**9
+
+
+async def test_it_goes_on_where_it_was() -> None:
+    files = SimFiles()
+    progress = Progress(files, WHERE)
+    assert progress.page() == "/setup"
+    with pytest.raises(KeyError):
+        await progress.take(Event.FINISHED)
+    await progress.take(Event.CLAIMED)
+    assert Progress(files, WHERE).page() == "/setup/storage"
+    await progress.keep(path="/disk", capacity="5")
+    assert Progress(files, WHERE).page() == "/setup/cluster"
+    await progress.keep(cluster="new")
+    again = Progress(files, WHERE)
+    assert again.page() == "/setup/place"
+    assert [page for page in PAGES if again.may_show(page)] == ["storage", "cluster", "place"]
+    await again.take(Event.LAID_OUT)
+    assert [page for page in PAGES if again.may_show(page)] == ["bucket"]
+    await again.keep(bucket="files")
+    assert again.page() == "/setup/connect"
+    await again.take(Event.FINISHED)
+    assert Progress(files, WHERE).state is State.DONE and again.page() == "/"
+
+
+def test_a_damaged_state_is_told() -> None:
+    files = SimFiles()
+    files.make_directory(WHERE)
+    replace_whole(files, WHERE, "setup.json", b'{"state": "lost", "drafts": {}}')
+    with pytest.raises(DataDirError, match=r"setup\.json can't be read"):
+        Progress(files, WHERE)
+
+
+@pytest.mark.parametrize(
+    ("address", "near"),
+    [
+        ("192.168.1.7", True), ("10.1.2.3", True), ("172.31.0.1", True), ("127.0.0.1", True),
+        ("::1", True), ("fe80::1%eth0", True), ("fd12::1", True), ("::ffff:192.168.1.7", True),
+        ("172.32.0.1", False), ("8.8.8.8", False), ("2001:db8::1", False), ("100.64.0.1", False),
+        ("::ffff:8.8.8.8", False), ("", False), (None, False),
+    ],
+)  # fmt: skip
+def test_who_is_a_neighbour(address: str | None, near: bool) -> None:
+    assert is_near(address, ["Host", "Cookie"]) is near
+    assert not is_near(address, ["Host", "X-Forwarded-For"])
+
+
+@pytest.mark.parametrize(
+    ("copies", "zones", "words"),
+    [
+        (1, 1, "copies.one"),
+        (1, 3, "copies.one"),
+        (3, 1, "copies.one_place"),
+        (3, 3, "copies.all_go_on"),
+        (2, 2, "copies.reads_go_on"),
+        (3, 2, "copies.nothing_lost"),
+    ],
+)
+def test_what_a_layout_survives(copies: int, zones: int, words: str) -> None:
+    assert copies_in_words(copies, zones).key == words
+
+
+def test_some_space_is_left_for_the_system() -> None:
+    assert capacity_of(Place("/d", 100 * GB, 200 * GB), 80) == 80 * GB
+    assert capacity_of(Place("/d", 20 * GB, 200 * GB), 95) == 15 * GB
+    assert capacity_of(Place("/d", 6 * GB, 200 * GB), 80) == 2.4 * GB
+
+
+@pytest.mark.parametrize("bucket", ["files", PURPOSES["mastodon"], "region-garage"])
+def test_snippets_hold_this_node_and_nothing_of_the_examples(bucket: str) -> None:
+    access = Access("box.local", 4000, "home", bucket, "GKmine", "my-secret")
+    found = {each.name: each.text for each in snippets(access)}
+    assert set(found) == {
+        "aws", "rclone", "restic", "nextcloud", "mastodon", "synapse", "peertube", "cyberduck",
+    }  # fmt: skip
+    for name, text in found.items():
+        assert "GKmine" in text and "my-secret" in text and "box.local" in text, name
+        assert not {EXAMPLE_KEY, EXAMPLE_SECRET, EXAMPLE_HOST} & set(text.split("'")), name
+        assert EXAMPLE_SECRET not in text and EXAMPLE_HOST not in text and "3900" not in text
+        assert "region" not in text or "home" in text or name == "cyberduck", name
+        assert bucket in text or name == "rclone", name

@@ -1,0 +1,232 @@
+"""TLS on a door: real certificates, real clients, files that change and files that are broken."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import ssl
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import boto3
+import pytest
+from botocore.config import Config
+
+from garage_lite.core.errors import ConfigError
+from garage_lite.web.http import tls
+from garage_lite.web.http.server import Door
+from garage_lite.web.http.tls import Certificate, keep_fresh
+from garage_lite.web.s3.service import serve_s3
+from tests.web.certificates import make_certificate
+from tests.web.world import S3World
+
+Pair = tuple[Path, Path]
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Pair]:
+    directory = tmp_path_factory.mktemp("made")
+    return {name: make_certificate(directory, name) for name in ("first", "second")}
+
+
+@pytest.fixture
+def pair(tmp_path: Path, made: dict[str, Pair]) -> Iterator[Pair]:
+    """Files in use, that begin as the first pair."""
+    used = tmp_path / "tls.crt", tmp_path / "tls.key"
+    put(made["first"], used)
+    yield used
+
+
+def put(new: Pair, used: Pair, only: tuple[bool, bool] = (True, True)) -> None:
+    """As tools do that renew: each file by a rename."""
+    for source, target, wanted in zip(new, used, only, strict=True):
+        if wanted:
+            beside = target.with_suffix(".new")
+            shutil.copy(source, beside)
+            beside.chmod(0o600)
+            beside.rename(target)
+
+
+def opened(pair: Pair) -> Certificate:
+    return Certificate(str(pair[0]), str(pair[1]))
+
+
+async def served(w: S3World, certificate: Certificate) -> Door:
+    return await serve_s3(w.context, ["127.0.0.1:0"], certificate=certificate)
+
+
+async def seen(port: int, **limits: Any) -> bytes:
+    """The certificate that a new connection is shown."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    for name, value in limits.items():
+        setattr(context, name, value)
+    _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
+    shown = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    writer.close()
+    assert isinstance(shown, bytes)
+    return shown
+
+
+def der(path: Path) -> bytes:
+    return ssl.PEM_cert_to_DER_cert(path.read_text())
+
+
+# --- clients
+
+
+async def test_boto3_and_curl(tmp_path: Path, pair: Pair) -> None:
+    async with S3World(tmp_path / "node") as w:
+        door = await served(w, opened(pair))
+        url = f"https://localhost:{door.ports[0]}"
+        client = boto3.client(
+            "s3",
+            endpoint_url=url,
+            aws_access_key_id=w.key.id,
+            aws_secret_access_key=w.key.secret,
+            region_name="garage",
+            verify=str(pair[0]),
+            config=Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"}),
+        )
+        content = bytes(range(256)) * 20_000
+        await asyncio.to_thread(client.create_bucket, Bucket="bucket")
+        await asyncio.to_thread(client.put_object, Bucket="bucket", Key="k", Body=content)
+        got = await asyncio.to_thread(client.get_object, Bucket="bucket", Key="k")
+        assert await asyncio.to_thread(got["Body"].read) == content
+        client.close()
+        done = await asyncio.to_thread(
+            subprocess.run,
+            ["curl", "-sS", "--cacert", str(pair[0]), "-w", "%{http_code} %{ssl_verify_result}"]
+            + ["--http2", "-o", "/dev/null", f"{url}/bucket"],
+            capture_output=True,
+            text=True,
+            timeout=20,
+        )
+        assert done.stdout == "403 0", done.stderr
+        await door.stop(1)
+
+
+async def test_plain_http_is_not_answered(tmp_path: Path, pair: Pair) -> None:
+    async with S3World(tmp_path / "node") as w:
+        door = await served(w, opened(pair))
+        reader, writer = await asyncio.open_connection("127.0.0.1", door.ports[0])
+        writer.write(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+        async with asyncio.timeout(10):
+            assert b"HTTP" not in await reader.read(1000)
+        writer.close()
+        await door.stop(1)
+
+
+async def test_old_versions_are_refused(tmp_path: Path, pair: Pair) -> None:
+    async with S3World(tmp_path / "node") as w:
+        door = await served(w, opened(pair))
+        assert await seen(door.ports[0], maximum_version=ssl.TLSVersion.TLSv1_2)
+        assert await seen(door.ports[0], minimum_version=ssl.TLSVersion.TLSv1_3)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.set_ciphers("ALL:@SECLEVEL=0")
+        with pytest.warns(DeprecationWarning):
+            context.minimum_version = ssl.TLSVersion.TLSv1
+            context.maximum_version = ssl.TLSVersion.TLSv1_1
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            await asyncio.open_connection("127.0.0.1", door.ports[0], ssl=context)
+        await door.stop(1)
+
+
+# --- files that change
+
+
+async def test_a_new_pair_is_shown_to_new_connections(
+    tmp_path: Path, pair: Pair, made: dict[str, Pair]
+) -> None:
+    async with S3World(tmp_path / "node") as w:
+        certificate = opened(pair)
+        door = await served(w, certificate)
+        port = door.ports[0]
+        assert await seen(port) == der(made["first"][0])
+        assert not certificate.refresh(), "nothing has changed"
+        put(made["second"], pair)
+        assert certificate.refresh()
+        assert await seen(port) == der(made["second"][0])
+        await door.stop(1)
+
+
+async def test_the_files_are_looked_at_now_and_then_and_when_told(
+    pair: Pair, made: dict[str, Pair], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read: asyncio.Queue[bool] = asyncio.Queue()
+    loop = asyncio.get_running_loop()
+    real = Certificate.refresh
+
+    def refresh(certificate: Certificate) -> bool:
+        found = real(certificate)
+        loop.call_soon_threadsafe(read.put_nowait, found)
+        return found
+
+    monkeypatch.setattr(Certificate, "refresh", refresh)
+    certificate, wake = opened(pair), asyncio.Event()
+    task = asyncio.create_task(keep_fresh([certificate], wake))
+    put(made["second"], pair)
+    wake.set()
+    async with asyncio.timeout(10):
+        assert await read.get()
+        monkeypatch.setattr(tls, "LOOK_SECONDS", 0.01)
+        wake.set()
+        assert not await read.get()
+        put(made["first"], pair)
+        while not await read.get():
+            pass
+    task.cancel()
+
+
+def test_a_broken_pair_keeps_the_old_one_and_is_told_once(
+    pair: Pair, made: dict[str, Pair], caplog: pytest.LogCaptureFixture
+) -> None:
+    certificate = opened(pair)
+    before = certificate._current
+    put(made["second"], pair, only=(True, False))
+    for _ in range(3):
+        assert not certificate.refresh()
+    assert certificate._current is before
+    assert len(caplog.records) == 1
+    pair[1].unlink()
+    for _ in range(3):
+        assert not certificate.refresh()
+    assert len(caplog.records) == 2
+    assert str(pair[1]) in caplog.records[1].getMessage()
+    put(made["second"], pair)
+    assert certificate.refresh()
+    assert certificate._current is not before
+
+
+# --- files that are no good from the start
+
+
+def test_the_key_must_be_nobody_elses(pair: Pair) -> None:
+    pair[1].chmod(0o640)
+    with pytest.raises(ConfigError, match="readable by others"):
+        opened(pair)
+    Certificate(str(pair[0]), str(pair[1]), allow_world_readable=True)
+
+
+def test_pairs_that_are_none(pair: Pair, made: dict[str, Pair], tmp_path: Path) -> None:
+    for certificate, key in (
+        (pair[0], made["second"][1]),
+        (pair[1], pair[1]),
+        (pair[0], pair[0]),
+        (tmp_path / "missing", pair[1]),
+        (pair[0], tmp_path / "missing"),
+        (tmp_path, pair[1]),
+    ):
+        if key == pair[0]:
+            key.chmod(0o600)
+        with pytest.raises(ConfigError):
+            opened((certificate, key))
+    locked = tmp_path / "locked.key"
+    words = ["openssl", "ec", "-in", str(pair[1]), "-aes256", "-passout", "pass:secret"]
+    subprocess.run([*words, "-out", str(locked)], check=True, capture_output=True)
+    locked.chmod(0o600)
+    with pytest.raises(ConfigError):
+        opened((pair[0], locked))

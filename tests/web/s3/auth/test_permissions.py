@@ -1,0 +1,314 @@
+"""Who may do what: every operation of the table by every kind of caller, over a listening node.
+
+The matrix is generated from the table of operations, so an operation that is added there is
+asserted here. A cell is what Garage 2.5 answers: a list of reads, a list of writes, everything
+else needs owner; and rights are checked before anything is said of what is there or built.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.buckets import Permission
+from garage_lite.web.s3.handlers.policy import FOR_EVERYBODY
+from garage_lite.web.s3.protocol.operations import OPERATIONS, ROUTES, Operation, Right, Scope
+from tests.web.forms import post, signed_fields
+from tests.web.world import Answer, S3World, request_bytes
+
+BUCKET = "bucket"
+CALLERS = ("anonymous", "stranger", "reader", "writer", "owner", "expired")
+GRANTED = {
+    "stranger": Permission.NONE,
+    "reader": Permission.READ,
+    "writer": Permission.WRITE,
+    "owner": Permission.OWNER,
+    "expired": Permission.ALL,
+}
+NEEDED = {
+    Right.READ: Permission.READ,
+    Right.WRITE: Permission.WRITE,
+    Right.OWNER: Permission.OWNER,
+}
+VALUES = {"list-type": "2", "uploadId": "0" * 32}
+
+
+@dataclass(frozen=True)
+class Cell:
+    scope: Scope
+    method: str
+    operation: Operation
+    parameters: tuple[str, ...]
+    header: str
+
+    @property
+    def request(self) -> tuple[str, str]:
+        """Path and query."""
+        path = {Scope.SERVICE: "/", Scope.BUCKET: f"/{BUCKET}", Scope.OBJECT: f"/{BUCKET}/none"}
+        if self.operation.right is Right.CREATE_BUCKET:
+            return "/new-bucket", ""
+        query = "&".join(sorted(f"{name}={VALUES.get(name, '')}" for name in self.parameters))
+        if self.operation.name.startswith("UploadPart"):
+            query = f"partNumber=1&{query}"
+        return path[self.scope], query
+
+    def allows(self, caller: str) -> bool:
+        right = self.operation.right
+        if caller in ("anonymous", "expired"):
+            return False
+        if right is Right.CREATE_BUCKET:
+            return False  # none of these keys may
+        if self.scope is Scope.SERVICE:
+            return right is Right.NONE
+        return bool(GRANTED[caller] & NEEDED[right])
+
+
+CELLS = [
+    Cell(scope, method, operation, tuple(name for name in (first, second) if name), header)
+    for (scope, method), routes in ROUTES.items()
+    for first, second, header, operation in routes
+]
+
+
+class Matrix(S3World):
+    """A bucket, which a delete marker keeps, and a key for every kind of caller."""
+
+    async def fill(self) -> None:
+        assert (await self.call("PUT", f"/{BUCKET}")).status == 200
+        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+        assert (await self.call("PUT", f"/{BUCKET}", "versioning=", body=enabled)).status == 200
+        assert (await self.call("DELETE", f"/{BUCKET}/gone")).status == 204
+        bucket = self.names.resolve(BUCKET)
+        self.callers: dict[str, AccessKey] = {}
+        for name, rights in GRANTED.items():
+            key = await self.new_key(name, create_bucket=False)
+            self.callers[name] = key
+            if rights:
+                await self.buckets.allow(bucket.id, key.id, rights)
+        await self.keys.allow_create_bucket(self.callers["expired"].id, True)
+        await self.keys.set_expiration(self.callers["expired"].id, 1)
+
+    async def ask(self, cell: Cell, caller: str) -> Answer:
+        """The request of a cell, which changes nothing even where it is allowed."""
+        path, query = cell.request
+        if cell.operation.name == "PostObject":
+            return await self.post_form(caller)
+        body = b"" if cell.method in ("PUT", "POST") else None
+        headers = {cell.header: f"/{BUCKET}/none"} if cell.header else {"if-match": "none"}
+        if cell.operation.name.endswith("Acl") and cell.method == "PUT":
+            headers = {"x-amz-acl": "private"}
+        if caller == "anonymous":
+            plain = {"host": self.host, "content-length": "0", **headers}
+            target = f"{path}?{query}" if query else path
+            return await self.raw(cell.method, request_bytes(cell.method, target, plain))
+        return await self.call(
+            cell.method, path, query, body=body, headers=headers, key=self.callers[caller]
+        )
+
+    async def post_form(self, caller: str) -> Answer:
+        fields = {"key": "form"}
+        if caller != "anonymous":
+            conditions = [{"bucket": BUCKET}, {"key": "form"}, ["content-length-range", 99, 100]]
+            fields |= signed_fields(self.callers[caller], conditions)
+        return await post(self, fields, target=f"/{BUCKET}")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def m(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Matrix]:
+    async with Matrix(tmp_path_factory.mktemp("matrix")) as matrix:
+        await matrix.fill()
+        yield matrix
+
+
+def test_the_matrix_is_whole() -> None:
+    assert {cell.operation.name for cell in CELLS} == set(OPERATIONS)
+
+
+@pytest.mark.asyncio(loop_scope="module")
+@pytest.mark.parametrize("caller", CALLERS)
+@pytest.mark.parametrize("cell", CELLS, ids=lambda cell: cell.operation.name)
+async def test_a_cell(m: Matrix, cell: Cell, caller: str) -> None:
+    answer = await m.ask(cell, caller)
+    if not cell.allows(caller):
+        assert answer.status == 403
+        assert cell.method == "HEAD" or answer.code == "AccessDenied"
+    elif cell.header:
+        # Writing is allowed; the source of a copy must be readable too.
+        assert (answer.status, answer.code) == (403, "AccessDenied")
+    elif not cell.operation.built:
+        assert (answer.status, answer.code) == (501, "NotImplemented")
+    else:
+        assert answer.status not in (403, 501) and answer.status < 500
+
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_nothing_was_changed_but_by_who_may(m: Matrix) -> None:
+    listed = (await m.call("GET", f"/{BUCKET}")).xml("ListBucketResult")
+    assert listed.child("Contents") is None
+    assert (await m.call("HEAD", "/new-bucket")).status == 404
+    refused = await m.call("DELETE", f"/{BUCKET}", key=m.callers["owner"])
+    assert refused.code == "BucketNotEmpty"
+
+
+# --- a bucket whose policy lets everybody read and list
+
+
+async def ask_public(m: Matrix, cell: Cell, caller: str) -> Answer:
+    """As `Matrix.ask`, of the public bucket; nobody there needs a body."""
+    path, query = cell.request
+    path = path.replace(f"/{BUCKET}", "/public").replace("/none", "/there")
+    headers = {"content-length": "0", **({cell.header: "/public/there"} if cell.header else {})}
+    if caller == "anonymous":
+        target = f"{path}?{query}" if query else path
+        plain = {"host": m.host, **headers}
+        return await m.raw(cell.method, request_bytes(cell.method, target, plain))
+    headers.pop("content-length")
+    return await m.call(cell.method, path, query, headers=headers, key=m.callers[caller])
+
+
+@pytest.mark.asyncio(loop_scope="module")
+@pytest.mark.parametrize("caller", ["anonymous", "stranger", "expired"])
+async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
+    await m.call("PUT", "/public")
+    await m.call("PUT", "/public/there", body=b"x")
+    arn = "arn:aws:s3:::public"
+    actions = ["s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation"]
+    resources = [arn, f"{arn}/*"]
+    allow = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": resources}
+    body = json.dumps({"Version": "2012-10-17", "Statement": [allow]}).encode()
+    assert (await m.call("PUT", "/public", "policy=", body=body)).status == 204
+    opened = set()
+    for cell in CELLS:
+        if cell.scope is Scope.SERVICE or cell.operation.name in ("CreateBucket", "PostObject"):
+            continue  # they ask for no bucket, or are asserted above
+        answer = await ask_public(m, cell, caller)
+        if answer.status != 403:
+            assert answer.status == 200, cell
+            opened.add(cell.operation.name)
+    assert opened == (set() if caller == "expired" else FOR_EVERYBODY)
+
+
+# --- what holds on every path
+
+
+@pytest_asyncio.fixture
+async def w(tmp_path: Path) -> AsyncIterator[S3World]:
+    async with S3World(tmp_path) as world:
+        await world.call("PUT", f"/{BUCKET}")
+        yield world
+
+
+Write = Callable[[S3World, str, int], Awaitable[Answer]]
+
+
+async def by_put(w: S3World, key: str, size: int) -> Answer:
+    return await w.call("PUT", f"/{BUCKET}/{key}", body=b"x" * size)
+
+
+async def by_stream(w: S3World, key: str, size: int) -> Answer:
+    """Of unknown length, so that only its end tells."""
+    body = b"x" * size
+    head = w.signer().sign("PUT", f"/{BUCKET}/{key}") | {"transfer-encoding": "chunked"}
+    chunks = f"{size:x}\r\n".encode() + body + b"\r\n0\r\n\r\n"
+    return await w.raw("PUT", request_bytes("PUT", f"/{BUCKET}/{key}", head, chunks))
+
+
+async def by_copy(w: S3World, key: str, size: int) -> Answer:
+    await w.call("PUT", "/source")
+    assert (await w.call("PUT", "/source/k", body=b"x" * size)).status == 200
+    source = {"x-amz-copy-source": "/source/k"}
+    return await w.call("PUT", f"/{BUCKET}/{key}", headers=source)
+
+
+async def by_multipart(w: S3World, key: str, size: int) -> Answer:
+    path = f"/{BUCKET}/{key}"
+    begun = (await w.call("POST", path, "uploads=")).xml("InitiateMultipartUploadResult")
+    upload = f"uploadId={begun.value('UploadId')}"
+    part = await w.call("PUT", path, f"partNumber=1&{upload}", body=b"x" * size)
+    etag = part.headers.get("etag", "")
+    parts = (
+        f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+        "</CompleteMultipartUpload>"
+    )
+    answer = await w.call("POST", path, upload, body=parts.encode())
+    await w.call("DELETE", path, upload)
+    return answer
+
+
+async def by_form(w: S3World, key: str, size: int) -> Answer:
+    fields = {"key": key} | signed_fields(w.key, [{"bucket": BUCKET}, {"key": key}])
+    return await post(w, fields, b"x" * size)
+
+
+WAYS: list[Write] = [by_put, by_stream, by_copy, by_multipart, by_form]
+
+
+@pytest.mark.parametrize("write", WAYS)
+@pytest.mark.parametrize("size", [500, 50_000])
+async def test_quotas_hold_on_every_path(w: S3World, write: Write, size: int) -> None:
+    bucket = w.names.resolve(BUCKET)
+    await w.buckets.configure(bucket.id, {"quotas": [2 * size + 1, None]})
+    assert (await write(w, "a", size)).status < 300
+    assert (await write(w, "b", size)).status < 300
+    over = await write(w, "c", size)
+    assert (over.status, over.code) == (403, "QuotaExceeded")
+    assert (await write(w, "b", size)).status < 300, "in place of what was there"
+    await w.buckets.configure(bucket.id, {"quotas": [None, 2]})
+    assert (await write(w, "a", size)).status < 300
+    over = await write(w, "c", size)
+    assert (over.status, over.code) == (403, "QuotaExceeded")
+    assert (await w.call("DELETE", f"/{BUCKET}/b")).status == 204
+    assert (await write(w, "c", size)).status < 300
+
+
+async def test_names_of_one_key_are_its_own(w: S3World) -> None:
+    """A key's own name wins over the global one, for this key alone, on reads, writes, copies'
+    sources and forms."""
+    other = await w.new_key("other")
+    await w.call("PUT", "/elsewhere", key=other)
+    elsewhere = w.names.resolve("elsewhere")
+    await w.buckets.add_local_alias(elsewhere.id, other.id, BUCKET)
+    assert (await w.call("PUT", f"/{BUCKET}/k", body=b"mine")).status == 200
+    assert (await w.call("PUT", f"/{BUCKET}/k", body=b"other's", key=other)).status == 200
+    assert (await w.call("GET", f"/{BUCKET}/k")).body == b"mine"
+    assert (await w.call("GET", "/elsewhere/k", key=other)).body == b"other's"
+    copied = {"x-amz-copy-source": f"/{BUCKET}/k"}
+    assert (await w.call("PUT", f"/{BUCKET}/l", headers=copied, key=other)).status == 200
+    assert (await w.call("GET", "/elsewhere/l", key=other)).body == b"other's"
+    form = {"key": "f"} | signed_fields(other, [{"bucket": BUCKET}, {"key": "f"}])
+    assert (await post(w, form, b"by form")).status == 204
+    assert (await w.call("GET", "/elsewhere/f", key=other)).body == b"by form"
+    assert (await w.call("GET", f"/{BUCKET}/f")).code == "NoSuchKey"
+    await w.buckets.add_local_alias(w.names.resolve(BUCKET).id, w.key.id, "private-name")
+    assert (await w.call("GET", "/private-name/k")).body == b"mine"
+    assert (await w.call("GET", "/private-name/k", key=other)).code == "NoSuchBucket"
+    await w.buckets.add_alias(elsewhere.id, "second-name")
+    assert (await w.call("GET", "/second-name/k", key=other)).body == b"other's"
+    assert (await w.call("GET", "/second-name/k")).code == "AccessDenied"
+
+
+async def test_an_expired_key_can_do_nothing_from_that_moment_on(w: S3World) -> None:
+    url = await asyncio.to_thread(
+        w.boto().generate_presigned_url, "get_object", {"Bucket": BUCKET, "Key": "k"}
+    )
+    target = url.partition(w.host)[2]
+    plain = {"host": w.host}
+    assert (await w.raw("GET", request_bytes("GET", target, plain))).code == "NoSuchKey"
+    await w.keys.set_expiration(w.key.id, w.clock.now_us() // 1000 + 3_600_000)
+    assert (await w.call("GET", f"/{BUCKET}")).status == 200
+    w.clock.offset_s = 3_500
+    assert (await w.raw("GET", request_bytes("GET", target, plain))).code == "NoSuchKey"
+    await w.keys.set_expiration(w.key.id, w.clock.now_us() // 1000 - 1)
+    refused = await w.raw("GET", request_bytes("GET", target, plain))
+    assert (refused.status, refused.code) == (403, "AccessDenied")
+    w.clock.offset_s = 0
+    await w.keys.set_expiration(w.key.id, 1)
+    for write in (by_put, by_form):
+        assert (await write(w, "k", 1)).code == "AccessDenied"

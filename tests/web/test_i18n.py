@@ -1,0 +1,65 @@
+"""What the console says: the same in every language, and nothing that is not there."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from garage_lite.web.i18n import DIRECTORY, LANGUAGES, preferred, say, size_text, texts
+
+
+def placeholders(text: str) -> set[str]:
+    return set(re.findall(r"\{(\w+)\}", text))
+
+
+@pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"en"}))
+def test_every_language_has_every_text(language: str) -> None:
+    english, other = texts("en"), texts(language)
+    assert english.keys() == other.keys()
+    assert [key for key in english if placeholders(english[key]) != placeholders(other[key])] == []
+
+
+def test_no_key_is_said_twice() -> None:
+    """Of two files with the same key one would silently win."""
+    seen: dict[str, Path] = {}
+    for path in sorted((DIRECTORY / "en").glob("*.json")):
+        for key in json.loads(path.read_text()):
+            assert key not in seen, f"{key}: {path.name} and {seen[key].name}"
+            seen[key] = path
+
+
+def test_texts_named_in_the_wizard_exist() -> None:
+    code = "\n".join(path.read_text() for path in DIRECTORY.parent.rglob("*.py"))
+    named = set(re.findall(r"""\bt\(\s*["']([a-z_]+\.[a-z_]+)["']""", code))
+    known = {key.removesuffix(".other") for key in texts("en")}
+    assert len(named) > 30 and named <= known
+
+
+def test_a_count_chooses_the_form() -> None:
+    assert say("en", "claim.wrong", n=1).endswith("1 more try.")
+    assert say("en", "claim.wrong", n=0).endswith("0 more tries.")
+    assert say("fr", "claim.wrong", n=0).endswith("0 essai.")
+
+
+@pytest.mark.parametrize(
+    ("accepted", "language"),
+    [
+        ("fr-CH, fr;q=0.9, en;q=0.8", "fr"),
+        ("de, en-US;q=0.7, fr;q=0.3", "en"),
+        ("de", "en"),
+        ("", "en"),
+        ("fr;q=x, *", "en"),
+    ],
+)
+def test_the_browser_chooses_the_language(accepted: str, language: str) -> None:
+    assert preferred(accepted) == language
+
+
+def test_sizes_are_those_of_disks() -> None:
+    assert size_text("en", 1_500_000_000_000) == "1.5\u00a0TB"
+    assert size_text("fr", 1_500_000_000) == "1,5\u00a0Go"
+    assert size_text("en", 999) == "999\u00a0bytes"
+    assert size_text("en", 2_000_000) == "2\u00a0MB"
