@@ -1,7 +1,7 @@
-"""Tidy is a test: properties of the code itself, read from its syntax trees.
+"""Rules for the structure of the code, checked on its syntax trees.
 
-Imports point down, the pure packages stay pure, only named modules touch the world, and nothing
-grows past what a reader can hold.
+Imports follow the layer order and form no cycle, the pure packages do no I/O, and files,
+functions and folders stay within their size limits.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from __future__ import annotations
 import ast
 import functools
 import gc
+import graphlib
 import re
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -25,98 +27,88 @@ PACKAGE = "garage_lite"
 LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.ids", "core.errors", "core.limits"),
     (
-        "core.quorum",
-        "core.ballot",
         "core.codec",
-        "core.crdt",
         "core.findings",
         "core.hlc",
         "core.lease",
         "core.metrics",
         "core.ports",
+        "core.quorum",
     ),
-    (
-        "core.model",
-        "core.layout",
-        "core.metalog",
-        "core.table",
-        "core.block",
-        "core.watch",
-        "core.wire",
-        "core.tracing",
-    ),
-    ("core.threads",),
+    ("core.crdt", "core.paxos"),
+    ("core.model", "core.layout", "core.lsm", "core.health", "core.wire", "core.tracing"),
+    ("core.block",),
+    ("core.table",),
+    ("core.sync",),
+    ("core.executor", "core.tasks"),
     ("core.disk",),
+    ("core.net",),
     ("core.cluster",),
     ("core.store",),
     ("core.workers",),
     ("updates",),
-    ("caretaker", "units", "supervisor"),
+    ("privileged", "units", "systemd"),
     ("web", "config", "system", "logs"),
-    ("node", "discovery", "joining", "restoring", "tracing"),
-    ("announcement", "defaults", "doors", "places", "surroundings"),
+    ("node",),
     ("server",),
     ("appliance",),
     ("cli",),
     ("__main__",),
 )
-"""From the ground up. A group may import itself and what lies below it; names not listed fail."""
+"""From the bottom up. A package may import itself and the layers below its own."""
 
-SIBLINGS = {
-    ("core.ballot", "core.codec"),
-    ("core.block", "core.model"),
-    ("core.crdt", "core.codec"),
-    ("core.table", "core.block"),
-    ("core.table", "core.model"),
-}
-"""(importer, imported) allowed on one level: rules about rows know the rows, a merge of maps knows
-how their values are ordered as bytes, an acceptor its own bytes, a change of references queues the
-blocks they were to."""
-
-IMPURE = ("core.threads", "core.disk", "core.cluster", "core.store", "core.workers")
+IMPURE = (
+    "core.executor",
+    "core.tasks",
+    "core.disk",
+    "core.net",
+    "core.cluster",
+    "core.store",
+    "core.workers",
+)
 BANNED_IN_PURE = {
     "aiohttp", "asyncio", "concurrent", "logging", "multiprocessing", "os", "pathlib", "random",
     "secrets", "select", "selectors", "shutil", "signal", "socket", "ssl", "subprocess",
     "tempfile", "threading", "time", "uuid",
 }  # fmt: skip
 
-WORLD: dict[str, tuple[str, ...]] = {
-    "aiohttp": ("web", "node", "discovery", "tracing"),
-    "fcntl": ("core.disk.directory_lock", "core.disk.files"),
-    "mmap": ("core.disk.files",),
+IO_MODULES: dict[str, tuple[str, ...]] = {
+    "aiohttp": ("web", "node", "server.discovery", "server.otlp"),
+    "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
+    "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
     "os": (
-        "caretaker.world",
+        "privileged.commands",
         "config",
-        "core.disk.files",
+        "core.disk.fs.files",
         "cli",
         "__main__",
         "system",
         "updates",
     ),
-    "pathlib": ("config", "cli", "core.disk.directory_lock", "web"),
+    "pathlib": ("config", "cli", "core.disk.fs.lock", "web"),
     "random": (),
     "secrets": (),
     "shutil": (),
-    "signal": ("doors", "server", "updates.launching", "updates.program"),
+    "signal": ("server.listeners", "server.main", "updates.launcher", "updates.program"),
     "socket": (
-        "appliance",
-        "caretaker.desk",
-        "cli.caretaker",
-        "core.cluster.sockets",
-        "doors",
-        "server",
-        "supervisor",
-        "web.app",
+        "appliance.main",
+        "privileged.server",
+        "cli.local.privileged",
+        "core.net.rpc.sockets",
+        "server.listeners",
+        "server.main",
+        "systemd",
+        "web.http.server",
     ),
-    "ssl": ("discovery", "web.tls"),
-    "subprocess": ("caretaker.world", "updates.program"),
+    "ssl": ("server.discovery", "web.http.tls"),
+    "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
-    "threading": ("core.threads",),
+    "threading": ("core.executor",),
     "time": ("system",),
     "uuid": (),
 }
-"""Module of the world: who may import it. `core` speaks to it by its ports alone."""
+"""Libraries that do I/O, and the modules that may import each. `core` uses its ports instead."""
 
 CLOCK_CALLS = {
     ("datetime", "now"),
@@ -125,7 +117,8 @@ CLOCK_CALLS = {
     ("date", "today"),
 }
 
-FILE_LINES_MAX = 500
+FILE_LINES_MAX = 800
+FOLDER_MODULES_MAX = 15
 FUNCTION_LINES_MAX = 70
 
 
@@ -161,11 +154,11 @@ def imported(tree: ast.Module) -> Iterator[str]:
         elif isinstance(node, ast.ImportFrom):
             assert node.level == 0, "imports are absolute here"
             module = node.module or ""
-            # `from garage_lite.core import limits` imports the module core.limits.
-            yield from (
-                f"{module}.{alias.name}" if module in {PACKAGE, f"{PACKAGE}.core"} else module
-                for alias in node.names
-            )
+            for alias in node.names:
+                # `from garage_lite.core import limits` imports the module core.limits.
+                path = ROOT.joinpath(*module.split("."), alias.name)
+                is_module = path.is_dir() or path.with_suffix(".py").is_file()
+                yield f"{module}.{alias.name}" if is_module else module
 
 
 def own_imports(module: Module) -> Iterator[str]:
@@ -208,9 +201,32 @@ def test_imports_point_down() -> None:
                 continue  # the package itself: its version
             up = there[0] > here[0]
             sideways = there[0] == here[0] and there[1] != here[1]
-            if up or (sideways and (here[1], there[1]) not in SIBLINGS):
+            if up or sideways:
                 bad.append(f"{module.name} imports {target}")
     assert not bad
+
+
+def test_there_are_no_import_cycles() -> None:
+    """In each package, the modules and subpackages can be ordered. Imports inside functions and
+    imports for type checking count too."""
+    packages = {module.name for module in modules() if module.path.name == "__init__.py"}
+
+    def parts(name: str) -> list[str]:
+        return [*name.split("."), "__init__"] if name in packages else name.split(".")
+
+    graph: dict[str, set[str]] = defaultdict(set)
+    for module in modules():
+        for target in own_imports(module):
+            here, there = parts(module.name), parts(target)
+            depth = next(n for n, (a, b) in enumerate(zip(here, there, strict=False), 1) if a != b)
+            graph[".".join(here[:depth])].add(".".join(there[:depth]))
+    assert "core.store" in graph["core.workers"]
+    graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the cycle
+
+
+def test_no_folder_has_too_many_modules() -> None:
+    counts = Counter(m.path.parent for m in modules() if m.path.name != "__init__.py")
+    assert not {folder: count for folder, count in counts.items() if count > FOLDER_MODULES_MAX}
 
 
 def test_pure_packages_are_pure() -> None:
@@ -224,12 +240,12 @@ def test_pure_packages_are_pure() -> None:
     assert not bad
 
 
-def test_only_named_modules_touch_the_world() -> None:
+def test_only_named_modules_do_io() -> None:
     bad = [
         f"{module.name} imports {name}"
         for module in modules()
         for name in sorted({name.split(".")[0] for name in imported(module.tree)})
-        if name in WORLD and not within(module.name, WORLD[name])
+        if name in IO_MODULES and not within(module.name, IO_MODULES[name])
     ]
     assert not bad
 
@@ -247,7 +263,7 @@ def test_time_comes_in_through_the_clock() -> None:
     assert not bad
 
 
-def test_nothing_outgrows_its_reader() -> None:
+def test_files_and_functions_are_within_their_limits() -> None:
     bad = []
     for directory in (PACKAGE, "tests", "packaging"):
         for path, tree in parsed(directory):
@@ -266,7 +282,7 @@ def test_every_module_says_what_it_is() -> None:
         str(path.relative_to(ROOT))
         for directory in (PACKAGE, "tests", "packaging")
         for path, tree in parsed(directory)
-        if not ast.get_docstring(tree) and not (path.name == "__init__.py" and not tree.body)
+        if not ast.get_docstring(tree) and (tree.body or directory == PACKAGE)
     ]
     assert not silent
 

@@ -16,8 +16,9 @@ from typing import Final
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
 from garage_lite.cli.shell.command import Command, Option
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.parse import Values
-from garage_lite.cli.shell.run import Api, CommandFailed, Context, with_node
+from garage_lite.cli.shell.run import with_node
 from garage_lite.core.errors import GarageLiteError
 
 NODE_SECONDS: Final = 3.0

@@ -15,10 +15,10 @@ from functools import partial
 from pathlib import Path
 
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.auth.sigv4 import Verified
 from garage_lite.web.s3.dispatch import authorize
 from garage_lite.web.s3.protocol.operations import OPERATIONS
 from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.signature import Verified
 from tests.web.world import S3World
 
 KEYS = (1, 1000)

@@ -147,7 +147,7 @@ def test_key_list(node: FakeNode, cli: Cli) -> None:
 
 
 def test_a_list_of_many_pages(node: FakeNode, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("garage_lite.cli.shell.run.PAGE_ROWS", 3)
+    monkeypatch.setattr("garage_lite.cli.shell.context.PAGE_ROWS", 3)
     row: dict[str, Any] = {"name": "", "created": CREATED, "expired": True}
     keys = [{"id": f"GK{n}", **row} for n in range(6)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.system import SystemEntropy

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from garage_lite import __version__
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
-from garage_lite.cli.shell.run import CommandFailed, Context
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.block.markers import DataDirectory, Remembered, decode_remembered
 from garage_lite.core.block.refcount import block_refs_prefix, live_count

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from garage_lite.appliance.join import join_cluster
-from garage_lite.cli.shell.run import Context
+from garage_lite.cli.shell.context import Context
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.wire.pairing.invitation import decode

@@ -6,7 +6,7 @@ import pwd
 import socket
 
 from garage_lite import __version__, logs
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.privileged.commands import RealWorld
 from garage_lite.privileged.disks import Disks, Owner

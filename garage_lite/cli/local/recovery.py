@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from garage_lite.appliance.restore import restore_node
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from garage_lite.cli.shell.run import Context
+from garage_lite.cli.shell.context import Context
 from garage_lite.web.admin.openapi import document
 
 

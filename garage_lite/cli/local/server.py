@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, embedded, find_config_file
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import StartupError

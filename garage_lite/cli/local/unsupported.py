@@ -3,7 +3,7 @@ nothing for them to do."""
 
 from __future__ import annotations
 
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 
 
 def convert_db(context: Context) -> None:

@@ -6,7 +6,7 @@ import os
 from typing import Final
 
 from garage_lite import __version__
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.system import SystemClock, pause
 from garage_lite.updates.install import Place

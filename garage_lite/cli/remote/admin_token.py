@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from garage_lite.cli.remote.key import expiry
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, day, first_of, moment, print_table
 from garage_lite.cli.shell.terminal import printable
 

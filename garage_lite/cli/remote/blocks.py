@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, print_table, short
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.cli.shell.run import Api, Context
+from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, moment, print_table
 from garage_lite.core.health.conditions import Condition, Kind
 from garage_lite.core.health.events import Event, Turn

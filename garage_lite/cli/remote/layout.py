@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, capacity, joined, print_table, short
 from garage_lite.cli.shell.terminal import printable
 from garage_lite.units import format_size, parse_size

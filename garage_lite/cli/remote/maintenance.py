@@ -12,8 +12,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine, elapsed
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short
 from garage_lite.cli.shell.terminal import printable
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.cli.remote.layout import match_node
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, moment, print_table, short
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.units import parse_duration_ms

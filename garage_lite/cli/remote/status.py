@@ -6,7 +6,7 @@ import sys
 from typing import Any
 
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
-from garage_lite.cli.shell.run import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short
 from garage_lite.cli.shell.terminal import print_warning, printable_lines
 from garage_lite.units import format_size

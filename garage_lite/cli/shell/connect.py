@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from garage_lite.cli.shell.run import CommandFailed, Context
+from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import require_rpc_secret, rpc_address
 from garage_lite.config.secret_files import choose_secret, parse_rpc_secret
 from garage_lite.core.disk.fs.files import LocalFiles

@@ -7,14 +7,13 @@ the protocol are used: building the full one costs more than the rest of a small
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from aiohttp import StreamReader
 from aiohttp.http_parser import RawRequestMessage
 from multidict import CIMultiDictProxy
 
-if TYPE_CHECKING:
-    from garage_lite.web.http.connection import HttpConnection
+from garage_lite.web.http.response import Connection
 
 NO_REQUEST_ID: Final = "0" * 16
 """Of what could not even be parsed."""
@@ -41,7 +40,7 @@ class Exchange:
         self,
         message: RawRequestMessage,
         payload: StreamReader,
-        protocol: HttpConnection,
+        protocol: Connection,
         writer: object = None,
         task: asyncio.Task[None] | None = None,
     ) -> None:

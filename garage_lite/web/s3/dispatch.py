@@ -14,7 +14,7 @@ from garage_lite.web.http.response import Reply
 from garage_lite.web.s3.auth.permissions import check_owner, check_right
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
-from garage_lite.web.s3.auth.sigv4 import Verified, Verifier
+from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.body.aws_chunked import Decoder, Form, Seed
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, announcement
 from garage_lite.web.s3.body.stream import RequestBody, Stream
@@ -37,6 +37,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import BUILT, NEVER_SET, Right, Scope, find_operation
 from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.signature import Verified
 
 Handler = Callable[[S3Context, S3Request], Awaitable[Reply]]
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from garage_lite.cli.remote import maintenance
-from garage_lite.cli.shell import run
+from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, Request, operations_handler
@@ -100,5 +100,5 @@ async def test_a_variable_is_set_everywhere(lone: Lone) -> None:
 
 def test_limits_are_nested() -> None:
     """Who asks waits longer than the node that it asks waits for another."""
-    assert operations.PEER_SECONDS < run.CALL_SECONDS
+    assert operations.PEER_SECONDS < cli_context.CALL_SECONDS
     assert operations.SNAPSHOT_SECONDS < maintenance.SNAPSHOT_SECONDS

@@ -16,7 +16,6 @@ from garage_lite.core.limits import CLOCK_SKEW_SECONDS_MAX, PRESIGN_SECONDS_MAX
 from garage_lite.web.s3.auth.sigv4 import (
     ALGORITHM,
     UNSIGNED_PAYLOAD,
-    Verified,
     Verifier,
     credential_fields,
     scope_problem,
@@ -24,6 +23,7 @@ from garage_lite.web.s3.auth.sigv4 import (
     signer_if,
 )
 from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.signature import Verified
 
 _V2: Final = ("awsaccesskeyid", "signature")
 _V4: Final = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature")

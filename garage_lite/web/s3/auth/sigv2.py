@@ -15,18 +15,11 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
-from garage_lite.web.s3.auth.sigv4 import (
-    S3,
-    UNSIGNED_PAYLOAD,
-    Verified,
-    Verifier,
-    decode_query_part,
-    signer_if,
-    split_target,
-)
+from garage_lite.web.s3.auth.sigv4 import S3, UNSIGNED_PAYLOAD, Verifier, signer_if, split_target
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import Scope
-from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request, decode_query_part
+from garage_lite.web.s3.protocol.signature import Verified
 
 _KEY, _SIGNATURE, _EXPIRES = "AWSAccessKeyId", "Signature", "Expires"
 _OVERRIDES: Final = frozenset(

@@ -22,6 +22,8 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 from garage_lite.core.limits import CLOCK_SKEW_SECONDS_MAX, PRESIGN_SECONDS_MAX
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.request import decode_query_part
+from garage_lite.web.s3.protocol.signature import SigningKey, Verified
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 S3: Final = "s3"
@@ -36,8 +38,6 @@ _AUTHORIZATION = re.compile(
 _TIMESTAMP = re.compile(r"(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z", re.ASCII).fullmatch
 _PLAIN_PATH = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch
 _PLAIN_QUERY = re.compile(r"[A-Za-z0-9_.~-]*").fullmatch
-_INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
-_OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _BLANKS = re.compile(r"[ \t]+")
 _PRESIGNED: Final = (
     "X-Amz-Algorithm",
@@ -51,39 +51,6 @@ _PRESIGNED: Final = (
 
 Headers = Mapping[str, str]
 """Request headers by lower-case name, several of one name joined by commas."""
-
-
-class Verified(NamedTuple):
-    """A request whose signature is right. The rest is what chunk signatures go on from."""
-
-    key: AccessKey
-    payload: str
-    """x-amz-content-sha256, or UNSIGNED-PAYLOAD."""
-    timestamp: str = ""
-    scope: str = ""
-    signing_key: SigningKey | None = None
-    """None: it was signed in another way, without chunks."""
-    signature: str = ""
-
-
-class SigningKey:
-    """HMAC-SHA256 (RFC 2104) under one key of 64 bytes at most, many times: the hash of the
-    padded key is taken once and copied, a third of what OpenSSL's `hmac.digest` costs."""
-
-    __slots__ = ("_inner", "_outer")
-
-    def __init__(self, key: bytes) -> None:
-        padded = key.ljust(64, b"\0")
-        self._inner = sha256(padded.translate(_INNER))
-        self._outer = sha256(padded.translate(_OUTER))
-
-    def sign(self, text: bytes) -> str:
-        """The signature of `text`, hexadecimal."""
-        inner = self._inner.copy()
-        inner.update(text)
-        outer = self._outer.copy()
-        outer.update(inner.digest())
-        return outer.hexdigest()
 
 
 class SigningKeys:
@@ -150,11 +117,6 @@ def _canonical_part(text: str) -> str:
     if _PLAIN_QUERY(text):
         return text
     return quote_from_bytes(decode_query_part(text), safe="-_.~")
-
-
-def decode_query_part(text: str) -> bytes:
-    """A name or value of a query string; `+` is a space, as HTML forms have it."""
-    return unquote_to_bytes(text.replace("+", " ").encode("utf-8", "surrogateescape"))
 
 
 @lru_cache(maxsize=256)

@@ -20,8 +20,8 @@ from hashlib import sha256
 from typing import Final
 
 from garage_lite.core.errors import IncompleteBody
-from garage_lite.web.s3.auth.sigv4 import SigningKey
 from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.signature import SigningKey
 
 _EMPTY_HASH: Final = sha256(b"").hexdigest()
 LINE_BYTES_MAX: Final = 512

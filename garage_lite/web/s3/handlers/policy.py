@@ -27,11 +27,11 @@ from garage_lite.core.model.policy import (
     everybody_reads,
 )
 from garage_lite.web.http.response import Reply
-from garage_lite.web.s3.auth.sigv4 import Verified
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import xml_reply
+from garage_lite.web.s3.protocol.signature import Verified
 
 POLICY_BYTES_MAX: Final = 20 * KIB
 """AWS's."""

@@ -145,7 +145,7 @@ async def opened(
 
 async def post_object(context: S3Context, request: S3Request) -> Reply:
     form = request.form
-    assert form is not None and request.bucket_name is not None
+    assert isinstance(form, PostForm) and request.bucket_name is not None
     policy = read_policy(form.fields["policy"])
     request.key = form.key
     named = {"bucket": request.bucket_name, **form.fields}

@@ -8,20 +8,47 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.web.s3.auth.sigv4 import Verified, decode_query_part
+from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import Operation, Scope
+from garage_lite.web.s3.protocol.signature import Verified
 
 if TYPE_CHECKING:
     from garage_lite.core.model.access_keys import AccessKey
     from garage_lite.core.model.buckets import Bucket
-    from garage_lite.web.s3.body.stream import RequestBody
-    from garage_lite.web.s3.handlers.post import PostForm
+
+
+class AnnouncedDigests(Protocol):
+    """The digests that the request headers declare for the body."""
+
+    @property
+    def md5(self) -> bytes | None: ...
+    @property
+    def sha256(self) -> bytes | None: ...
+    @property
+    def algorithm(self) -> str | None: ...
+
+
+class IncomingBody(Body, Protocol):
+    """A request body as the handlers use it. web/s3/body/stream.py implements it."""
+
+    @property
+    def announced(self) -> AnnouncedDigests: ...
+    def take_whole(self) -> bytes | None: ...
+    async def read_all(self, size_max: int) -> bytes: ...
+    def close(self) -> None: ...
+
+
+class FormFields(Protocol):
+    """The fields of a PostObject form, by lower-case name."""
+
+    @property
+    def fields(self) -> Mapping[str, str]: ...
 
 
 class S3Request:
@@ -50,10 +77,10 @@ class S3Request:
     bucket: Bucket
     verified: Verified
     operation: Operation
-    body: RequestBody
+    body: IncomingBody
     by_policy: bool
     """Allowed to everybody, not by a right of the key."""
-    form: PostForm | None
+    form: FormFields | None
     """Of a PostObject."""
 
     def __init__(
@@ -155,6 +182,11 @@ def decode_name(text: str) -> bytes:
     raw = unquote_to_bytes(text.encode("utf-8", "surrogateescape"))
     _check_utf8(raw)
     return raw
+
+
+def decode_query_part(text: str) -> bytes:
+    """A name or value of a query string; `+` is a space, as HTML forms have it."""
+    return unquote_to_bytes(text.replace("+", " ").encode("utf-8", "surrogateescape"))
 
 
 def check_key(key: bytes) -> None:

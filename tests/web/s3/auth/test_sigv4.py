@@ -12,9 +12,7 @@ from multidict import CIMultiDict
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.s3.auth.sigv4 import (
-    SigningKey,
     SigningKeys,
-    Verified,
     Verifier,
     canonical_path,
     canonical_query,
@@ -24,6 +22,7 @@ from garage_lite.web.s3.auth.sigv4 import (
 )
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import joined, parse_query
+from garage_lite.web.s3.protocol.signature import SigningKey, Verified
 
 KEY = AccessKey("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", 0)
 EMPTY = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"

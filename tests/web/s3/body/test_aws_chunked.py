@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import IncompleteBody
-from garage_lite.web.s3.auth.sigv4 import SigningKey
 from garage_lite.web.s3.body.aws_chunked import CHUNK_BYTES_MIN, FREE_CHUNKS, Decoder, Form, Seed
 from garage_lite.web.s3.protocol.errors import S3Error
+from garage_lite.web.s3.protocol.signature import SigningKey
 
 SECRET = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 SCOPE = "20130524/us-east-1/s3/aws4_request"
