@@ -1,4 +1,4 @@
-"""The command `garage-lite`: hands the arguments to the CLI and its exit code to the shell."""
+"""Entry point of the `garage-lite` command: runs the CLI and exits with its exit code."""
 
 from __future__ import annotations
 

@@ -1,16 +1,19 @@
-"""Log lines on stderr: one event, one line, for people, for journald or as JSON.
+"""Logging to stderr, one line per event, in human-readable, journald or JSON format.
 
     2026-11-22T17:47:40.123456Z  INFO core.cluster.rpc: listening on [::]:3901
 
-GARAGE_LOG_FORMAT=json        one JSON object a line
-GARAGE_LOG_TO_JOURNALD=true   journald's priority prefix instead of the time, which it adds itself
-GARAGE_LOG_TO_SYSLOG=true     the local syslog daemon instead of stderr
-GARAGE_LITE_LOG, RUST_LOG     levels: "debug", or "info,core.cluster=debug"; ours wins. As Rust's
-                              programs take it, garage_lite::core::cluster means the same
-NO_COLOR=1                    no colours, even on a terminal
+These environment variables control the output:
 
-Line breaks and control characters in a message are escaped: what a client sends can't forge a
-line. Module names are those of this package, without its name.
+    GARAGE_LOG_FORMAT=json        one JSON object per line
+    GARAGE_LOG_TO_JOURNALD=true   a priority prefix instead of the time, which journald adds
+    GARAGE_LOG_TO_SYSLOG=true     log to the local syslog daemon instead of stderr
+    GARAGE_LITE_LOG, RUST_LOG     levels, such as "debug" or "info,core.cluster=debug"
+    NO_COLOR=1                    no colours, even on a terminal
+
+GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are this package's module names without the
+package prefix. The Rust spelling, garage_lite::core::cluster, is also accepted.
+
+Line breaks and control characters in messages are escaped, so a client cannot forge a log line.
 """
 
 from __future__ import annotations
@@ -30,7 +33,8 @@ SYSLOG: Final = "/dev/log"
 GATHER_SECONDS: Final = 0.05
 GATHER_LINES: Final = 512
 _Event = tuple[int, str, Callable[..., str], tuple[object, ...]]
-"""When (microseconds since 1970), the logger's name, what makes the message, and of what."""
+"""A deferred log line: time (microseconds since 1970), logger name, the function that formats the
+message, and its arguments."""
 _LEVELS: Final = {
     "off": logging.CRITICAL + 10,
     "error": logging.ERROR,
@@ -54,11 +58,11 @@ _ESCAPES: Final = {code: f"\\x{code:02x}" for code in (*range(0x20), 0x7F, *rang
 
 
 def set_up(environ: Mapping[str, str], default_level: str = "info") -> None:
-    """Send this process's log where the environment says. Call once, at start.
+    """Configure logging for this process from the environment. Call once, at startup.
 
-    Other libraries' loggers speak from warnings upwards.
+    Other libraries log at WARNING and above.
     """
-    # What no format shows is not looked up for every line (Python's logging HOWTO, Optimization).
+    # Skip collecting record fields that no format uses (Python's logging HOWTO, Optimization).
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging._srcfile = None
     handler = handler_for(environ, sys.stderr)
@@ -70,8 +74,7 @@ def set_up(environ: Mapping[str, str], default_level: str = "info") -> None:
 
 
 def gathering_handler() -> GatheringHandler | None:
-    """Where the lines of this process go, if `set_up` sent them to stderr and nobody else
-    listens."""
+    """Return the stderr handler that `set_up` installed, or None unless it is the only handler."""
     match logging.getLogger().handlers:
         case [GatheringHandler() as handler]:
             return handler
@@ -79,8 +82,10 @@ def gathering_handler() -> GatheringHandler | None:
 
 
 def levels(environ: Mapping[str, str], default_level: str = "info") -> dict[str, int]:
-    """Logger name -> level. A part of the setting that makes no sense is left out: a misspelt
-    log level must not keep a node from starting."""
+    """Return the configured level for each logger name.
+
+    Invalid parts of the setting are ignored, because a misspelt log level must not prevent startup.
+    """
     found = {PACKAGE: _LEVELS[default_level]}
     for part in (environ.get("GARAGE_LITE_LOG") or environ.get("RUST_LOG") or "").split(","):
         target, equals, level = part.strip().rpartition("=")
@@ -96,7 +101,7 @@ def levels(environ: Mapping[str, str], default_level: str = "info") -> dict[str,
 
 
 def handler_for(environ: Mapping[str, str], stream: TextIO) -> logging.Handler:
-    """What writes the lines, and in which form."""
+    """Return the log handler, with its format, that the environment selects."""
 
     def wants(name: str) -> bool:
         return environ.get(name, "").lower() not in ("", "0", "false", "no")
@@ -106,7 +111,7 @@ def handler_for(environ: Mapping[str, str], stream: TextIO) -> logging.Handler:
 
         class Syslog(SysLogHandler):
             def handleError(self, record: logging.LogRecord) -> None:
-                """What no daemon takes is told as if none had been asked for."""
+                """Write the line to the stream if the syslog daemon does not accept it."""
                 stream.write(f"{self.format(record)}\n")
 
         handler: logging.Handler = Syslog(SYSLOG)
@@ -144,11 +149,11 @@ def _time(microseconds: int) -> str:
 
 
 class GatheringHandler(logging.StreamHandler[TextIO]):
-    """Writes the lines of one moment together: a busy node logs a line per request, and a write
-    each would cost as much as the rest of a small request.
+    """A log handler that writes lines in batches.
 
-    A line waits `GATHER_SECONDS` at most, and not at all when it is a warning or worse, when many
-    wait already, or when no event loop runs in this thread.
+    A busy node logs one line per request, and one write per line would cost as much as the rest of
+    a small request. A line is buffered for at most `FLUSH_SECONDS`. It is written immediately if
+    its level is WARNING or above, if the buffer is full, or if no event loop runs in this thread.
     """
 
     def __init__(self, stream: TextIO, form: PlainFormat) -> None:
@@ -168,10 +173,11 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
         self._flush_in_time(urgent=record.levelno >= logging.WARNING)
 
     def event(self, now_us: int, name: str, text: Callable[..., str], *facts: object) -> None:
-        """A line at INFO by the logger `name`, without a record made for it: its message is
-        `text(*facts)`, asked for when the line is written. The caller has checked the level.
+        """Log an INFO line for the logger `name` without creating a LogRecord.
 
-        For what is logged with each request: a record costs more than its line.
+        The message is `text(*args)`, evaluated when the line is written. The caller must check the
+        log level. This is meant for per-request logging, where a LogRecord costs more than the line
+        itself.
         """
         self._entries.append((now_us, name, text, facts))
         self._flush_in_time(urgent=False)
@@ -202,8 +208,10 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
                 self._write(lines)
 
     def _write(self, lines: list[str]) -> None:
-        """A log that takes nothing (its disk is full, its reader has gone) is no failure of whoever
-        had something to say. What it missed is told when it takes lines again."""
+        """Write lines without failing the caller if the log is unwritable (full disk, closed pipe).
+
+        The number of lost lines is logged with the next successful write.
+        """
         told = []
         if self._missed:
             words = f"up to {self._missed} lines of this log could not be written"
@@ -223,7 +231,7 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
 
 
 class PlainFormat(logging.Formatter):
-    """`target: message`, one line, with the traceback of an exception folded into it."""
+    """Formats a record as `target: message` on one line, including any traceback."""
 
     def __init__(self, prefix: str = "") -> None:
         super().__init__()
@@ -237,13 +245,13 @@ class PlainFormat(logging.Formatter):
         return self.line(_microseconds(record), _level(record), _target(record.name), message)
 
     def line(self, now_us: int, level: str, target: str, message: str) -> str:
-        """One event; `now_us`: microseconds since 1970."""
+        """Format one event. `now_us` is in microseconds since 1970."""
         safe = message if message.isprintable() else message.translate(_ESCAPES)
         return f"{self._prefix}{target}: {safe}"
 
 
 class LineFormat(PlainFormat):
-    """For people."""
+    """The human-readable format, with time and level."""
 
     def __init__(self, colour: bool) -> None:
         super().__init__()
@@ -258,14 +266,14 @@ class LineFormat(PlainFormat):
 
 
 class JournaldFormat(PlainFormat):
-    """sd-daemon(3): journald reads the priority off the line."""
+    """The journald format, in which each line starts with its priority. See sd-daemon(3)."""
 
     def line(self, now_us: int, level: str, target: str, message: str) -> str:
         return f"<{_PRIORITIES.get(level, 6)}>{super().line(now_us, level, target, message)}"
 
 
 class JsonFormat(PlainFormat):
-    """One object a line; fields given as `extra` stand at its top level, as in Garage."""
+    """One JSON object per line. Fields passed as `extra` appear at the top level, as in Garage."""
 
     def format(self, record: logging.LogRecord) -> str:
         event = _event(

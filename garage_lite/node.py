@@ -1,8 +1,8 @@
-"""The composition root: what a node is made of, in the order it starts; it stops in reverse.
+"""The composition root: builds and starts a node's components, and stops them in reverse order.
 
-Nothing here decides anything: parts are made, handed to each other, started and stopped. A part
-that can't start raises StartupError (or StorageFailed) in plain words; what was started before it
-is stopped again.
+This module contains no policy. It only creates components, connects them, and starts and stops
+them. A component that cannot start raises StartupError (or StorageFailed) with a user-facing
+message, and the components started before it are stopped.
 """
 
 from __future__ import annotations
@@ -61,24 +61,25 @@ HASHING_THREADS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """The doors to the world that a node is given."""
+    """The operating system and network interfaces that are injected into a node."""
 
     files: Files
     clock: Clock
     entropy: Entropy
     pause: Callable[[float], None] | None = None
-    """Sleeps a background thread for some seconds between its small steps."""
+    """Sleeps for the given number of seconds. Background threads call it between steps."""
     peers: Callable[[NodeKey, Endpoints], Peers] | None = None
-    """Makes the door to other nodes, which answers their calls by the endpoints; None: alone."""
+    """Creates the interface to other nodes, which dispatches their calls to the given endpoints.
+    None for a node without peers."""
     minute_of_day: Callable[[int], int] = minute_of_day
-    """Of a time, microseconds, by the clocks of the place."""
+    """Converts a time in microseconds to the minute of the day in the local time zone."""
     offset_ms: Callable[[int], int] = offset_ms
-    """How far those are ahead of UTC at a time, milliseconds."""
+    """Returns the local time zone's offset from UTC at the given time, in milliseconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """The parts of a running node that its doors (S3, admin, RPC) work with."""
+    """The components of a running node that its listeners (S3, admin, RPC) use."""
 
     config: Config
     key: NodeKey
@@ -105,7 +106,10 @@ class Node:
 async def running_node(
     config: Config, key: NodeKey, world: World, log_file_bytes: int = LOG_FILE_BYTES
 ) -> AsyncIterator[Node]:
-    """A node without its doors: everything below the web. Raises StartupError, StorageFailed."""
+    """Run a node without its listeners, that is, every layer below `web`.
+
+    Raises StartupError or StorageFailed.
+    """
     async with contextlib.AsyncExitStack() as stop:
         metadata = await _open_metadata(config, world, log_file_bytes)
         stop.push_async_callback(metadata.close)
@@ -249,7 +253,8 @@ def _timed_workers(
     storage: Storage,
     directory: Directory,
 ) -> LifecycleWorker:
-    """Add those that go by the clock; the one of them that must be told which clock."""
+    """Add the time-driven workers. Return the lifecycle worker, which still needs a trusted
+    clock."""
     interval_ms = config.metadata_auto_snapshot_interval_ms
     if interval_ms is not None:
         background.runner.add(SnapshotWorker(metadata, world.clock, world.entropy, interval_ms))
@@ -285,7 +290,8 @@ async def _open_blocks(config: Config, world: World, state: NodeState, key: Node
 
 
 async def _claim(state: NodeState, key: NodeKey, directory: str) -> None:
-    """Refuse metadata that another node wrote: two nodes with one identity would mix."""
+    """Record this node as the owner of the metadata, or raise DataDirError if another node wrote
+    it. Otherwise the state of two nodes would be mixed under one identity."""
     owner = state.get("owner")
     if owner is None:
         await state.set("owner", key.node)

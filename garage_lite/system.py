@@ -1,5 +1,7 @@
-"""The machine's clock, sleep, randomness, cores and memory, and the end of this process. Nothing
-else reads or sets them."""
+"""Access to the machine's clocks, sleep, randomness, CPU count and memory, and to process exit.
+
+No other module reads or changes these directly.
+"""
 
 from __future__ import annotations
 
@@ -14,81 +16,86 @@ if TYPE_CHECKING:
     from garage_lite.systemd import Supervisor
 
 _STATM: Final = "/proc/self/statm"
-"""proc(5): pages; the second field is what is resident, the third what of it are files'."""
+"""Memory usage in pages. The second field is the resident set, and the third is its file-backed
+part. See proc(5)."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _OPEN_FILES: Final = 65_536
 _MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
-"""malloc.h of glibc: M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD."""
+"""M_ARENA_MAX, M_MMAP_THRESHOLD and M_TRIM_THRESHOLD from glibc's malloc.h, with their values."""
 
 
 class SystemClock:
-    """`Clock` on the operating system's wall clock and monotonic clock."""
+    """A `Clock` backed by the operating system's wall clock and monotonic clock."""
 
     def now_us(self) -> int:
         return time.time_ns() // 1000
 
     def monotonic_us(self) -> int:
-        # Also goes on while the machine sleeps: a lease must not outlive that.
+        # CLOCK_BOOTTIME also advances while the machine is suspended, so leases still expire on
+        # time.
         return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000
 
 
 class SystemEntropy:
-    """`Entropy` on the operating system's generator."""
+    """An `Entropy` source backed by the operating system's random number generator."""
 
     def token(self, length: int) -> bytes:
         return os.urandom(length)
 
 
 def minute_of_day(now_us: int) -> int:
-    """The minute of the day, 0 to 1439, on the clocks of the place where the node is."""
+    """Return the minute of the day, 0 to 1439, in the local time zone."""
     local = time.localtime(now_us // 1_000_000)
     return local.tm_hour * 60 + local.tm_min
 
 
 def offset_ms(at_ms: int) -> int:
-    """How far the clocks of the place are ahead of UTC at a time."""
+    """Return the local time zone's offset from UTC at the given time."""
     return time.localtime(at_ms // 1000).tm_gmtoff * 1000
 
 
 def usable_cores() -> int:
-    """How many of the machine's cores this process may use."""
+    """Return the number of CPU cores that this process may use."""
     return len(os.sched_getaffinity(0))
 
 
 def allow_open_files() -> None:
-    """As many as a node may need, or the system lets it have; a shell gives 1,024 unless asked."""
+    """Raise the limit on open files to what a node may need, or to the hard limit if that is lower.
+    A shell's default is 1,024."""
     given, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if given < min(most, _OPEN_FILES):
-        # Where that is forbidden, ports take fewer connections.
+        # If the limit cannot be raised, the listeners accept fewer connections.
         with contextlib.suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, _OPEN_FILES), most))
 
 
 def started_by() -> Supervisor:
-    """Whoever started this process and wants to hear of it, if anybody."""
-    from garage_lite.systemd import Supervisor  # commands of the CLI need none
+    """Return a notifier for the service manager that started this process, if there is one."""
+    from garage_lite.systemd import Supervisor  # imported late: CLI commands do not need it
 
     return Supervisor(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
 
 
 def leave(status: int) -> NoReturn:
-    """End this process at once, whatever its threads do. What is on the disk stays."""
+    """Exit immediately, without waiting for other threads. Data already on disk is unaffected."""
     os._exit(status)
 
 
 def pause(seconds: float) -> None:
-    """Put the calling thread to sleep; never on the event loop."""
+    """Put the calling thread to sleep. Never call this on the event loop."""
     time.sleep(seconds)
 
 
 def share_one_heap() -> None:
-    """Let all threads allocate from one heap and keep what they free, where the C library is
-    glibc. To be called before the first thread starts.
+    """Make all threads share one heap that retains freed memory (glibc only).
 
-    By default each thread gets its own heap: blocks pass from the loop to the hashing and writing
-    threads, so that each heap grows to what all of them need. And memory of a block's size is
-    given back to the system as soon as it is free, to be faulted in again page by page for the
-    next block: a fifth of the cost of a big upload.
+    Call this before the first thread starts.
+
+    By default each thread has its own heap. Blocks pass from the event loop to the hashing and
+    writing threads, so every heap grows to the size that all threads need together. Also by
+    default, block-sized allocations are returned to the system as soon as they are freed, and are
+    faulted in again page by page for the next block. That accounts for a fifth of the cost of a
+    large upload.
     """
     with contextlib.suppress(AttributeError, OSError):
         mallopt = ctypes.CDLL(None).mallopt
@@ -97,18 +104,18 @@ def share_one_heap() -> None:
 
 
 def give_back_free_memory() -> None:
-    """Return to the system what the allocator keeps of freed memory, where the C library is glibc.
-    Takes some milliseconds, in which nothing can be allocated.
+    """Return the allocator's free memory to the system (glibc only).
 
-    A heap that holds blocks beside small things comes to be full of holes: after hours of uploads
-    it keeps twice of what is in use.
+    This takes a few milliseconds, during which allocations block. A heap that mixes blocks with
+    small objects becomes fragmented: after hours of uploads it holds twice the memory that is in
+    use.
     """
     with contextlib.suppress(AttributeError, OSError):
         ctypes.CDLL(None).malloc_trim(0)
 
 
 def anonymous_bytes() -> int:
-    """Memory of this process that no file holds; 0 where the system does not tell."""
+    """Return this process's resident memory that is not file-backed, or 0 if that is unknown."""
     try:
         with open(_STATM, "rb") as file:
             _, resident, shared = file.read().split()[:3]

@@ -1,10 +1,11 @@
-"""What systemd, or whoever else starts the node and listens, is told of it: sd_notify(3). And the
-ports that it opened for the node, such as 80, which take rights that a node does not have:
-sd_listen_fds(3).
+"""Status notification (sd_notify(3)) and socket activation (sd_listen_fds(3)) for systemd.
 
-One datagram a message, to the socket that NOTIFY_SOCKET names; without it nothing is said. The
-watchdog is fed only while the event loop runs and the metadata log's thread does what it is given:
-a node that hangs is then started again. Knows nothing of the node.
+Any service manager that implements these protocols works. Socket activation gives the node
+privileged ports, such as 80, which it could not bind itself.
+
+Each notification is one datagram to the socket named by NOTIFY_SOCKET. Nothing is sent if that
+variable is unset. The watchdog is pinged only while the event loop and the WAL thread are
+responsive, so a node that hangs is restarted. This module does not depend on the node.
 """
 
 from __future__ import annotations
@@ -19,46 +20,50 @@ from typing import Final
 log = logging.getLogger("garage_lite.supervisor")
 
 MEALS_A_PERIOD: Final = 3
-"""How often the watchdog is fed in the time after which it bites; systemd asks for two."""
+"""Watchdog pings per watchdog timeout. systemd recommends two."""
 FIRST_HANDED: Final = 3
 HANDED_OVER: Final = "fd:"
-"""Begins the address of a port that this process was given open."""
+"""Address prefix of a listening socket that this process inherited."""
 
 
 class Supervisor:
-    """The one that started this process, if it listens."""
+    """Sends status notifications to the service manager that started this process, if any."""
 
     def __init__(
         self, environ: Mapping[str, str], process: int, monotonic_us: Callable[[], int]
     ) -> None:
-        """`process`: this one's id; `monotonic_us`: CLOCK_MONOTONIC. Raises nothing: a variable
-        that makes no sense counts as not set."""
+        """Read the service manager's settings from the environment. Invalid variables count as
+        unset.
+
+        `process` is this process's id, and `monotonic_us` reads CLOCK_MONOTONIC. Never raises.
+        """
         self._address = _address(environ.get("NOTIFY_SOCKET", ""))
         self._monotonic_us = monotonic_us
         self._complained = False
         period_us = _number(environ.get("WATCHDOG_USEC", ""))
         meant = environ.get("WATCHDOG_PID", str(process)) == str(process)
         self.watchdog_seconds = period_us / 1e6 if meant and self._address else 0.0
-        """After so long without a word it ends the process; 0: never."""
+        """The service manager kills the process after this long without a ping. 0 disables the
+        watchdog."""
         handed = environ.get("LISTEN_PID") == str(process)
         count = _number(environ.get("LISTEN_FDS", "")) if handed else 0
         self.handed_over = tuple(f"{HANDED_OVER}{FIRST_HANDED + n}" for n in range(count))
-        """The ports that are open already, as addresses to listen on."""
+        """The inherited listening sockets, as listen addresses."""
 
     def ready(self) -> None:
-        """It serves, or serves again after `reloading`."""
+        """Report that the node is serving, either after startup or after `reloading`."""
         self._tell("READY=1", "STATUS=Serving")
 
     def stopping(self) -> None:
         self._tell("STOPPING=1", "STATUS=Stopping")
 
     def reloading(self) -> None:
-        """It reads again what may have changed; `ready` follows."""
+        """Report that the node is reloading. A call to `ready` must follow."""
         self._tell("RELOADING=1", f"MONOTONIC_USEC={self._monotonic_us()}")
 
     @contextlib.asynccontextmanager
     async def watching(self, alive: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-        """Meanwhile feed the watchdog, each time after `alive()` has come back."""
+        """Ping the watchdog while the context is active, each time after `alive()` returns."""
         if not self.watchdog_seconds:
             yield
             return
@@ -76,7 +81,7 @@ class Supervisor:
             await asyncio.sleep(self.watchdog_seconds / MEALS_A_PERIOD)
 
     def _tell(self, *lines: str) -> None:
-        """Never waits and never fails: what can't be told is logged once."""
+        """Send a notification without blocking or raising. Only the first failure is logged."""
         if self._address is None:
             return
         try:
@@ -90,7 +95,8 @@ class Supervisor:
 
 
 def _address(name: str) -> str | None:
-    """Of a path as it is; `@` begins an abstract name."""
+    """Convert NOTIFY_SOCKET to a socket address: a path, or an abstract name if it starts with
+    `@`."""
     if name.startswith("@"):
         return "\0" + name[1:]
     return name if name.startswith("/") else None

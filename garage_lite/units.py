@@ -1,7 +1,7 @@
-"""Sizes and durations as people write them, in the configuration and on the command line.
+"""Parses and formats human-readable sizes and durations for the configuration and the CLI.
 
-Sizes follow the `bytesize` convention that Garage uses: K, KB, M, MB... are powers of 1000 and
-Ki, KiB, Mi, MiB... powers of 1024. Knows nothing of what is measured.
+Sizes follow the `bytesize` convention that Garage uses: K, KB, M, MB... are powers of 1000, and Ki,
+KiB, Mi, MiB... are powers of 1024. This module does not know what is being measured.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ _SECONDS: Final[Mapping[str, Decimal]] = {
 
 
 def parse_size(text: str) -> int:
-    """Bytes in "10M", "1.5 GiB", "4096". ValueError in plain words otherwise."""
+    """Parse a size such as "10M", "1.5 GiB" or "4096" into bytes.
+
+    Raises ValueError with a user-facing message.
+    """
     match = _SIZE.fullmatch(text)
     factor = _size_factor(match[2].lower()) if match else None
     if match is None or factor is None:
@@ -55,7 +58,10 @@ def _size_factor(unit: str) -> int | None:
 
 
 def parse_duration_ms(text: str) -> int:
-    """Milliseconds in "6h", "1d 12h", "90 s". ValueError in plain words otherwise."""
+    """Parse a duration such as "6h", "1d 12h" or "90 s" into milliseconds.
+
+    Raises ValueError with a user-facing message.
+    """
     total, at = Decimal(0), 0
     while at < len(text):
         match = _DURATION.match(text, at)
@@ -71,7 +77,8 @@ def parse_duration_ms(text: str) -> int:
 
 
 def format_size(size: int, *, binary: bool = False) -> str:
-    """ "1.2 MB", or "1.1 MiB" if `binary`; less than a kilobyte as "500 B"."""
+    """Format a size as "1.2 MB", or as "1.1 MiB" if `binary`. Sizes below a kilobyte look like "500
+    B"."""
     base, prefixes, suffix = (1024, "KMGTPE", "iB") if binary else (1000, "kMGTPE", "B")
     if size < base:
         return f"{size} B"

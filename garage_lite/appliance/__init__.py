@@ -1,0 +1,10 @@
+"""Runs a machine that starts without a configuration and is set up in the browser. The CLI also
+uses `join` and `restore`.
+
+    main              starts the console, and the node once it is configured
+    setup_notice      publishes the setup code until the appliance is claimed
+    data_locations    suggests and tests directories for the node's data
+    mdns              advertises the node and finds its peers on the local network
+    join              joins a cluster with an invitation
+    restore           restores a node's identity from its recovery kit
+"""

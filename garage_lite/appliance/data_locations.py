@@ -1,6 +1,6 @@
-"""Where on this machine a node's data could go, and whether a folder is fit for them.
+"""Finds candidate locations for a node's data and checks whether a directory is suitable.
 
-Only what an ordinary user may: nothing is mounted, formatted or taken over.
+It uses only an ordinary user's permissions. Nothing is mounted, formatted or taken over.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
 from garage_lite.web.console.state.machine import Place
 
 FREE_BYTES_MIN: Final = 2 * GIB
-"""With less there is no point in starting."""
+"""Minimum free space for a new node."""
 FOLDER: Final = "garage-lite"
 METADATA: Final = "meta"
 DATA: Final = "data"
@@ -25,14 +25,16 @@ _TRIAL_NAME: Final = "garage-lite-trial"
 _TRIAL_BYTES: Final = 4 * MIB
 _TRIALS: Final = 16
 _TRIAL_US: Final = 3_000_000
-"""A slow disk has shown by then that it is one."""
+"""Time limit of the write test, which is long enough to identify a slow disk."""
 _UNFIT: Final = frozenset({"vfat", "exfat"})
-"""They know neither links nor owners, and lose names in a power cut."""
+"""These file systems support neither links nor owners, and lose directory entries on power
+failure."""
 _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 
 def suggested(files: Files, own_directory: str) -> list[Place]:
-    """The best first: disks of their own before the system's, then by free space."""
+    """Return candidate locations, best first: dedicated disks before the system disk, then by free
+    space."""
     places = []
     for mount in mounts(files):
         if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only:
@@ -47,15 +49,17 @@ def suggested(files: Files, own_directory: str) -> list[Place]:
 
 
 def described(files: Files, path: str) -> Place:
-    """A folder, as far as it can be told without writing."""
+    """Describe a directory without writing to it."""
     holding = [m for m in mounts(files) if _is_below(path, m.path)]
     mount = max(holding, key=lambda m: len(m.path), default=Mount("/", "", "", False))
     return _described(files, path, mount)
 
 
 def tried(files: Files, path: str, entropy: Entropy, clock: Clock) -> Place:
-    """A folder in which a file was written, read back and removed; it is made if need be. Tells
-    how fast that was."""
+    """Test a directory by writing, reading back and removing a file, and report the write speed.
+
+    The directory is created if necessary.
+    """
     place = described(files, path)
     if place.trouble:
         return place
@@ -80,7 +84,7 @@ def tried(files: Files, path: str, entropy: Entropy, clock: Clock) -> Place:
 
 
 def _written(file: File, content: bytes, clock: Clock) -> int:
-    """Bytes a second that reach the disk, of up to 64 MiB. Raises OSError."""
+    """Write and sync up to 64 MiB and return the speed in bytes per second. Raises OSError."""
     begun = clock.monotonic_us()
     for number in range(_TRIALS):
         file.write_at(number * len(content), [content])
@@ -121,7 +125,7 @@ def _described(files: Files, path: str, mount: Mount) -> Place:
 
 
 def _owner(files: Files, path: str) -> str:
-    """The id of the node whose data are there."""
+    """Return the id of the node whose data is stored at `path`, or "" if there is none."""
     if not files.exists(f"{path}/{METADATA}/{PUBLIC_NAME}"):
         return ""
     node = read_node_id(files, f"{path}/{METADATA}")
@@ -129,7 +133,8 @@ def _owner(files: Files, path: str) -> str:
 
 
 def _strangers(names: list[str]) -> bool:
-    """Whether there is what no node made: its files shall not be mixed with others'."""
+    """Return whether any entry was not created by a node. A node's files must not be mixed with
+    others."""
     return bool(set(names) - {f"{METADATA}/", f"{DATA}/", "lost+found/", _TRIAL_NAME})
 
 

@@ -1,7 +1,7 @@
-"""How a node that belongs to no cluster comes to belong to one: by an invitation.
+"""Joins a node that belongs to no cluster to an existing cluster, using an invitation.
 
-What the inviting node tells is kept where the node looks for it when it starts next
-(config/joined.py). The command line and the setup wizard both join by this.
+The settings received from the inviting node are stored for the next startup (config/joined.py).
+Both the CLI and the setup wizard use this module.
 """
 
 from __future__ import annotations
@@ -22,9 +22,13 @@ class InClusterAlready(Conflict):
 async def join_cluster(
     config: Config, invitation: Invitation, files: Files, entropy: Entropy
 ) -> None:
-    """Join; durable on return, in force when the node starts next with its configuration read anew.
-    The caller has the metadata directory locked, and no node runs in it. Raises InClusterAlready,
-    JoinFailed, DataDirError; then nothing has changed here."""
+    """Join the cluster that issued the invitation.
+
+    The result is durable on return, and takes effect when the node next starts and reloads its
+    configuration. The caller must hold the lock on the metadata directory, and no node may be
+    running in it. Raises InClusterAlready, JoinFailed or DataDirError, in which case nothing has
+    changed locally.
+    """
     if config.rpc_secret is not None:
         raise InClusterAlready(
             "This node belongs to a cluster already: it has an rpc_secret. Use"

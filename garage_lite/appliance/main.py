@@ -1,11 +1,11 @@
-"""A box that nobody has configured: the console first, and the node as soon as it is told where.
+"""Runs an appliance: the console starts first, and the node starts once setup has configured it.
 
-    <directory>/console.json, setup-code    the console's (web/console/account.py)
-    <directory>/setup.json                  how far the wizard is
-    <directory>/garage.toml                 written by the wizard; from then on the node runs on it
+    <directory>/console.json, setup-code    console account (web/console/auth/account.py)
+    <directory>/setup.json                  progress of the setup wizard
+    <directory>/garage.toml                 the node's configuration, written by the wizard
 
-The console's ports are open from the first second to the last and never change. A node that does
-not start, or whose disk is missing, is told there.
+The console's ports stay open and unchanged for the lifetime of the process. If the node fails to
+start or its disk is missing, the console shows the error.
 """
 
 from __future__ import annotations
@@ -66,30 +66,31 @@ CONFIG_BYTES_MAX: Final = 64 * KIB
 CARD_SETTINGS: Final = "garage-lite.toml"
 CARD_CODE: Final = "garage-lite-setup.txt"
 JOIN_SECONDS_MAX: Final = 60.0
-"""For the cluster's layout to reach a node that has just joined."""
+"""Maximum time for the cluster layout to reach a node that has just joined."""
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How an appliance is started."""
+    """Startup options of an appliance."""
 
     directory: str
     console: Sequence[str] = ("[::]:3903", "[::]:80")
-    """The first must be had; others are left out where something else has them."""
+    """The console's listen addresses. The first is required. The others are skipped if they are in
+    use."""
     s3: str = "[::]:3900"
     rpc: str = "[::]:3901"
     web: str = "[::]:3902"
     code_files: Sequence[str] = ()
-    """Where the setup code is written for people to find, until the box is claimed."""
+    """Files that show the setup code until the appliance is claimed."""
     caretaker: str = SOCKET
-    """Where the superuser's part takes requests, if it is installed."""
+    """Socket of the privileged service, if it is installed."""
     card: str | None = None
-    """The memory card's first partition, which any computer reads: whoever flashed it may have
-    put CARD_SETTINGS there, and finds the setup code there in CARD_CODE."""
+    """Mount point of the memory card's first partition, which any computer can read. The user may
+    put CARD_SETTINGS there when flashing the card, and finds the setup code there in CARD_CODE."""
 
 
 def run_appliance(options: Options) -> int:
-    """Run until SIGTERM or SIGINT; the exit status. What is wrong is told on stderr."""
+    """Run until SIGTERM or SIGINT and return the exit status. Errors are printed to stderr."""
     tune()
     try:
         return asyncio.run(_run(options))
@@ -107,7 +108,7 @@ async def _run(options: Options) -> int:
         console = Console(files, options.directory, clock, entropy, guard)
         console.progress = Progress(files, options.directory)
         console.caretaker = Caretaker(options.caretaker)
-        console.offer.withdraw()  # an update that runs now, or was never started
+        console.offer.withdraw()  # left by an update that is now running or was never started
         if console.account.is_claimed and console.progress.state is State.UNCLAIMED:
             await console.progress.take(Event.CLAIMED)
         console.account.setup_code(_code_on(files, options.card))
@@ -140,7 +141,7 @@ async def _run(options: Options) -> int:
 
 
 def _code_on(files: Files, card: str | None) -> str | None:
-    """The `setup_code` that somebody chose while flashing the card, if any."""
+    """Return the `setup_code` that the user chose when flashing the card, if any."""
     if card is None:
         return None
     path = f"{card}/{CARD_SETTINGS}"
@@ -158,7 +159,8 @@ def _code_on(files: Files, card: str | None) -> str | None:
 async def _open(
     stop: contextlib.AsyncExitStack, entrance: Entrance, addresses: Sequence[str]
 ) -> None:
-    """Raises ConfigError; CannotListen for the first address alone."""
+    """Open the console's listeners. Raises ConfigError, or CannotListen for the first address
+    only."""
     for number, text in enumerate(addresses):
         try:
             address = str(parse_address(text))
@@ -172,7 +174,7 @@ async def _open(
 
 
 class Box:
-    """The `Machine` that the wizard sets up: this one."""
+    """The local machine, as the `Machine` that the wizard sets up."""
 
     def __init__(self, options: Options, entrance: Entrance, supervisor: Supervisor) -> None:
         self.failure = ""
@@ -189,7 +191,7 @@ class Box:
         return int(self._options.s3.rpartition(":")[2])
 
     async def is_alive(self) -> None:
-        """Comes back unless the node hangs; a box without one is alive."""
+        """Return unless the node hangs. An appliance without a running node counts as alive."""
         if self._node is not None:
             await self._node.metadata.is_alive()
 
@@ -200,8 +202,10 @@ class Box:
         return await asyncio.to_thread(tried, self._files, path, self._entropy, SystemClock())
 
     async def resume(self) -> None:
-        """Run the node that was set up before, if there is one. One that fails is told by
-        `failure`, and may be tried again."""
+        """Start the previously configured node, if there is one.
+
+        If it fails to start, `failure` holds the reason and the call may be retried.
+        """
         if self._running is not None or not self._files.exists(self._config_path):
             return
         async with self._changing:
@@ -215,12 +219,13 @@ class Box:
                 self.failure = ""
 
     def _check_disk(self) -> None:
-        """An empty folder where the metadata were is a disk that is not there, no new node."""
+        """Raise DataDirError if the metadata directory is empty. That means that the disk is
+        missing, not that the node is new."""
         text = read_whole(self._files, self._config_path, CONFIG_BYTES_MAX) or b""
         try:
             directory = tomllib.loads(text.decode()).get("metadata_dir", "")
         except ValueError:
-            return  # `load` says what is wrong with it
+            return  # `load` reports the syntax error
         if not self._files.exists(f"{directory}/{SECRET_NAME}"):
             raise DataDirError(
                 f"{directory} is empty: its disk is not connected or not mounted."
@@ -253,7 +258,7 @@ class Box:
                 raise
 
     async def _configure(self, plan: Plan) -> Config:
-        """The configuration, complete but not yet in its place. Raises GarageLiteError."""
+        """Prepare the configuration and load it from a draft file. Raises GarageLiteError."""
         metadata_dir = f"{plan.path}/{METADATA}"
         draft = f"{self._config_path}.draft"
         try:
@@ -272,7 +277,7 @@ class Box:
         if plan.join or plan.kit is not None:
             with locked(metadata_dir):
                 config = load(draft, Flags())
-                # There is one already where an earlier attempt got so far.
+                # The secret already exists if an earlier attempt got this far.
                 if config.rpc_secret is None and plan.kit is not None:
                     await asyncio.to_thread(restore_node, config, plan.kit, self._files)
                 elif plan.join:
@@ -282,7 +287,11 @@ class Box:
         return load(draft, Flags())
 
     async def _join(self, config: Config, invitation: Invitation) -> None:
-        """Raises GarageLiteError, also where another cluster's data are: its node would go on."""
+        """Join the inviter's cluster. Raises GarageLiteError.
+
+        This also fails if the disk holds the data of another cluster's node, because that node
+        would otherwise resume running.
+        """
         if invitation.inviter in {peer.node for peer in config.bootstrap_peers}:
             return
         if self._files.exists(f"{config.metadata_dir}/metalog"):
@@ -293,14 +302,17 @@ class Box:
         await join_cluster(config, invitation, self._files, self._entropy)
 
     def _is_joined(self, plan: Plan) -> bool:
-        """Whether the secret is that of a cluster that was there before: also where the node's
-        data are on the disk already, and only the box's settings are new."""
+        """Return whether the RPC secret belongs to an existing cluster.
+
+        That includes the case where a joined node's data is already on the disk and only the
+        appliance's settings are new.
+        """
         if plan.holds and self._files.exists(joined_path(f"{plan.path}/{METADATA}")):
             return True
         return bool(plan.join) or plan.kit is not None
 
     async def _start(self, config: Config) -> Node:
-        """Raises GarageLiteError, OSError."""
+        """Start the node and its listeners. Raises GarageLiteError or OSError."""
         stop = contextlib.AsyncExitStack()
         try:
             stop.enter_context(locked(config.metadata_dir))
@@ -318,7 +330,7 @@ class Box:
 
 
 async def _give_role(node: Node, plan: Plan) -> None:
-    """Let the node store, unless it has a role already. Raises GarageLiteError."""
+    """Give the node a storage role unless it already has a role. Raises GarageLiteError."""
     if plan.join or (plan.kit is not None and plan.kit.peers):
         await _layout_known(node)
     if node.key.node in node.layout.history.current.roles:
@@ -329,7 +341,7 @@ async def _give_role(node: Node, plan: Plan) -> None:
 
 
 async def _layout_known(node: Node) -> None:
-    """Until the cluster's layout is here. Raises Unavailable."""
+    """Wait until the cluster layout has arrived. Raises Unavailable on timeout."""
     if node.layout.history.current.number:
         return
     known = asyncio.Event()
@@ -344,7 +356,10 @@ async def _layout_known(node: Node) -> None:
 
 
 def garage_toml(plan: Plan, options: Options, is_joined: bool) -> str:
-    """What a person would have written. Paths become TOML's basic strings, as JSON writes them."""
+    """Return the text of garage.toml, laid out as if written by hand.
+
+    Paths are quoted as JSON strings, which are also TOML basic strings.
+    """
     metadata_dir, data_dir = f"{plan.path}/{METADATA}", f"{plan.path}/{DATA}"
     cluster = "" if is_joined else _own_cluster(f"{metadata_dir}/rpc_secret")
     console = "".join(f"\n[console]\nbind_addr = {json.dumps(a)}\n" for a in options.console[1:2])
@@ -360,6 +375,9 @@ def garage_toml(plan: Plan, options: Options, is_joined: bool) -> str:
 
 
 def _own_cluster(secret_file: str) -> str:
-    """Of a cluster that begins here. Who comes later is invited, which admits it everywhere and
-    tells it this mode: so the secret alone, which a removed box still has, opens nothing."""
+    """Return the settings of a new cluster, which uses explicit admission.
+
+    Later nodes join by invitation, which admits them on every node and passes this mode on. A
+    removed appliance still has the secret, but the secret alone grants no access.
+    """
     return f'rpc_secret_file = {json.dumps(secret_file)}\nrpc_admission = "explicit"\n'

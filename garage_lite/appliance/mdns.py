@@ -1,8 +1,8 @@
-"""Lets others on the network find this node, and finds them: its console, and the mesh.
+"""Advertises this node's console and RPC port over mDNS, and finds its peers on the local network.
 
-A router that was replaced gives all nodes behind it other addresses at once. Those of the cluster
-then find each other by what they say on their network; it proves nothing, their handshake does.
-Not where the console answers on this machine alone: then there is nothing to find.
+Replacing a router changes the addresses of all nodes behind it at once. The cluster's nodes then
+find each other through their mDNS announcements. These are only hints: the handshake authenticates
+the peer. mDNS is disabled if the console is reachable only from this machine.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from garage_lite.web.console.state.context import Console
 log = logging.getLogger("garage_lite.surroundings")
 
 SEEK_SECONDS: Final = 10.0
-"""Between looks for nodes that are lost."""
+"""Interval between searches for disconnected peers."""
 HOST_NAME: Final = "garage"
 _HERE_ALONE: Final = ("127.", "[::1]", "localhost", "/")
 
@@ -35,7 +35,10 @@ _HERE_ALONE: Final = ("127.", "[::1]", "localhost", "/")
 async def found_nearby(
     console: Console, machine: str, ports: Iterable[tuple[str, int]]
 ) -> AsyncIterator[None]:
-    """`machine`: its host name; `ports`: the console's, by the address asked for."""
+    """Run the mDNS responder and the search for peers while the context is active.
+
+    `machine` is the host name. `ports` pairs each configured console address with its port.
+    """
     open_ports = [port for address, port in ports if not address.startswith(_HERE_ALONE)]
     if not open_ports:
         yield
@@ -50,7 +53,8 @@ async def found_nearby(
             facts |= mesh_facts(node.admin.mesh)
         return Offer(instance, port, facts, tuple(machine_hosts(console.files)))
 
-    # Somebody who calls it garage-attic looks for that; on any other machine we are garage.
+    # A user who named the machine garage-attic will look for that name. Any other machine is
+    # advertised as garage.
     name = machine if machine.startswith(HOST_NAME) else HOST_NAME
     console.surroundings = Surroundings(name, offer, console.clock)
     await console.surroundings.start()
@@ -65,7 +69,7 @@ async def found_nearby(
 
 
 def mesh_facts(mesh: Mesh | None) -> dict[str, str]:
-    """What a node tells of itself, so that `seek_lost` finds it."""
+    """Return the attributes that a node advertises so that `reconnect_peers` can find it."""
     if mesh is None:
         return {}
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else 0
@@ -81,8 +85,10 @@ async def _seek(console: Console, surroundings: Surroundings) -> None:
 
 
 async def seek_lost(mesh: Mesh, heard: Callable[[], list[Neighbour]]) -> None:
-    """Dial the nodes of the cluster that are not linked where somebody around says to be them.
-    Where all are linked nobody is asked who is around."""
+    """Dial disconnected cluster nodes at the addresses advertised for them on the local network.
+
+    `neighbours` is not called if all nodes are connected.
+    """
     for view in mesh.peers():
         if view.is_up or not mesh.admission.admits(view.node):
             continue
@@ -95,7 +101,7 @@ async def seek_lost(mesh: Mesh, heard: Callable[[], list[Neighbour]]) -> None:
 
 
 def _rpc_addresses(heard: Neighbour, node: NodeId) -> list[TcpAddress]:
-    """Where a neighbour may take calls, if it says that it is `node`."""
+    """Return a neighbour's RPC addresses if it claims to be `node`."""
     port = heard.facts.get("rpc", "")
     if heard.facts.get("id") != node.hex()[:8] or not port.isdecimal() or int(port) > 65_535:
         return []

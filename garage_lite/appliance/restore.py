@@ -1,7 +1,7 @@
-"""How a node whose metadata are lost becomes itself again: from its recovery kit.
+"""Restores the identity of a node that has lost its metadata, using its recovery kit.
 
-It gets back its key and its place in the cluster. Its rows come from its peers once it runs; blocks
-that are still on its data disks are taken over, others are fetched.
+The kit restores the node's key and cluster membership. Once running, the node gets its rows from
+its peers. It keeps the blocks that are still on its data disks and fetches the rest.
 """
 
 from __future__ import annotations
@@ -26,15 +26,18 @@ class NodeIsThere(Conflict):
 @dataclass(frozen=True, slots=True)
 class Restored:
     node: str
-    """Its id in hex."""
+    """The node's id in hex."""
     adopted: tuple[str, ...]
-    """Data directories whose blocks it keeps."""
+    """Data directories whose blocks the node keeps."""
 
 
 def restore_node(config: Config, kit: RecoveryKit, files: Files) -> Restored:
-    """Durable on return; the node may then be started. The caller has the metadata directory
-    locked. Raises NodeIsThere, DataDirError, ConfigError; a restore that was broken off may be
-    begun again."""
+    """Restore a node from its kit. The result is durable on return, and the node may then be
+    started.
+
+    The caller must hold the lock on the metadata directory. An interrupted restore can be retried.
+    Raises NodeIsThere, DataDirError or ConfigError.
+    """
     directory = config.metadata_dir
     if files.exists(f"{directory}/metalog"):
         raise NodeIsThere(
@@ -56,8 +59,12 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> Restored:
 
 
 def _adopt(files: Files, path: str, node: str) -> bool:
-    """Whether the blocks there are this node's; then its marker is emptied, which lets a node take
-    a directory as it is. That of another node is left alone, and refused when the node starts."""
+    """Return whether the blocks at `path` belong to this node, and if so, empty the directory's
+    marker.
+
+    An empty marker lets a node accept the directory as it is. Another node's directory is left
+    unchanged and is rejected at startup.
+    """
     try:
         text = read_whole(files, f"{path}/{MARKER_NAME}", 4 * KIB)
         if text is None:

@@ -1,7 +1,8 @@
-"""Telling whoever stands beside an unclaimed box how to claim it: in the log, and in files.
+"""Publishes the instructions for claiming an unclaimed appliance in the log and in files.
 
-Such a file may be an issue(5) that the screen shows, or lie on the memory card's first partition,
-which any computer reads. It goes as soon as the box is claimed.
+Such a file can be an issue(5) file that is shown on the screen, or a file on the memory card's
+first partition, which any computer can read. The files are deleted as soon as the appliance is
+claimed.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ log = logging.getLogger("garage_lite.announcement")
 
 HOSTS_MAX: Final = 5
 LOOK_SECONDS: Final = 5.0
-"""Between looks at the machine's addresses and at whether it was claimed."""
+"""Interval between checks of the machine's addresses and of whether it has been claimed."""
 
 
 def message(code: str, hosts: Sequence[str], port: int) -> str:
-    """What to do, for a person who has never seen this; `hosts`: names and IP addresses."""
+    """Return the instructions for a first-time user. `hosts` holds host names and IP addresses."""
     shown = "" if port == 80 else f":{port}"
     named = [f"[{host}]" if ":" in host else host for host in hosts[:HOSTS_MAX]]
     addresses = "".join(f"    http://{host}{shown}/\n" for host in named)
@@ -41,7 +42,10 @@ def message(code: str, hosts: Sequence[str], port: int) -> str:
 async def announced(
     console: Console, files: Files, paths: Sequence[str], ports: Sequence[int]
 ) -> AsyncIterator[None]:
-    """Meanwhile keep the files true; a file that can't be written is told once in the log."""
+    """Keep the notice files up to date while the context is active.
+
+    A file that cannot be written is logged once.
+    """
     port = 80 if 80 in ports else ports[0]
     complained: set[str] = set()
 

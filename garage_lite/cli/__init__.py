@@ -1,7 +1,13 @@
-"""The command line: Garage's grammar and output lines, spoken to a node over RPC.
+"""The command-line interface, with Garage's commands and output. It controls a node over RPC.
 
-Parses, finds the one function a command means, imports only that. Errors of people and nodes
-become one `Error: ...` line on stderr and exit code 1.
+`main` parses the arguments and imports only the function that implements the command. User errors
+and node errors become one `Error: ...` line on stderr and exit code 1.
+
+    grammar        the table of all commands, arguments and options
+    completions    shell completion
+    shell/         argument parsing, help, dispatch and terminal output
+    remote/        commands that call a running node's Admin API
+    local/         commands that run a node or work on local files
 """
 
 from __future__ import annotations
@@ -12,19 +18,23 @@ from collections.abc import Sequence
 from typing import Final
 
 INTERRUPTED: Final = 130
-"""What shells call a command that Ctrl-C ended."""
+"""The exit code that shells use for a command interrupted by Ctrl-C."""
 NODES: Final = (("server",), ("appliance",))
-"""Commands that a new version of the program may take over."""
+"""Commands that run a node, and that are therefore handed to a pending new version of the
+program."""
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run one command line; the exit code. Says nothing about Ctrl-C, nor about a reader of the
-    output that has left (`| head`)."""
+    """Run one command line and return the exit code.
+
+    Ctrl-C and a closed output pipe (`| head`) end the command without a message.
+    """
     try:
         status = _main(arguments)
         sys.stdout.flush()
     except BrokenPipeError:
-        # What is still buffered has nowhere to go, and the exit would try again.
+        # Discard the buffered output, which the interpreter would otherwise try to flush again at
+        # exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     except KeyboardInterrupt:

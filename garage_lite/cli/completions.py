@@ -1,7 +1,8 @@
-"""`completions`: a script that teaches a shell to ask this program what may come next.
+"""Shell completion: the `completions` command prints a script that calls this program for
+candidates.
 
-What may come next is decided here, once for all shells: by the grammar, and for buckets, keys,
-nodes and the like by the node that the line names.
+The candidates are computed here for all shells. They come from the grammar, or, for buckets, keys,
+nodes and similar names, from the node that the command line selects.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from garage_lite.cli.shell.run import with_node
 from garage_lite.core.errors import GarageLiteError
 
 NODE_SECONDS: Final = 3.0
-"""Nobody waits longer for a word."""
+"""Maximum time to wait for candidates from a node."""
 
 _BASH: Final = """\
 _garage_lite() {
@@ -61,12 +62,13 @@ _SCRIPTS: Final = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 
 
 def completions(context: Context) -> None:
-    """The script for a shell."""
+    """Print the completion script for a shell."""
     print(_SCRIPTS[context.values["shell"]], end="")
 
 
 def words(context: Context) -> None:
-    """What may stand at the end of a line, one a line of output; nothing where a file may."""
+    """Print the candidates for the last word, one per line. Print nothing if a file name is
+    expected."""
     line = _read(context.values["line"])
     found = line.words if line.kind is None else _asked(line, context)
     for word in found:
@@ -76,15 +78,15 @@ def words(context: Context) -> None:
 
 @dataclass
 class _Line:
-    """A command line as far as it was typed: what is known of it, and what may come next."""
+    """A partially typed command line and its completion candidates."""
 
     last: str
-    """The word to complete, as far as it is there."""
+    """The partial word to complete."""
     values: Values
-    """Of the options that say which node is meant."""
+    """Values of the options that select the node."""
     words: list[str] = field(default_factory=list)
     kind: str | None = None
-    """What the next word names, if a node must be asked for it."""
+    """The kind of name that comes next, if the candidates must be fetched from a node."""
 
 
 def _read(text: str) -> _Line:
@@ -123,7 +125,7 @@ def _read(text: str) -> _Line:
 
 
 def _split(text: str) -> list[str]:
-    """The words of a line, the last one empty if the line ends between two."""
+    """Split a line into words. The last word is empty if the line ends between two words."""
     for closing in ("", "'", '"'):
         with contextlib.suppress(ValueError):
             found = shlex.split(text + closing)
@@ -138,7 +140,7 @@ def _options(path: tuple[str, ...]) -> dict[str, Option]:
 
 
 def _argument(line: _Line, command: Command, placed: int) -> None:
-    """What the next positional may be."""
+    """Set the candidates for the next positional argument."""
     if command.positionals:
         last = command.positionals[-1]
         if placed < len(command.positionals):
@@ -150,7 +152,8 @@ def _argument(line: _Line, command: Command, placed: int) -> None:
 
 
 def _asked(line: _Line, context: Context) -> Sequence[str]:
-    """Names of the line's kind, of its node; none if it can't be had at once."""
+    """Fetch the names of the expected kind from the node. Return none if it does not respond
+    quickly."""
     if line.kind == "endpoint":
         from garage_lite.web.admin.operations import OPERATIONS
 

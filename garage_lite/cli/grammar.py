@@ -1,8 +1,7 @@
-"""Every command of Garage 2.5, as a table: its words, arguments, options, and what runs it.
+"""The table of commands, with their names, arguments, options and implementing functions.
 
-Help, completions and the manual's test read it. Buckets, keys and tokens are in grammar_buckets.py.
-
-The commands on buckets, access keys and tokens: a part of the table in grammar.py.
+It includes every command of Garage 2.5, among them those for buckets, access keys and admin tokens.
+The help text, shell completion and the manual's test read this table.
 """
 
 from __future__ import annotations

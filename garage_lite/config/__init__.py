@@ -1,11 +1,18 @@
-"""garage.toml and the GARAGE_* environment, as one frozen `Config`.
+"""Loads garage.toml and the GARAGE_* environment variables into one frozen `Config`.
 
-Every key of Garage 2.5 is known: those whose feature this version lacks are parsed, checked and
-kept; those that mean nothing here (a database engine's) are accepted with a warning. So are keys
-that nobody knows, which files keep from old versions of Garage and from its own first example. But
-one that resembles a known key is an error, for a misspelt key that is ignored costs somebody's
-data. Command-line flags win over the environment, which wins over the file. Errors say which
-file, which key, what is wrong with it and what is allowed. Nothing here opens a data directory.
+Every key of Garage 2.5 is recognised. Keys for features that this version lacks are parsed,
+validated and kept. Keys that do not apply here, such as database engine settings, are accepted with
+a warning. So are unknown keys, which files retain from old Garage versions and from Garage's own
+first example. An unknown key that resembles a known one is an error, because ignoring a misspelt
+key can cause data loss.
+
+Command-line flags override the environment, which overrides the file. Errors name the file, the
+key, the problem and the allowed values. This package never opens a data directory.
+
+    schema          the keys of each section and their parsers
+    joined          joined.toml, the cluster settings saved by `node join`
+    kubernetes      location and credentials of the Kubernetes API inside a pod
+    secret_files    secrets from flags, the environment and files with mode 0600
 """
 
 from __future__ import annotations
@@ -48,7 +55,7 @@ from garage_lite.core.wire.address import Address, Peer, TcpAddress
 
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"
-"""What the wizard writes on an appliance."""
+"""The configuration file that the wizard writes on an appliance."""
 
 
 @dataclass(frozen=True)
@@ -93,9 +100,9 @@ class AdminConfig:
 @dataclass(frozen=True)
 class ConsoleConfig:
     bind_addr: Address | None = None
-    """Besides the admin port, which always has the console, too."""
+    """An additional listen address. The admin port always serves the console too."""
     public_url: str | None = None
-    """Where a reverse proxy shows it."""
+    """The console's URL behind a reverse proxy."""
     tls_certificate: str | None = None
     tls_key: str | None = None
 
@@ -129,11 +136,12 @@ class Config:
     rpc_bind_addr: Address
     s3_api: S3ApiConfig
     replication_factor: int | None
-    """None: as many as there are storage nodes, 3 at most."""
+    """None means one replica per storage node, up to 3."""
     data_replication_factor: int | None = None
-    """Copies of each block; None: as many as of metadata."""
+    """Number of copies of each block. None means the same number as for metadata."""
     rpc_secret: bytes | None = field(default=None, repr=False)
-    """32 bytes. A server can't start without it; the CLI says so when it needs it."""
+    """32 bytes. A server cannot start without it. The CLI reports it as missing only when it needs
+    it."""
     metadata_snapshots_dir: str | None = None
     metadata_fsync: bool = True
     data_fsync: bool = True
@@ -141,19 +149,20 @@ class Config:
     disable_scrub: bool = False
     use_local_tz: bool = False
     lifecycle_day_seconds: int = 86_400
-    """Shorter only for tests."""
+    """Only tests use a shorter day."""
     block_size: int = BLOCK_BYTES
     block_ram_buffer_max: int = MEMORY_BODY_BUFFERS
     block_max_concurrent_reads: int = 16
     block_max_concurrent_writes_per_request: int = 3
     compression_level: int | None = 1
-    """zstd level; None stores blocks as they are."""
+    """The zstd level. None stores blocks uncompressed."""
     consistency_mode: str = "consistent"
     rpc_admission: str = "secret"
-    """"secret": whoever holds rpc_secret is a peer; "explicit": whoever was admitted by name."""
+    """With "secret", any node that has rpc_secret is a peer. With "explicit", only admitted node
+    ids are."""
     rpc_bind_outgoing: bool = False
     rpc_public_addr: str | None = None
-    """host:port, not resolved; the host may be a name."""
+    """An unresolved host:port. The host may be a DNS name."""
     rpc_public_addr_subnet: str | None = None
     rpc_timeout_ms: int | None = None
     rpc_ping_timeout_ms: int | None = None
@@ -167,14 +176,16 @@ class Config:
     consul_discovery: ConsulConfig | None = None
     kubernetes_discovery: KubernetesConfig | None = None
     source: str | None = None
-    """The file it was read from; None for the embedded default."""
+    """The file that the configuration was read from. None for the built-in default."""
     warnings: tuple[str, ...] = ()
-    """Lines for the log at start-up."""
+    """Warnings to log at startup."""
 
 
 def find_config_file(flags: Flags) -> str | None:
-    """The file to read: as told, else /etc/garage.toml, else the appliance's; None if neither is
-    there."""
+    """Return the configuration file to read, or None if there is none.
+
+    The file named in `flags` comes first, then /etc/garage.toml, then the appliance's file.
+    """
     if flags.config_file is not None:
         return flags.config_file
     usual = (DEFAULT_CONFIG_FILE, APPLIANCE_CONFIG_FILE)
@@ -182,7 +193,7 @@ def find_config_file(flags: Flags) -> str | None:
 
 
 def load(path: str, flags: Flags) -> Config:
-    """Read a garage.toml; `flags` come with their environment. ConfigError says what is wrong."""
+    """Read a garage.toml. `flags` must already include the environment. Raises ConfigError."""
     try:
         with open(path, "rb") as file:
             table = tomllib.load(file)
@@ -194,7 +205,8 @@ def load(path: str, flags: Flags) -> Config:
 
 
 def from_table(table: Mapping[str, Any], source: str | None, flags: Flags) -> Config:
-    """A `Config` from parsed TOML. Relative directories are taken from the working directory."""
+    """Build a `Config` from parsed TOML. Relative paths are resolved against the working
+    directory."""
     where = source or "the configuration"
     _check_tls(table, where)
     values = parse_section(table, "", ROOT_KEYS, where)
@@ -236,7 +248,7 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: Flags) -> Co
 
 
 def require_rpc_secret(config: Config) -> bytes:
-    """The network key, or a ConfigError that says how to give one."""
+    """Return the network key, or raise a ConfigError that explains how to set one."""
     if config.rpc_secret is None:
         raise ConfigError(
             f"{config.source or 'the configuration'} has no rpc_secret: set rpc_secret or"
@@ -247,7 +259,7 @@ def require_rpc_secret(config: Config) -> bytes:
 
 
 def embedded_directory(environ: Mapping[str, str]) -> str:
-    """Where a node without a configuration keeps everything."""
+    """Return the directory in which a node without a configuration file stores everything."""
     data_home = environ.get("XDG_DATA_HOME", "")
     if not os.path.isabs(data_home):
         home = environ.get("HOME") or os.path.expanduser("~")
@@ -256,10 +268,10 @@ def embedded_directory(environ: Mapping[str, str]) -> str:
 
 
 def embedded(environ: Mapping[str, str], flags: Flags, entropy: Entropy | None) -> Config:
-    """The configuration of a node that was given none: alone, on loopback, in one directory.
+    """Return the built-in default configuration: a single node on loopback, in one directory.
 
-    With `entropy` the RPC secret is made on first use (a server); without it (a client) a
-    missing one is a ConfigError.
+    A server passes `entropy`, and the RPC secret is then generated on first use. A client passes
+    None, and a missing secret then raises ConfigError.
     """
     directory = embedded_directory(environ)
     secret_file = os.path.join(directory, "rpc_secret")
@@ -291,7 +303,8 @@ def _embedded_table(directory: str) -> dict[str, Any]:
 
 
 def rpc_address(config: Config) -> Address:
-    """Where the CLI on this machine finds the node: its bind address, loopback for a wildcard."""
+    """Return the address at which a local CLI reaches the node: its bind address, or loopback if
+    that is a wildcard."""
     bound = config.rpc_bind_addr
     if isinstance(bound, TcpAddress) and bound.host in ("::", "0.0.0.0"):
         return TcpAddress("127.0.0.1", bound.port)
@@ -314,7 +327,7 @@ def _optional(
 
 
 def _s3_api(table: Mapping[str, Any], where: str) -> S3ApiConfig:
-    """As in Garage 2.5: without a root domain, links are path style, and can't be told not to."""
+    """Parse [s3_api]. As in Garage 2.5, URLs must be path-style if there is no root domain."""
     if "s3_api" not in table:
         raise ConfigError(f"{where}: the section [s3_api] is missing")
     parsed: S3ApiConfig = _optional(S3ApiConfig, table, "s3_api", S3_API_KEYS, where)
@@ -328,7 +341,8 @@ def _s3_api(table: Mapping[str, Any], where: str) -> S3ApiConfig:
 
 
 def _check_tls(table: Mapping[str, Any], where: str) -> None:
-    """A certificate goes with its key. Raises ConfigError."""
+    """Raise ConfigError if a section has a certificate without a key, or a key without a
+    certificate."""
     for name in SECTIONS:
         section = _section(table, name, where)
         if ("tls_certificate" in section) != ("tls_key" in section):

@@ -1,8 +1,8 @@
-"""What `node join` leaves behind: the cluster that this node was invited to.
+"""Reads and writes the cluster settings that `node join` saves.
 
-`joined.toml` in the metadata directory, mode 0600, holds rpc_secret, rpc_admission and
-bootstrap_peers; each counts where garage.toml does not say it. So a node that joined needs no
-edit of its configuration.
+`joined.toml`, in the metadata directory with mode 0600, holds rpc_secret, rpc_admission and
+bootstrap_peers. Each applies unless garage.toml sets it, so a node that has joined needs no
+configuration change.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ def joined_path(metadata_dir: str) -> str:
 
 
 def read_joined(metadata_dir: str, allow_world_readable: bool) -> dict[str, Any]:
-    """The values of the cluster joined; empty if none was. ConfigError."""
+    """Return the saved settings, or an empty dict if the node never joined a cluster. Raises
+    ConfigError."""
     path = joined_path(metadata_dir)
     if not os.path.exists(path):
         return {}
@@ -41,7 +42,8 @@ def read_joined(metadata_dir: str, allow_world_readable: bool) -> dict[str, Any]
 def write_joined(
     metadata_dir: str, rpc_secret: str, rpc_admission: str, peers: Sequence[str]
 ) -> None:
-    """Durable on return. The values hold no quotes: they are hex digits, a word, addresses."""
+    """Save the settings durably. The values need no escaping: they are hex digits, a keyword and
+    addresses."""
     named = ", ".join(f'"{peer}"' for peer in peers)
     lines = (
         f'rpc_secret = "{rpc_secret}"',

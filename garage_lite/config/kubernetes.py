@@ -1,4 +1,4 @@
-"""Where a process inside a Kubernetes cluster finds its API: what every pod is given."""
+"""Locates the Kubernetes API from the variables and files that every pod is given."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 class KubernetesApi:
     url: str
     token_file: str | None = f"{_ACCOUNT}/token"
-    """Read at each request: Kubernetes renews it."""
+    """Read for each request, because Kubernetes rotates the token."""
     ca_file: str | None = f"{_ACCOUNT}/ca.crt"
 
 
 def kubernetes_api(environ: Mapping[str, str] = os.environ) -> KubernetesApi:
-    """ConfigError outside of a pod."""
+    """Return the API's URL and credential files. Raises ConfigError outside a pod."""
     host, port = (environ.get(f"KUBERNETES_SERVICE_{name}") for name in ("HOST", "PORT"))
     if not host or not port or not port.isdigit():
         raise ConfigError(

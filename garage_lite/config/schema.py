@@ -1,8 +1,8 @@
-"""The keys of garage.toml: for each section, what it may hold and how each value is read.
+"""The keys of each section of garage.toml and the parsers for their values.
 
-One table a section, so that the manual and its test can list them. Parsers take what TOML gave
-and return the value or raise ValueError in plain words; `parse_section` adds file and key.
-Knows nothing of where secrets come from or which keys belong together.
+There is one table per section, so that the manual and its test can list the keys. A parser converts
+a TOML value or raises ValueError with a user-facing message, to which `parse_section` adds the file
+and key. This module does not know where secrets come from or which keys depend on each other.
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ from garage_lite.units import parse_duration_ms, parse_size
 
 BLOCK_BYTES_MIN: Final = 4 * KIB
 BLOCK_BYTES_MAX: Final = 16 * MIB
-"""Garage recommends up to 10M; beyond this a few uploads would fill a small machine's memory."""
+"""Garage recommends up to 10M. Above this limit a few uploads would fill a small machine's
+memory."""
 MISSPELT: Final = 0.8
-"""How much like a known key an unknown one is that must be a slip. `kubernetes_namespace`, which
-old versions of Garage had, is not so much like `kubernetes_discovery`."""
+"""Similarity to a known key at which an unknown key counts as a typo. `kubernetes_namespace`, from
+old Garage versions, is less similar than this to `kubernetes_discovery`."""
 
 
 @dataclass(frozen=True)
@@ -37,13 +38,16 @@ class Key:
     parse: Callable[[Any], Any]
     required: bool = False
     name: str | None = None
-    """The `Config` field, where it differs from the key (units come last there)."""
+    """The name of the `Config` field, if it differs from the key. Field names end in their unit."""
 
 
 def parse_section(
     table: Mapping[str, Any], section: str, keys: Mapping[str, Key], where: str
 ) -> dict[str, Any]:
-    """Field name -> value for the keys present. ConfigError names file, key and remedy."""
+    """Parse the keys present in a section and return their values by field name.
+
+    Raises a ConfigError that names the file, the key and the remedy.
+    """
     values: dict[str, Any] = {}
     for name, raw in table.items():
         shown = f"{section}.{name}" if section else name
@@ -59,7 +63,7 @@ def parse_section(
             hint = _hint(name, section, keys)
             if hint:
                 raise ConfigError(f"{where}: unknown key {shown} ({hint})")
-            continue  # `ignored_keys` tells of it
+            continue  # reported by `ignored_keys`
         try:
             values[key.name or name] = key.parse(raw)
         except ValueError as error:
@@ -72,7 +76,7 @@ def parse_section(
 
 
 def ignored_keys(table: Mapping[str, Any]) -> list[str]:
-    """What `parse_section` passed over, and what tunes a database that isn't here."""
+    """Return the unknown keys that `parse_section` skips, and Garage's database engine keys."""
     found = [name for name in MEANINGLESS_KEYS if name in table]
     found += [name for name in table if name not in ROOT_KEYS and name not in SECTIONS]
     for section, keys in SECTIONS.items():
@@ -81,7 +85,7 @@ def ignored_keys(table: Mapping[str, Any]) -> list[str]:
 
 
 def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
-    """What an unknown key should have been; "" where it resembles none."""
+    """Return a suggestion for an unknown key, or "" if it resembles no known key."""
     known = [*keys, *(() if section else SECTIONS)]
     close = difflib.get_close_matches(name, known, n=1, cutoff=MISSPELT)
     homes = [home for home, others in SECTIONS.items() if name in others]
@@ -95,7 +99,7 @@ def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
 
 
 def parse_flag(text: str) -> bool:
-    """A truth value of the environment."""
+    """Parse a boolean from an environment variable."""
     if text.lower() in ("true", "1", "yes"):
         return True
     if text.lower() in ("false", "0", "no"):
@@ -177,7 +181,7 @@ def _peers(raw: Any) -> tuple[Peer, ...]:
 
 
 def _endpoint(raw: Any) -> str:
-    """A URL with a scheme: Garage takes one without and then can't use it."""
+    """Parse a URL, which must have a scheme. Garage accepts one without but then cannot use it."""
     text = _string(raw)
     parts = urlsplit(text)
     if parts.scheme not in ("http", "https") or not parts.hostname:
@@ -282,7 +286,7 @@ _TLS_KEYS: Final[Mapping[str, Key]] = {
     "tls_certificate": Key(_string),
     "tls_key": Key(_string),
 }
-"""Of every section with a door for HTTP; both or neither."""
+"""Keys of every section that configures an HTTP listener. Either both or neither must be set."""
 
 S3_API_KEYS: Final[Mapping[str, Key]] = {
     "api_bind_addr": Key(_address),
@@ -354,4 +358,4 @@ SECTIONS: Final[Mapping[str, Mapping[str, Key]]] = {
 }
 
 MEANINGLESS_KEYS: Final = ("db_engine", "lmdb_map_size", "fjall_block_cache_size")
-"""They tune a database that isn't here. `garage.toml` may keep them."""
+"""Settings for Garage's database engines. They are allowed in `garage.toml` but have no effect."""

@@ -1,6 +1,7 @@
-"""Secrets: which of flag, environment and file counts, and the 0600 files they may live in.
+"""Resolves secrets from flags, the environment and the configuration, and handles 0600 secret
+files.
 
-Never puts a secret's value into an error.
+Error messages never contain a secret's value.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _SECRET_FILE_BYTES_MAX: Final = 64 * 1024
 
 @dataclass(frozen=True)
 class Flags:
-    """What the command line said; None where it was silent."""
+    """The global command-line options. A field is None if its option was not given."""
 
     config_file: str | None = None
     rpc_host: str | None = None
@@ -33,8 +34,11 @@ class Flags:
     allow_world_readable_secrets: bool | None = None
 
     def with_environment(self, environ: Mapping[str, str]) -> Flags:
-        """Fill the gaps from GARAGE_*; a secret on the command line silences the
-        environment's other way of giving the same one. ConfigError on a bad truth value."""
+        """Return a copy with unset fields filled in from the GARAGE_* variables.
+
+        A secret given on the command line, as a value or as a file, overrides both environment
+        variables for that secret. Raises ConfigError for an invalid boolean.
+        """
 
         def env(name: str) -> str | None:
             return environ.get(f"GARAGE_{name}") or None
@@ -59,7 +63,8 @@ class Flags:
 
 
 def parse_rpc_secret(text: str) -> bytes:
-    """The network key from its 64 hex digits. ConfigError never shows what it got."""
+    """Parse the network key from 64 hex digits. Raises a ConfigError that does not show the
+    input."""
     try:
         secret = bytes.fromhex(text)
     except ValueError:
@@ -72,8 +77,10 @@ def parse_rpc_secret(text: str) -> bytes:
 def choose_secret(
     values: Mapping[str, Any], name: str, shown: str, flags: Flags, allow: bool, where: str
 ) -> str | None:
-    """One secret from flags (with environment) or else from the file; never from both a value
-    and a file on the same level."""
+    """Return a secret from the flags (including the environment), or else from the configuration.
+
+    Setting both a value and a file at the same level is an error.
+    """
     levels = (
         (getattr(flags, name), getattr(flags, f"{name}_file"), "the command line or environment"),
         (values.get(name), values.get(f"{name}_file"), where),
@@ -89,7 +96,8 @@ def choose_secret(
 
 
 def read_secret(path: str, allow_world_readable: bool) -> str:
-    """A secret file's text without trailing blanks. Others must not be able to read it."""
+    """Return a secret file's text without trailing whitespace. Other users must not have access to
+    the file."""
     try:
         with open(path, encoding="utf-8") as file:
             mode = os.fstat(file.fileno()).st_mode & 0o7777
@@ -106,7 +114,8 @@ def read_secret(path: str, allow_world_readable: bool) -> str:
 
 
 def write_secret(path: str, text: str) -> None:
-    """Make a 0600 file appear whole under its name, or leave the one that won the race."""
+    """Create a file with mode 0600 atomically. If another process creates it first, keep that
+    file."""
     temporary = f"{path}.{os.getpid()}.new"
     try:
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)

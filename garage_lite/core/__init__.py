@@ -1,6 +1,32 @@
-"""What a node is. Everything here is pure except disk/, cluster/, store/ and workers/.
+"""The object store itself: data model, local storage, replication and background work. It knows
+nothing of HTTP, S3's wire format or the command line.
 
-A pure package plans; the impure one of the same name does. Imports point down only:
-workers -> store -> cluster -> disk -> {table block wire metalog layout model} ->
-{quorum ballot codec crdt hlc ports} -> {ids errors limits}; nothing here imports web.
+    errors      the exception hierarchy
+    ids         identifiers and their partitions
+    limits      resource limits and the memory budget
+    ports       interfaces to the clock, randomness and the file system
+    codec       canonical row serialization
+    crdt        last-writer-wins register and map
+    hlc         hybrid logical clock
+    quorum      quorum sizes
+    paxos       CASPaxos acceptor and proposer logic
+    lease       read leases
+    metrics     counters and histograms
+    tracing     tracing spans
+    findings    results of offline checks
+    executor    thread pool for blocking work
+    tasks       running coroutines concurrently
+    model/      row types: objects, uploads, buckets, access keys
+    layout/     assignment of partitions to nodes
+    lsm/        file formats and algorithms of the LSM tree
+    block/      block format, placement, resync and scrub logic
+    table/      merge rules and preconditions of the replicated tables
+    sync/       digests and batches for anti-entropy
+    wire/       node-to-node protocol, discovery and pairing messages
+    health/     health conditions, events and remedies
+    disk/       a node's local metadata and block storage
+    net/        RPC, the mesh of links and LAN services
+    cluster/    quorum reads and writes of rows and blocks
+    store/      operations on buckets, objects, uploads and K2V items
+    workers/    background workers
 """

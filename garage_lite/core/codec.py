@@ -1,14 +1,14 @@
-"""Rows as bytes: msgpack arrays that open with a version tag.
+"""Row serialization: msgpack arrays that start with a format version tag.
 
-Encoding is canonical: equal values give equal bytes on every machine, because digests and
-compare-and-delete work on the bytes. So rows are arrays, msgpack's shortest integer form is the
-only one used, and the mappings inside a document are written sorted by key (`canonical`).
+The encoding is canonical: equal values produce equal bytes on every machine, because digests and
+compare-and-delete operate on the bytes. Rows are therefore arrays, integers always use msgpack's
+shortest form, and mappings inside a document are sorted by key (`canonical`).
 
     row = array [ tag, field, field, ... ]
 
-A reader that meets an older tag migrates it; a newer one raises StorageFailed, never guesses. A row
-that holds nothing of what a newer tag brought is still written under the older one, so that nodes
-of both versions read it, and it needs no writing anew.
+A reader migrates a row with an older tag, and raises StorageFailed for a newer tag. A row that uses
+no feature of a newer format is still written with the older tag, so that nodes of both versions can
+read it and it never needs rewriting.
 """
 
 from __future__ import annotations
@@ -30,15 +30,16 @@ _pack = msgpack.Packer(use_bin_type=True, autoreset=True).pack
 
 
 def encode(tag: int, fields: Sequence[Any]) -> bytes:
-    """The canonical bytes of a row."""
+    """Return the canonical encoding of a row."""
     packed: bytes = _pack([tag, *fields])
     return packed
 
 
 def decode(data: bytes, tag: int, migrations: Mapping[int, Migration] | None = None) -> list[Any]:
-    """The fields of a row written under `tag` or an older one that `migrations` lifts by one.
+    """Return the fields of a row that was written with `tag` or an older tag.
 
-    Raises StorageFailed on bytes that are no such row.
+    Each entry of `migrations` upgrades a row by one version. Raises StorageFailed if `data` is not
+    such a row.
     """
     try:
         row = msgpack.unpackb(data, raw=False, use_list=True)
@@ -55,8 +56,10 @@ def decode(data: bytes, tag: int, migrations: Mapping[int, Migration] | None = N
 
 
 def row_decoder(decoder: Callable[P, R]) -> Callable[P, R]:
-    """Let a decoder of rows raise StorageFailed, and nothing else, on bytes that are no such
-    row: a field missing or too many, or of another type than it takes apart."""
+    """Wrap a row decoder so that a malformed row raises StorageFailed and nothing else.
+
+    This covers missing fields, extra fields and fields of the wrong type.
+    """
 
     @wraps(decoder)
     def checked(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -69,8 +72,10 @@ def row_decoder(decoder: Callable[P, R]) -> Callable[P, R]:
 
 
 def canonical(value: Any) -> Any:
-    """A document (of dict, list, str, int, bool, None) with every mapping in order of its keys:
-    equal documents then have equal bytes."""
+    """Return the document with every mapping sorted by key, so that equal documents encode equally.
+
+    A document consists of dict, list, str, int, bool and None.
+    """
     if isinstance(value, dict):
         return {key: canonical(value[key]) for key in sorted(value)}
     if isinstance(value, list):

@@ -1,8 +1,8 @@
-"""Values that merge: last-writer-wins register and map.
+"""CRDTs: a last-writer-wins register and a map of such registers.
 
-Every merge here is commutative, associative and idempotent. On equal timestamps the greater
-value wins by a total order on its canonical bytes, so that two replicas never disagree.
-Shapiro et al., "Conflict-free Replicated Data Types", 2011.
+Every merge is commutative, associative and idempotent. Timestamp ties are broken by comparing the
+canonical encodings of the values, and the greater wins, so replicas always agree. See Shapiro et
+al., "Conflict-free Replicated Data Types", 2011.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def _order(value: Any) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Lww(Generic[T]):
-    """A register: the value with the highest timestamp (microseconds) wins."""
+    """A last-writer-wins register. The value with the highest timestamp (microseconds) wins."""
 
     stamp_us: int
     value: T
@@ -33,7 +33,7 @@ class Lww(Generic[T]):
         return self if _order(self.value) >= _order(other.value) else other
 
     def set(self, value: T, now_us: int) -> Lww[T]:
-        """The register after a write made at `now_us`; always newer than before."""
+        """Return the register after a write at `now_us`. Its timestamp always increases."""
         return Lww(max(now_us, self.stamp_us + 1), value)
 
     def pack(self) -> list[Any]:
@@ -47,7 +47,7 @@ class Lww(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class LwwMap(Generic[T]):
-    """A map of registers. Keys are str; a removed key keeps its register with value None."""
+    """A map from strings to registers. A removed key keeps its register, with the value None."""
 
     entries: Mapping[str, Lww[T | None]] = field(default_factory=dict)
 
@@ -56,7 +56,7 @@ class LwwMap(Generic[T]):
         return register.value if register else None
 
     def items(self) -> Iterator[tuple[str, T]]:
-        """The keys that have a value, sorted."""
+        """Yield the keys that have a value, with that value, in key order."""
         for key in sorted(self.entries):
             value = self.entries[key].value
             if value is not None:

@@ -1,8 +1,9 @@
-"""The error tree of the core, and the reply each error means.
+"""The exception hierarchy of the core, and the class of response that each error maps to.
 
-Two kinds only. `CallerError`: the request cannot be granted, nothing changed, the answer is a
-4xx. `NodeError`: the node (or its disk, or its peers) cannot do what it should, a 5xx. The web
-layers map classes to codes; the core never speaks HTTP. `InvariantBroken` is a bug of ours.
+There are two kinds. A `CallerError` means that the request was rejected and nothing changed (4xx).
+A `NodeError` means that the node, its disk or its peers failed (5xx). The web layers map the
+classes to error codes; the core knows nothing of HTTP. `InvariantBroken` signals a bug in this
+program.
 
     GarageLiteError
       CallerError
@@ -49,10 +50,10 @@ class NodeError(GarageLiteError):
 
 
 class InvariantBroken(AssertionError):
-    """A bug of ours: a fact that must hold did not."""
+    """A violated internal invariant, which is always a bug in this program."""
 
 
-# --- the caller's fault
+# --- client errors
 
 
 class NotFound(CallerError):
@@ -60,7 +61,8 @@ class NotFound(CallerError):
 
 
 class NoSuchBucket(NotFound):
-    """The specified bucket does not exist"""  # without a full stop: clients compare it with S3's
+    # No full stop: clients compare this message with S3's.
+    """The specified bucket does not exist"""
 
 
 class NoSuchKey(NotFound):
@@ -71,7 +73,7 @@ class KeyIsDeleted(NoSuchKey):
     """The specified key does not exist."""
 
     def __init__(self, version_id: str, mtime_ms: int) -> None:
-        """Of the delete marker that was met."""
+        """`version_id` and `mtime_ms` describe the delete marker that was found."""
         super().__init__()
         self.version_id = version_id
         self.mtime_ms = mtime_ms
@@ -245,7 +247,7 @@ class BodyTooLarge(BadContent):
     """The body is longer than announced or allowed."""
 
 
-# --- the node's fault
+# --- server errors
 
 
 class Unavailable(NodeError):

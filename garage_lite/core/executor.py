@@ -1,9 +1,9 @@
-"""Threads that do blocking work for one event loop.
+"""A lightweight thread pool that runs blocking work for one event loop.
 
-An Executor for `loop.run_in_executor`. The standard one serves any caller: each job costs it two
-futures, a lock and a wake-up of the loop, which is more than many of our jobs take themselves.
-Here the loop's own future is all there is, and results that come together wake the loop once:
-with four jobs at once 25 us of a core each, where the standard one takes 100.
+It is an Executor for `loop.run_in_executor`. The standard executor supports any caller, at the cost
+of two futures, a lock and a loop wake-up per job, which is more than many of our jobs take. This
+one uses only the loop's own future, and results that finish together wake the loop once. With four
+concurrent jobs, each costs 25 us of CPU time instead of 100 us.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Job = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
 class Threads(Executor):
-    """`count` threads, started with the first job. Jobs begin in the order in which they came."""
+    """A pool of `count` threads, started by the first job. Jobs start in submission order."""
 
     def __init__(self, count: int, name: str) -> None:
         self._count = count
@@ -30,14 +30,17 @@ class Threads(Executor):
         self._jobs: SimpleQueue[Job | None] = SimpleQueue()
         self._threads: list[threading.Thread] = []
         self._closed = False
-        # Who forgets to shut them down keeps no threads for ever.
+        # Stop the threads even if the owner never calls shutdown().
         weakref.finalize(self, _end, self._jobs, count)
 
     def submit(  # type: ignore[override]
         self, job: Callable[..., T], /, *args: Any
     ) -> asyncio.Future[T]:
-        """To be called on the event loop, the same one each time. A future of the loop's is what
-        `run_in_executor` hands on as it is. One that is cancelled before its turn is left out."""
+        """Queue a job. Must be called on the event loop, and always on the same loop.
+
+        Return an asyncio future, which `run_in_executor` passes through unchanged. A job that is
+        cancelled before it starts is skipped.
+        """
         if self._closed:
             raise RuntimeError("these threads take no more work")
         loop = asyncio.get_running_loop()
@@ -50,7 +53,7 @@ class Threads(Executor):
     def _start(self, results: _Results) -> None:
         for number in range(self._count):
             name = f"{self._name}_{number}"
-            # Daemons: an end of the process that waits for nothing must not wait for these.
+            # Daemon threads, so that an immediate process exit does not wait for them.
             thread = threading.Thread(
                 target=_work, args=(self._jobs, results), name=name, daemon=True
             )
@@ -58,7 +61,7 @@ class Threads(Executor):
             self._threads.append(thread)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Take no more jobs; with `wait` return when those that were given are done."""
+        """Stop accepting jobs. With `wait`, return once the submitted jobs have finished."""
         if not self._closed:
             self._closed = True
             _end(self._jobs, self._count)
@@ -68,18 +71,21 @@ class Threads(Executor):
 
 
 class _Results:
-    """On their way from the threads to the loop."""
+    """The queue that passes results from the threads to the event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._done: deque[tuple[asyncio.Future[Any], Any, BaseException | None]] = deque()
         self._told = False
-        """Whether the loop is about to look. Both sides may set it at once: then the loop looks
-        once more than it must, for a result is there before the flag is read, and the flag is
-        taken back before the results are."""
+        """Whether a delivery is scheduled on the loop.
+
+        Both sides may write the flag concurrently, which at worst causes one extra delivery. A
+        result is queued before the flag is read, and the flag is cleared before the queue is
+        drained.
+        """
 
     def put(self, future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
-        """By a thread."""
+        """Queue a result. Called from a worker thread."""
         self._done.append((future, result, error))
         if not self._told:
             self._told = True
@@ -106,7 +112,7 @@ def _work(jobs: SimpleQueue[Job | None], results: _Results) -> None:
                 results.put(future, job(*args), None)
             except BaseException as error:
                 results.put(future, None, error)
-        # Nothing of a job is kept while waiting for the next: it may hold a block.
+        # Drop all references to the job while waiting for the next, because it may hold a block.
         del taken, future, job, args
 
 

@@ -1,6 +1,6 @@
-"""What an offline check of a node has found: sentences for people, counted and bounded.
+"""The results of an offline check of a node: human-readable messages, counted and bounded.
 
-Must not know what is checked.
+This module must not know what is checked.
 """
 
 from __future__ import annotations
@@ -10,31 +10,31 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 FINDINGS_MAX: Final = 1_000
-"""Findings of each check that are told one by one; more are only counted."""
+"""Maximum findings per check that are reported individually. Further ones are only counted."""
 
 
 class Gravity(Enum):
     NOTE = "note"
-    """Normal after a power cut, or without harm."""
+    """Harmless, or expected after a power failure."""
     DAMAGE = "damage"
 
 
 class Finding(NamedTuple):
     gravity: Gravity
     check: str
-    """Which check found it, one word."""
+    """One-word name of the check that produced the finding."""
     where: str
-    """A file, or whatever it is about."""
+    """The file or other item that the finding is about."""
     text: str
 
 
 class Findings:
-    """What was found so far, bounded."""
+    """A bounded collection of findings."""
 
     def __init__(self) -> None:
         self.told: list[Finding] = []
         self.counts: Counter[tuple[str, str]] = Counter()
-        """By check and gravity."""
+        """Number of findings by check and severity."""
 
     def note(self, check: str, where: str, text: str) -> None:
         self._add(Finding(Gravity.NOTE, check, where, text))

@@ -1,11 +1,13 @@
-"""Hybrid logical clock: stamps that follow the wall clock and never go back.
+"""Hybrid logical clock: timestamps that track the wall clock and never decrease.
 
-Kulkarni et al., "Logical Physical Clocks", 2014. Unit: microseconds, so that thousands of
-writes a second do not push the logical part ahead of real time. A stamp from the future (more
-than `MAX_LEAD_US` ahead of this clock) is not followed, or a broken clock would drag the whole
-cluster along. Nor is it refused: a node whose clock was wrong for a moment stamps ahead until time
-has caught up with it, and what comes later wins over its writes all the same (table/deciding.py).
-A node whose clock is wrong holds its own writes (wire/clock_check.py).
+See Kulkarni et al., "Logical Physical Clocks", 2014. The unit is microseconds, so that thousands of
+writes per second do not push the logical part ahead of real time.
+
+The clock does not advance to a timestamp that is more than `MAX_LEAD_US` in the future, because one
+broken clock would then affect the whole cluster. Such a timestamp is not rejected either. A node
+whose clock was briefly wrong issues future timestamps until real time catches up, and later writes
+still win over its writes (core/table/cas.py). A node whose clock is wrong suspends its own writes
+(core/wire/clock_skew.py).
 """
 
 from __future__ import annotations
@@ -13,20 +15,21 @@ from __future__ import annotations
 from typing import Final
 
 MAX_LEAD_US: Final = 3_600_000_000
-"""A stamp more than an hour ahead of the local clock is not followed."""
+"""The clock does not advance to a timestamp that is more than an hour ahead of local time."""
 
 
 class HybridClock:
-    """Issues stamps for one node. Feed it every stamp met (`observe`)."""
+    """The timestamp source of one node. Pass every timestamp that the node sees to `observe`."""
 
     __slots__ = ("newest",)
 
     def __init__(self, newest: int = 0) -> None:
         self.newest = newest
-        """The highest stamp issued or met; persisted so that a restart never issues a lower one."""
+        """Highest timestamp issued or observed. It is persisted, so that the node never issues a
+        lower one after a restart."""
 
     def next(self, now_us: int, above: int = 0) -> int:
-        """A stamp greater than all before it and than `above`."""
+        """Return a timestamp greater than all earlier ones and greater than `above`."""
         self.newest = max(now_us, self.newest + 1, above + 1)
         return self.newest
 
@@ -35,5 +38,5 @@ class HybridClock:
 
 
 def too_far_ahead(stamp: int, now_us: int) -> bool:
-    """Whether this node must not take a stamp for the time."""
+    """Return whether the timestamp is too far in the future to advance this node's clock to."""
     return stamp > now_us + MAX_LEAD_US

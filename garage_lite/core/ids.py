@@ -1,7 +1,7 @@
-"""Names of things: fixed-size byte strings, and the partition each falls into.
+"""Fixed-size identifiers, and the mapping from an identifier to its partition.
 
-Bucket and node ids are 32 bytes (64 hex digits, as in Garage's Admin API); version, upload and
-data ids are 16 random bytes; a block is named by the 32-byte BLAKE3 of its plain content.
+Bucket and node ids are 32 bytes (64 hex digits, as in Garage's Admin API). Version, upload and data
+ids are 16 random bytes. A block is identified by the 32-byte BLAKE3 hash of its plain content.
 """
 
 from __future__ import annotations
@@ -12,9 +12,10 @@ NodeId = NewType("NodeId", bytes)
 BucketId = NewType("BucketId", bytes)
 BlockHash = NewType("BlockHash", bytes)
 VersionId = NewType("VersionId", bytes)
-"""Names a version of an object; an upload id is the id of the version it will become."""
+"""Identifies an object version. An upload id is the id of the version that the upload creates."""
 DataId = NewType("DataId", bytes)
-"""Names one run of bytes cut into blocks: a simple object's (its version id) or a part's."""
+"""Identifies a sequence of blocks: the data of a single-part object (its version id) or of a
+part."""
 
 NODE_ID_BYTES: Final = 32
 BUCKET_ID_BYTES: Final = 32
@@ -25,5 +26,5 @@ PARTITIONS: Final = 256
 
 
 def partition_of(name: bytes) -> int:
-    """The partition of a random id or hash: its first byte (Garage: 256 partitions)."""
+    """Return the partition of a random id or hash, which is its first byte (256, as in Garage)."""
     return name[0]

@@ -1,14 +1,18 @@
-"""A lease: for some seconds a node may read its own rows as if it had asked a quorum. Pure.
+"""Read leases, which let a node read its local rows as if it had read from a quorum. No I/O.
 
-A grant says: "what I know, you know". Whoever gets grants from a read quorum has met every write
-that a write quorum had applied when he began to ask, and may count on it until HOLD_US after that
-moment. So a write that must be seen everywhere is over once every node has applied it, or can't
-hold grants any more that were given before: of those who applied it, so many must have let their
-old grants lapse that with the rest there is no read quorum. No grant is ever taken back, and none
-is written down: a node that starts says for a while that anybody may hold one of its grants.
+A grant confirms that the holder has every write that the granter has. A node with grants from a
+read quorum has therefore seen every write that a write quorum had applied when the node requested
+them. It may rely on this until `HOLD_US` after that request.
 
-Times are of each node's own monotonic clock, in microseconds; they are never compared with
-another node's, and may run at different rates (`CLOCK_ERROR`).
+A write that must be visible everywhere is complete once each node has either applied it or can no
+longer hold a lease from earlier grants. The latter is true when, among the nodes that applied the
+write, so many old grants have expired that the other nodes do not form a read quorum.
+
+Grants are never revoked and never persisted. After a start, a node assumes for a while that any
+node may hold one of its grants.
+
+Times are microseconds on each node's own monotonic clock. They are never compared between nodes,
+and the clocks may run at different rates (`CLOCK_ERROR`).
 """
 
 from __future__ import annotations
@@ -17,13 +21,13 @@ from collections.abc import Collection, Hashable, Iterable, Mapping
 from typing import Final, Generic, NamedTuple, TypeVar
 
 CLOCK_ERROR: Final = 0.01
-"""No clock is faster or slower than the true time by more than this share of it."""
+"""Assumed upper bound on clock drift, as a fraction of real time."""
 HOLD_US: Final = 4_000_000
-"""Long enough that at 200 ms a round trip two renewals in a row may get lost, short enough to
-wait for where a node has just died."""
+"""Lease duration. It is long enough to survive two consecutive lost renewals at a round-trip time
+of 200 ms, and short enough to wait out when a node has just died."""
 GRANT_US: Final = 4_200_000
-"""How long who gave a grant, and who waits for it to lapse, must take it to be held: longer than
-the holder does, who counts from when he asked, by more than two clocks can differ."""
+"""How long the granter, and a writer waiting for expiry, must assume that a grant is held. The
+holder counts from its request, and this exceeds its duration by more than two clocks can drift."""
 RENEW_US: Final = HOLD_US // 3
 
 if GRANT_US * (1 - CLOCK_ERROR) < HOLD_US * (1 + CLOCK_ERROR):
@@ -32,25 +36,28 @@ if GRANT_US * (1 - CLOCK_ERROR) < HOLD_US * (1 + CLOCK_ERROR):
 N = TypeVar("N", bound=Hashable)
 
 Quorum = tuple[Collection[N], int]
-"""Nodes, and how many of them make a quorum."""
+"""A set of nodes and its quorum size."""
 
 NEVER: Final = -1
 
 
 class Lease(Generic[N]):
-    """The holder's side."""
+    """The holder's side of a lease."""
 
     def __init__(self) -> None:
         self._asked: dict[N, int] = {}
 
     def granted(self, by: N, asked_us: int) -> None:
-        """`by` has answered what was asked at `asked_us`, and all it told was taken in. A node
-        grants itself too, unless it may have lost what it had applied."""
+        """Record a grant from `by` that was requested at `requested_us`.
+
+        The caller must have applied all rows in the response. A node also grants to itself, unless
+        it may have lost writes that it had applied.
+        """
         self._asked[by] = max(asked_us, self._asked.get(by, NEVER))
 
     def until(self, readers: Iterable[Quorum[N]]) -> int:
-        """The first moment at which the lease no longer holds. `readers`: a read quorum of each
-        is needed."""
+        """Return the time at which the lease expires. It needs a read quorum of each of
+        `readers`."""
         return min([self._until(nodes, needed) for nodes, needed in readers], default=NEVER)
 
     def _until(self, nodes: Collection[N], needed: int) -> int:
@@ -63,10 +70,11 @@ class Lease(Generic[N]):
 
 
 class Outstanding(NamedTuple, Generic[N]):
-    """How much longer the grants that a node has given may be held, microseconds; 0: not at all."""
+    """The remaining lifetimes of a node's grants, in microseconds. 0 means that none is held."""
 
     anybody: int
-    """By nodes not named: they may have been granted something before it restarted."""
+    """Lifetime for nodes not in `named`, which may have received a grant before the granter
+    restarted."""
     named: Mapping[N, int]
 
     def by(self, node: N) -> int:
@@ -74,10 +82,10 @@ class Outstanding(NamedTuple, Generic[N]):
 
 
 class Grants(Generic[N]):
-    """The granter's side: what it remembers of its grants."""
+    """The granter's side: its record of the grants it has issued."""
 
     def __init__(self, now_us: int) -> None:
-        """`now_us`: when this node started. It may have granted anything right before."""
+        """`now_us` is the node's start time. It may have issued any grant just before that."""
         self._anybody_until = now_us + GRANT_US
         self._until: dict[N, int] = {}
 
@@ -91,22 +99,28 @@ class Grants(Generic[N]):
 
 
 class Lapsing(Generic[N]):
-    """The writer's side: until when a write may be unknown to a node that reads by its lease."""
+    """The writer's side: tracks how long a lease holder may still read without seeing a write."""
 
     def __init__(self, writers: Iterable[Quorum[N]], written_us: int) -> None:
-        """`writers`: who may hold a lease. At `written_us` a write quorum of each has applied the
-        write; grants given after that carry it."""
+        """`writers` are the node sets that may hold a lease.
+
+        A write quorum of each set has applied the write at `written_us`, so later grants include
+        it.
+        """
         self._writers = list(writers)
         self._latest = written_us + GRANT_US
         self._told: dict[N, tuple[int, Outstanding[N]]] = {}
 
     def applied(self, by: N, outstanding: Outstanding[N], now_us: int) -> None:
-        """`by` has the write; what it had granted before, it tells now."""
+        """Record that `by` has applied the write, and which earlier grants it reported."""
         self._told[by] = (now_us, outstanding)
 
     def over_us(self) -> int:
-        """From when on no node reads by a lease that has not applied the write; NEVER where all
-        have. Each `applied` may make it earlier; it is a lease's time away at most."""
+        """Return the time from which no node that lacks the write can read under a lease.
+
+        Return NEVER if all nodes have applied the write. The time is at most one lease duration
+        away, and each call of `applied` may make it earlier.
+        """
         holders = {node for nodes, _ in self._writers for node in nodes}
         for _, outstanding in self._told.values():
             holders.update(outstanding.named)
@@ -118,8 +132,7 @@ class Lapsing(Generic[N]):
         return min(self._latest, max(lapses, default=NEVER))
 
     def _lapse(self, holder: N, nodes: Collection[N], needed: int) -> int:
-        """When so many of `nodes` have let their grants to `holder` lapse that the others are no
-        read quorum."""
+        """Return when enough grants from `nodes` to `holder` expire that no read quorum remains."""
         told = [self._told[node] for node in nodes if node in self._told]
         lapses = sorted(now_us + outstanding.by(holder) for now_us, outstanding in told)
         return lapses[needed - 1] if len(lapses) >= needed else self._latest

@@ -1,9 +1,9 @@
-"""Counters and histograms that the parts of a node keep of their own work.
+"""Counters and histograms for the components of a node.
 
-An instrument belongs to the part that counts with it and lives as long; nothing here knows how or
-by whom it is read. It is a dict from label values to numbers: adding is a dictionary update on the
-event loop's thread, without a lock. Label values may come from strangers (a website's host), so an
-instrument keeps SETS_MAX sets of them; what comes beyond is counted together, as OVERFLOW.
+An instrument is owned by the component that updates it and has the same lifetime. This module does
+not know how instruments are exported. An instrument is a dict from label values to numbers, updated
+on the event loop's thread without a lock. Label values may come from untrusted clients (a website's
+host), so an instrument keeps at most `SETS_MAX` label sets and counts the rest under `OVERFLOW`.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Final
 Labels = tuple[str, ...]
 
 SETS_MAX: Final = 2000
-"""As the OpenTelemetry library that Garage counts with."""
+"""Cardinality limit, the same as in the OpenTelemetry library that Garage uses."""
 OVERFLOW: Final[Labels] = ("\x00overflow",)
-"""Stands for all label sets beyond SETS_MAX; no instrument's own values look like it."""
+"""Label set for all series beyond `SETS_MAX`. It cannot collide with real label values."""
 
 BOUNDS_US: Final = tuple(
     round(seconds * 1_000_000)
@@ -26,12 +26,12 @@ BOUNDS_US: Final = tuple(
         *(0.1, 0.15, 0.2, 0.3, 0.5, 0.7, 1, 1.5, 2, 3, 5, 7, 10, 15, 20, 30, 40, 50, 60, 70, 100),
     )
 )
-"""Garage's upper bounds, inclusive; the last bucket has none."""
+"""Inclusive upper bounds of the histogram buckets, as in Garage. The last bucket is unbounded."""
 _SUM: Final = len(BOUNDS_US) + 1
 
 
 class Counter:
-    """Counts what happened, by label values; `names` are the labels'."""
+    """A counter with one series per set of label values. `names` are the label names."""
 
     __slots__ = ("_values", "names")
 
@@ -40,7 +40,7 @@ class Counter:
         self._values: dict[Labels, int] = {}
 
     def add(self, values: Labels = (), amount: int = 1) -> None:
-        """`values`: one for each name."""
+        """Add `amount` to the series of `values`, which has one value per label name."""
         known = self._values
         if values not in known:
             if len(known) >= SETS_MAX:
@@ -56,12 +56,12 @@ class Counter:
         return sum(self._values.values())
 
     def series(self) -> Iterator[tuple[Labels, int]]:
-        """Label values with their number; OVERFLOW may be among them."""
+        """Return the label values and count of each series, possibly including `OVERFLOW`."""
         return iter(list(self._values.items()))
 
 
 class Histogram:
-    """How long things took, by label values; `names` are the labels'."""
+    """A histogram of durations, with one series per set of label values. `names` are the labels."""
 
     __slots__ = ("_rows", "names")
 
@@ -70,7 +70,7 @@ class Histogram:
         self._rows: dict[Labels, list[int]] = {}
 
     def observe(self, took_us: int, values: Labels = ()) -> None:
-        """`values`: one for each name."""
+        """Record a duration in the series of `values`, which has one value per label name."""
         row = self._rows.get(values)
         if row is None:
             row = self._new(values)
@@ -83,33 +83,35 @@ class Histogram:
         return self._rows.setdefault(values, [0] * (_SUM + 1))
 
     def count(self, values: Labels = ()) -> int:
-        """How many were observed."""
+        """Return the number of observations in one series."""
         return sum(self._rows.get(values, ())[:_SUM])
 
     @property
     def total(self) -> int:
-        """How many were observed, with any labels."""
+        """The number of observations in all series."""
         return sum(sum(row[:_SUM]) for row in self._rows.values())
 
     def series(self) -> Iterator[tuple[Labels, list[int], int]]:
-        """Label values, how many were in each bucket (not cumulative), and their sum in
-        microseconds; OVERFLOW may be among them."""
+        """Yield the label values, non-cumulative bucket counts and sum of each series.
+
+        The sum is in microseconds. `OVERFLOW` may be among the label values.
+        """
         for values, row in list(self._rows.items()):
             yield values, row[:_SUM], row[_SUM]
 
 
 class Requests:
-    """The requests of one kind of door: how long each took, and which of them failed."""
+    """The request durations, errors and body sizes of one kind of listener."""
 
     __slots__ = ("_status_text", "durations", "errors", "received_bytes", "sent_bytes")
 
     def __init__(self, *names: str, status_text: Callable[[int], str] = str) -> None:
-        """`status_text`: a status as the label of a failure shows it."""
+        """`status_text` formats an HTTP status for the label of the error counter."""
         self.durations = Histogram(*names)
-        """Until the answer begins."""
+        """Time until the response starts."""
         self.errors = Counter(*names, "status_code")
         self.received_bytes = self.sent_bytes = 0
-        """Of bodies."""
+        """Body bytes only."""
         self._status_text = status_text
 
     def ended(self, values: Labels, status: int, took_us: int) -> None:

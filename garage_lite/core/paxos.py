@@ -1,22 +1,27 @@
-"""One value decided among replicas: CASPaxos, an instance a key, beside writes without a ballot.
+"""CASPaxos with one instance per key, coexisting with writes that bypass Paxos.
 
-Denis Rystsov, "CASPaxos: Replicated State Machines without logs", 2018. A register is the rows
-of one key. A proposer asks a quorum to promise (`Prepare`), learns from it what is there, judges,
-and has a quorum accept (`Accept`). What a quorum accepted at one ballot is chosen: only then do
-its rows become rows (`Learn`). No leader, no log; at rest a replica keeps one small `Acceptor`.
+See Denis Rystsov, "CASPaxos: Replicated State Machines without logs", 2018. A register consists of
+the rows of one key. A proposer collects promises and the current state from a quorum (`Prepare`),
+applies a change function, and has a quorum accept the result (`Accept`). A proposal that a quorum
+accepted at one ballot is chosen, and only then are its rows written to the table (`Learn`). There
+is no leader and no log. At rest, a replica stores one small `Acceptor` per register.
 
-Rules, each with a mutant in the model's test:
-- an acceptor refuses what is below its promise, and what it accepted stays until it is known to
-  be chosen or something of a higher ballot takes its place;
-- a proposer that meets something undecided finishes it first, under its own ballot, where the
-  proposal's own conditions hold: whoever has not accepted it yet asks for them again;
-- an accept carries the rows it was decided on, where its quorum did not all have them;
-- a proposer that is refused after a proposal of its own first voids that one (accepts nothing);
-- rows may be pruned, so what was settled on another's behalf is noted beside them: its writer
-  may still be about to ask. Where notes had to be dropped, that writer is told "unknown".
+The model test has a mutant for each of these rules:
 
-Pure: knows neither what rows mean (a judge does) nor how requests travel. `deciding` is a
-generator of requests that is sent the answers.
+- An acceptor rejects ballots below its promise. It keeps an accepted proposal until the proposal is
+  known to be chosen or is replaced at a higher ballot.
+- A proposer that finds an undecided proposal first completes it under its own ballot, provided that
+  the proposal's preconditions hold. An acceptor that has not yet accepted the proposal evaluates
+  them again.
+- An accept carries the rows that the decision was based on, if part of its quorum lacked them.
+- A proposer that is rejected after making its own proposal first voids that proposal, by having the
+  empty proposal accepted.
+- Rows may be pruned, so a write that was settled on behalf of another writer is recorded in a note
+  beside them, in case that writer retries. If notes had to be dropped, the outcome is reported to
+  that writer as unknown.
+
+This module does no I/O. It knows neither what rows mean (the change function does) nor how requests
+are sent. `deciding` is a generator that yields requests and receives their responses.
 """
 
 from __future__ import annotations
@@ -30,24 +35,25 @@ from garage_lite.core.errors import OperationAborted, Unavailable
 
 T = TypeVar("T")
 Rows = tuple[tuple[bytes, bytes], ...]
-"""(row key, value)."""
+"""Pairs of (row key, value)."""
 Merge = Callable[[bytes, bytes | None, bytes], bytes]
-"""(row key, stored value, update) -> their join."""
+"""A function that merges an update into a row: (row key, stored value, update) -> merged value."""
 
 Condition = tuple[int, bytes, bytes]
-"""(rule, row key, value), as core/table/checks.py reads it."""
+"""A precondition (kind, row key, value), as evaluated by core/table/preconditions.py."""
 
 TAG = 1
 NOTES_MAX: Final = 32
-"""Notes an acceptor keeps, about 40 bytes each. They come only from races, one each, and matter
-only until a writer that was overtaken has asked again."""
+"""Maximum notes per acceptor, about 40 bytes each. Only a race creates a note, one per race, and
+the note is needed only until the preempted writer has retried."""
 
 
 class Ballot(NamedTuple):
-    """Ordered, and used by one proposer once: a node never issues a stamp twice."""
+    """A totally ordered round number. It is unique, because a node never issues a timestamp
+    twice."""
 
     clock: int
-    """A stamp of the proposer's hybrid clock, microseconds."""
+    """Timestamp from the proposer's hybrid logical clock, in microseconds."""
     node: bytes
 
 
@@ -55,55 +61,57 @@ NEVER: Final = Ballot(0, b"")
 
 
 class Proposal(NamedTuple):
-    """What an acceptor is asked to accept."""
+    """The value that an acceptor is asked to accept."""
 
     name: bytes = b""
-    """Names its own row among all that the register ever had."""
+    """Identifies the proposal's own row among all rows that the register has ever had."""
     rows: Rows = ()
-    """Its own row first, then what rides with it."""
+    """The proposal's own row, followed by its companion rows."""
     settles: tuple[bytes, ...] = ()
-    """Names of what was written without a ballot and stands once this is chosen."""
+    """Names of writes that bypassed Paxos and become final once this proposal is chosen."""
     conditions: tuple[Condition, ...] = ()
-    """What must hold where it is accepted for the first time, whoever asks for that."""
+    """Preconditions that an acceptor evaluates when it first accepts this, from any proposer."""
 
 
 NOTHING: Final = Proposal()
 
 Notes = Mapping[bytes, int]
-"""Name of something settled on behalf of a writer who may not know -> clock of the ballot that
-settled it."""
+"""Maps the name of a write that was settled, possibly without its writer's knowledge, to the clock
+value of the ballot that settled it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Acceptor:
-    """What one replica remembers of a register's ballots.
+    """The Paxos state that one replica stores for a register.
 
-    row = [1, promised, accepted, proposal, [[name, clock], ...], forgot]
+    row = [1, promised, accepted, proposal, [[name, clock], ...], dropped_clock]
     proposal = [name, rows, settles] or [name, rows, settles, conditions]
     """
 
     promised: Ballot = NEVER
     accepted: Ballot = NEVER
-    """Of the last proposal accepted, or of one known to be chosen since."""
+    """Ballot of the last accepted proposal, or of a later one that is known to be chosen."""
     proposal: Proposal = NOTHING
-    """What was accepted; `NOTHING` once that is known to be chosen, or void."""
+    """The accepted proposal, or `NOTHING` once it is known to be chosen or void."""
     notes: tuple[tuple[bytes, int], ...] = ()
     """Newest first."""
     forgot: int = 0
-    """The highest clock among the notes that had to be dropped."""
+    """Highest clock value among the notes that had to be dropped."""
 
     def prepare(self, ballot: Ballot) -> Acceptor | None:
-        """After a promise to accept nothing below `ballot`; None: refused."""
+        """Return the state after promising to accept nothing below `ballot`, or None to reject."""
         return None if ballot < self.promised else replace(self, promised=ballot)
 
     def accept(self, ballot: Ballot, proposal: Proposal, notes: Notes) -> Acceptor | None:
-        """After accepting; None: refused. `notes`: those that the proposer met."""
+        """Return the state after accepting, or None to reject. `notes` are those the proposer
+        saw."""
         if ballot < self.promised:
             return None
         return replace(self, promised=ballot, accepted=ballot, proposal=proposal)._noting(notes)
 
     def learn(self, ballot: Ballot, names: Iterable[bytes] = ()) -> Acceptor:
-        """After hearing that what was accepted at `ballot` is chosen, and settles `names`."""
+        """Return the state after learning that the proposal at `ballot` is chosen and settles
+        `names`."""
         known = self._noting(dict.fromkeys(names, ballot.clock))
         if ballot < self.accepted:
             return known
@@ -111,14 +119,17 @@ class Acceptor:
         return replace(known, promised=promised, accepted=ballot, proposal=NOTHING)
 
     def met(self, name: bytes, ballot: Ballot) -> Acceptor:
-        """After a chosen row came by another way (anti-entropy, a carried row): `ballot` is the
-        one it was first proposed at, which what chose it is not below."""
+        """Return the state after a chosen row arrived by anti-entropy or carried by a request.
+
+        `ballot` is the ballot at which the row was first proposed. It is a lower bound for the
+        ballot at which the row was chosen.
+        """
         if name == self.proposal.name:
             return self.learn(self.accepted, names_of(self.proposal))
         return self.learn(ballot) if ballot >= self.accepted else self
 
     def join(self, other: Acceptor) -> Acceptor:
-        """Of two replicas' memories: what a new owner takes over from an old one."""
+        """Merge the states of two replicas, as when a new owner takes over from an old one."""
         later, earlier = self, other
         if (other.accepted, not other.undecided) > (self.accepted, not self.undecided):
             later, earlier = other, self
@@ -128,7 +139,7 @@ class Acceptor:
 
     @property
     def undecided(self) -> bool:
-        """Whether this replica knows no end of what it accepted."""
+        """Whether this replica has accepted a proposal whose outcome it does not know."""
         return self.proposal != NOTHING
 
     def _noting(self, new: Notes) -> Acceptor:
@@ -146,7 +157,7 @@ class Acceptor:
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> Acceptor:
-        """Raises StorageFailed."""
+        """Decode an acceptor row. Raises StorageFailed."""
         promised, accepted, proposal, notes, forgot = decode(data, TAG)
         return cls(
             Ballot(*promised),
@@ -158,7 +169,7 @@ class Acceptor:
 
 
 def names_of(proposal: Proposal) -> tuple[bytes, ...]:
-    """All that is settled once it is chosen, itself included."""
+    """Return the names of all writes that are settled once the proposal is chosen, with its own."""
     return (*proposal.settles, proposal.name) if proposal.name else proposal.settles
 
 
@@ -168,20 +179,20 @@ def pack_proposal(proposal: Proposal) -> list[Any]:
 
 
 def unpack_proposal(packed: Any) -> Proposal:
-    """Raises ValueError, TypeError."""
+    """Invert `pack_proposal`. Raises ValueError or TypeError."""
     name, rows, settles, *rest = packed
     conditions = tuple((rule, key, value) for rule, key, value in rest[0]) if rest else ()
     return Proposal(name, tuple((key, value) for key, value in rows), tuple(settles), conditions)
 
 
-# --- what a quorum knows
+# --- combining the promises of a quorum
 
 
 class Promise(NamedTuple):
-    """What a replica answers to a prepare it does not refuse."""
+    """A replica's positive response to a prepare."""
 
     rows: Mapping[bytes, bytes]
-    """Its rows of the register: all that may decide what stands now."""
+    """The replica's rows of the register: all that can affect the current value."""
     accepted: Ballot
     proposal: Proposal
     notes: Notes
@@ -189,7 +200,7 @@ class Promise(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """Something accepted by one replica."""
+    """The proposal that one replica has accepted, with its ballot."""
 
     ballot: Ballot
     proposal: Proposal
@@ -197,29 +208,31 @@ class Slot(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What a quorum's promises say together."""
+    """The register state obtained by combining the promises of a quorum."""
 
     rows: Mapping[bytes, bytes]
     undecided: Proposal | None
-    """Accepted somewhere, maybe chosen, by no one here known to be so."""
+    """A proposal that was accepted and may be chosen, but that no replica here knows to be
+    chosen."""
     notes: Notes
-    """Settled, though perhaps pruned since."""
+    """Writes that were settled, although their rows may have been pruned since."""
     forgot: int
-    """What was settled up to this clock may lack its note."""
+    """Writes that were settled up to this clock value may have lost their notes."""
     newest: Ballot
-    """The highest at which anything was accepted."""
+    """Highest ballot at which anything was accepted."""
     ended: Proposal | None
-    """Something chosen, or void, that somebody still takes for undecided."""
+    """A chosen or void proposal that some replica still considers undecided."""
     uneven: frozenset[bytes]
-    """Keys of rows that not all who promised have as they are in `rows`."""
+    """Keys of the rows for which some replica of the quorum differs from `rows`."""
 
 
 class Rules(NamedTuple):
-    """How the rows of a kind of register are handled."""
+    """The row handling for one kind of register."""
 
     merge: Merge
     carried: Callable[[Known], Rows]
-    """Of the rows that are uneven those an accept must bring along: what it was decided on."""
+    """Selects the divergent rows that an accept must carry: those that the decision was based
+    on."""
 
 
 def union(promises: Sequence[Promise], merge: Merge) -> Known:
@@ -248,9 +261,11 @@ def union(promises: Sequence[Promise], merge: Merge) -> Known:
 def decided(
     slots: Sequence[Slot], rows: Mapping[bytes, bytes], merge: Merge
 ) -> tuple[Proposal | None, Slot | None]:
-    """Of what a quorum's members accepted: what is undecided, if anything is, or else the slot
-    that is known to be chosen. Only the highest ballot counts: its proposer knew of all below that
-    may have been chosen."""
+    """Classify a quorum's accepted proposals. Return (undecided proposal, slot known to be chosen).
+
+    At most one of the two is set. Only the highest ballot matters, because its proposer knew of
+    every lower proposal that may have been chosen.
+    """
     newest = max((slot.ballot for slot in slots), default=NEVER)
     found = [slot for slot in slots if slot.ballot == newest and slot.proposal != NOTHING]
     if not found:
@@ -262,7 +277,8 @@ def decided(
 
 
 def is_among(proposal: Proposal, rows: Mapping[bytes, bytes], merge: Merge) -> bool:
-    """Whether its own row is among the rows already, so that it was chosen."""
+    """Return whether the proposal's own row is already in `rows`, which proves that it was
+    chosen."""
     if not proposal.rows:
         return False
     key, value = proposal.rows[0]
@@ -275,7 +291,7 @@ def is_among(proposal: Proposal, rows: Mapping[bytes, bytes], merge: Merge) -> b
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """What a quorum accepted at one ballot, for all replicas to take over."""
+    """A value that a quorum accepted at one ballot, to be applied by all replicas."""
 
     ballot: Ballot
     rows: Rows
@@ -284,16 +300,22 @@ class Chosen:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """To all replicas; wants the promises of a quorum. Answer: `Promises` or `Refused`."""
+    """Phase 1 request, sent to all replicas. It needs the promises of a quorum.
+
+    The response is `Promises` or `Nack`.
+    """
 
     ballot: Ballot
     learnt: Chosen | None
-    """Taken over before the promise is made."""
+    """A chosen value that the replica applies before it promises."""
 
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """To all replicas; wants a quorum to accept. Answer: `Accepted` or `Refused`."""
+    """Phase 2 request, sent to all replicas. It needs a quorum to accept.
+
+    The response is `Accepted` or `Nack`.
+    """
 
     ballot: Ballot
     proposal: Proposal
@@ -303,51 +325,54 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class Learn:
-    """To all replicas, waiting for none. Answer: None."""
+    """Notification sent to all replicas without waiting for any. The response is None."""
 
     chosen: Chosen
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Another proposer, or the network, came between: wait a random while. Answer: None."""
+    """Request to back off for a random time after contention or a network failure.
+
+    The response is None.
+    """
 
     attempt: int
-    """1, 2, ..."""
+    """Number of the failed attempt, starting at 1."""
 
 
 @dataclass(frozen=True, slots=True)
 class Promises:
-    """The promises of a quorum in every live layout."""
+    """The promises of a quorum in every active layout version."""
 
     promises: Sequence[Promise]
 
 
 @dataclass(slots=True)
 class Prepared:
-    """The first phase of a decision, gone through while what it is about was still being read."""
+    """The result of a prepare phase that ran early, while the data to decide on was being read."""
 
     ballot: Ballot
     promises: Promises
     layout: int
     """The layout version whose quorums promised."""
     used: bool = False
-    """A ballot is for one proposal."""
+    """Whether the ballot has been used. A ballot is valid for only one proposal."""
 
 
 @dataclass(frozen=True, slots=True)
 class Accepted:
-    """By a quorum in every live layout."""
+    """The response when a quorum in every active layout version has accepted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """No quorum answered as wished."""
+    """The response when no quorum promised or accepted."""
 
     above: Ballot = NEVER
-    """The highest ballot that somebody promised to another."""
+    """Highest ballot that a replica has promised to another proposer."""
     void: bool = False
-    """What was proposed never was and never will be chosen: a quorum has given it up."""
+    """Whether a quorum has given up the proposal, so that it never was and never will be chosen."""
 
 
 Request = Prepare | Accept | Learn | Pause
@@ -357,27 +382,29 @@ Steps = Generator[Request, Answer, T]
 
 @dataclass(frozen=True, slots=True)
 class Verdict(Generic[T]):
-    """What a judge makes of the rows a quorum knows."""
+    """The result of applying a change function to a quorum's state."""
 
     result: T
     proposal: Proposal = NOTHING
-    """To be chosen before the result may be told."""
+    """Must be chosen before `result` may be returned."""
     confirms: Rows = ()
-    """What to learn besides once it is chosen: rows that its `settles` settled."""
+    """Additional rows to learn once the proposal is chosen: those that its `settles` made final."""
     chosen: bool = False
-    """It was proposed before, and somebody else has finished it: there is nothing to void."""
+    """Whether another proposer has completed the earlier proposal, so that nothing needs
+    voiding."""
 
 
 Judge = Callable[[Known, Ballot], Verdict[T]]
 
 
 def deciding(judge: Judge[T], next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[T]:
-    """Decide a register. Returns the judge's result once that stands.
+    """Run CASPaxos on a register, and return the change function's result once it is final.
 
-    `next_ballot(above)` gives a new ballot above that one. The judge sees what a quorum knows,
-    with nothing undecided, and is asked again after each interruption. Raises Unavailable where
-    it can't be known any more whether an earlier proposal was chosen, OperationAborted where so
-    many refuse the proposal itself that it can't be.
+    `next_ballot(above)` returns a new ballot greater than `above`. The change function receives the
+    quorum's state with no undecided proposal, and is called again after each interruption.
+
+    Raises Unavailable if it can no longer be determined whether an earlier proposal was chosen.
+    Raises OperationAborted if so many replicas reject the proposal itself that it cannot be chosen.
     """
     learnt: Chosen | None = None
     proposed: Ballot | None = None
@@ -417,7 +444,10 @@ def deciding(judge: Judge[T], next_ballot: Callable[[Ballot], Ballot], rules: Ru
 
 
 def settling(next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[None]:
-    """Finish what is undecided, or tell of what was chosen whoever lacks it; nothing else."""
+    """Complete an undecided proposal, or send the chosen value to the replicas that lack it.
+
+    No new value is proposed.
+    """
     above, attempt = NEVER, 0
     void: bytes | None = None
     while True:
@@ -430,7 +460,7 @@ def settling(next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[Non
                 if known.ended is not None or carry:
                     yield Learn(repeated(known, carry))
                 return
-            # What is void may still be held by one that is not in this quorum: so it is ended, too.
+            # A replica outside this quorum may still hold a void proposal, so end that one too.
             proposal = known.undecided or NOTHING
             end = NOTHING if proposal.name == void else proposal
             answer = yield finishing(known, end, ballot, rules)
@@ -447,25 +477,26 @@ def settling(next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[Non
 
 
 def _without(void: set[bytes], known: Known) -> Known:
-    """With nothing undecided where that is void."""
+    """Return the state without its undecided proposal if that proposal is void."""
     if known.undecided is None or known.undecided.name not in void:
         return known
     return replace(known, undecided=None)
 
 
 def finishing(known: Known, proposal: Proposal, ballot: Ballot, rules: Rules) -> Accept:
-    """Another's proposal under one's own ballot."""
+    """Return an accept for another proposer's proposal under the caller's ballot."""
     return Accept(ballot, proposal, rules.carried(known), known.notes)
 
 
 def repeated(known: Known, carry: Rows) -> Chosen:
-    """What was chosen before, for those who have not heard."""
+    """Return the previously chosen value, for the replicas that have not learned it."""
     ended = known.ended or NOTHING
     return Chosen(known.newest, ended.rows + carry, names_of(ended))
 
 
 def finished(proposal: Proposal, ballot: Ballot) -> Chosen:
-    """Its proposer does not know, so it is noted."""
+    """Return another proposer's proposal as chosen, with a note because that proposer is
+    unaware."""
     return Chosen(ballot, proposal.rows, names_of(proposal))
 
 

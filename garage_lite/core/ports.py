@@ -1,8 +1,9 @@
-"""The doors to the world: Clock, Entropy and Files (Peers joins with the cluster).
+"""Interfaces through which the core reaches the operating system: Clock, Entropy and Files.
 
-Each has a real implementation (`system.py`, `core/disk/files.py`) and a simulated one
-(`tests/sim/`); one contract suite (`tests/contracts/`) runs on both. Files is blocking: code on
-the event loop calls it through an executor, except for short reads that the page cache serves.
+Each has a real implementation (`system.py`, `core/disk/fs/files.py`) and a simulated one
+(`tests/sim/`). One contract suite (`tests/contracts/`) runs against both. `Files` is blocking, so
+code on the event loop calls it through an executor, except for short reads served by the page
+cache.
 """
 
 from __future__ import annotations
@@ -16,63 +17,70 @@ Buffer = bytes | bytearray | memoryview
 
 class Clock(Protocol):
     def now_us(self) -> int:
-        """Wall clock, microseconds since 1970-01-01 UTC. May jump."""
+        """Return the wall-clock time in microseconds since 1970-01-01 UTC. It may jump."""
         ...
 
     def monotonic_us(self) -> int:
-        """Microseconds since an arbitrary point; never goes back, nor stands still while the
-        machine sleeps."""
+        """Return the microseconds since an arbitrary point.
+
+        The value never decreases, and it keeps advancing while the machine is suspended.
+        """
         ...
 
 
 class Entropy(Protocol):
     def token(self, length: int) -> bytes:
-        """`length` bytes fit for identifiers and secrets."""
+        """Return `length` random bytes suitable for identifiers and secrets."""
         ...
 
 
 class OpenMode(Enum):
     READ = "read"
-    """An existing file, never written to again."""
+    """Open an existing file that will not be written again."""
     CREATE = "create"
-    """A new file, read and write; FileExistsError if it is there."""
+    """Create a file for reading and writing. Raises FileExistsError if it exists."""
     UPDATE = "update"
-    """An existing file, read and write."""
+    """Open an existing file for reading and writing."""
     JOURNAL = "journal"
-    """As UPDATE; every write_at is durable when it returns (O_DSYNC, with O_DIRECT where the
-    file system has it: callers write whole aligned 4 KiB pages)."""
+    """Like UPDATE, but every `write_at` is durable when it returns. Uses O_DSYNC, and O_DIRECT
+    where the file system supports it, so callers must write whole, aligned 4 KiB pages."""
 
 
 class File(Protocol):
-    """An open file. Every method may raise OSError; none is retried by callers."""
+    """An open file. Every method may raise OSError, and callers never retry."""
 
     def size(self) -> int: ...
 
     def read_at(self, offset: int, length: int) -> bytes:
-        """Up to `length` bytes; shorter only at the end of the file."""
+        """Read up to `length` bytes. The result is shorter only at the end of the file."""
         ...
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        """Write the buffers one after another from `offset`: all of them, or OSError."""
+        """Write the buffers consecutively from `offset`. Write all of them or raise OSError."""
         ...
 
     def sync(self) -> None:
-        """Content and size are durable on return (fdatasync)."""
+        """Make the content and size durable (fdatasync)."""
         ...
 
     def truncate(self, size: int) -> None: ...
 
     def map(self, offset: int, length: int) -> memoryview:
-        """Up to `length` bytes, read-only, as they are now (mmap). To touch what the disk can't
-        read kills the process: callers have read it before."""
+        """Map up to `length` bytes of the current content, read-only (mmap).
+
+        Accessing a page that the disk cannot read kills the process, so callers read the range
+        first.
+        """
         ...
 
     def close(self) -> None: ...
 
 
 class Files(Protocol):
-    """A file system. Paths are absolute strings. A new, renamed or removed name is durable only
-    after sync_directory of its directory."""
+    """A file system, addressed by absolute paths.
+
+    Creating, renaming or removing an entry is durable only after `sync_directory` on its directory.
+    """
 
     def open(self, path: str, mode: OpenMode) -> File: ...
 
@@ -81,26 +89,25 @@ class Files(Protocol):
     def file_size(self, path: str) -> int: ...
 
     def file_mode(self, path: str) -> int:
-        """Its permission bits."""
+        """Return the file's permission bits."""
         ...
 
     def names(self, directory: str) -> list[str]:
-        """Names in a directory, sorted; directories end with '/'."""
+        """Return the sorted entries of a directory. Names of subdirectories end with '/'."""
         ...
 
     def make_directory(self, path: str) -> None:
-        """Make it and its parents (0700); no error if it is there."""
+        """Create the directory and its parents with mode 0700. It may already exist."""
         ...
 
     def rename(self, source: str, target: str) -> None:
-        """Atomic; replaces the target."""
+        """Rename atomically, replacing the target."""
         ...
 
     def link(self, source: str, target: str) -> None: ...
 
     def uncache(self, path: str) -> None:
-        """Give back the memory that holds what was read from, or written and synced to, a file.
-        Only a hint."""
+        """Drop a file's clean pages from the page cache. This is only a hint."""
         ...
 
     def remove(self, path: str) -> None: ...
@@ -112,11 +119,11 @@ class Files(Protocol):
     def sync_directory(self, path: str) -> None: ...
 
     def free_bytes(self, path: str) -> int:
-        """Bytes an unprivileged writer may still use on the file system of `path`."""
+        """Return the bytes available to an unprivileged writer on the file system of `path`."""
         ...
 
     def total_bytes(self, path: str) -> int: ...
 
     def device(self, path: str) -> int:
-        """The same for all paths of one file system."""
+        """Return a device number, which is the same for all paths of one file system."""
         ...

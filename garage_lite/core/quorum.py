@@ -1,8 +1,8 @@
-"""Quorum sizes, and the verdict on a set of replies.
+"""Quorum sizes, and the test of whether a set of responses forms a quorum.
 
-R + W > rf in the `consistent` mode, so a read meets every acknowledged write (Garage's sizes:
-rf 1: 1/1, 2: read 1 write 2, 3: 2/2, 4: 2/3, 5: 3/3). `degraded` reads from one, `dangerous`
-also writes to one.
+In `consistent` mode R + W > rf, so a read sees every acknowledged write. The sizes are Garage's
+(read/write): 1/1 for rf 1, 1/2 for rf 2, 2/2 for rf 3, 2/3 for rf 4 and 3/3 for rf 5. The
+`degraded` mode lowers the read quorum to one, and `dangerous` also lowers the write quorum to one.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Consistency(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Quorums:
-    """How many replicas must answer, of `replicas`."""
+    """The number of replicas, out of `replicas`, that must respond to a read and to a write."""
 
     replicas: int
     read: int
@@ -45,7 +45,7 @@ class Verdict(Enum):
 
 
 def verdict(needed: int, asked: int, succeeded: int, failed: int) -> Verdict:
-    """Whether `needed` of `asked` replies are there, still possible, or out of reach."""
+    """Return whether a quorum of `needed` out of `contacted` is reached, pending or impossible."""
     if succeeded >= needed:
         return Verdict.DONE
     if asked - failed < needed:

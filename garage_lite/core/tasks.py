@@ -1,4 +1,4 @@
-"""Several pieces of one step at the same time."""
+"""Functions that run the parts of one step concurrently."""
 
 from __future__ import annotations
 
@@ -9,14 +9,15 @@ from typing import Any, Final, TypeVar
 T = TypeVar("T")
 
 AT_ONCE: Final = 32
-"""Leaves most of the calls that a link allows to others."""
+"""Low enough to leave most of a link's RPC slots to other callers."""
 
 
 async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
-    """All at once; the first error ends the others and is raised.
+    """Run all coroutines concurrently. On the first error, cancel the others and raise it.
 
-    No TaskGroup: before Python 3.13 one that fails leaves a cancellation on the task that waits for
-    it, and the next timeout there ends that task instead of the wait.
+    This does not use TaskGroup. Before Python 3.13, a failed TaskGroup leaves a pending
+    cancellation on the waiting task, and the next timeout in that task cancels the task instead of
+    the wait.
     """
     tasks = [asyncio.create_task(one) for one in work]
     if not tasks:
@@ -35,8 +36,10 @@ async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
 async def side_by_side(
     work: Callable[..., Coroutine[Any, Any, T]], arguments: Sequence[tuple[Any, ...]]
 ) -> AsyncIterator[T]:
-    """`work(*each)` of the arguments, in their order. The first failure is raised when those that
-    were begun with it have ended: nothing goes on unseen."""
+    """Yield `work(*each)` for each of `arguments`, in order, running them in concurrent batches.
+
+    The first error is raised after the rest of its batch has finished, so no work is left running.
+    """
     for at in range(0, len(arguments), AT_ONCE):
         begun = [work(*each) for each in arguments[at : at + AT_ONCE]]
         for outcome in await asyncio.gather(*begun, return_exceptions=True):

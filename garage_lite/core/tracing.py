@@ -1,10 +1,11 @@
-"""Spans: what a request spent its time on, and which part of it caused which.
+"""Tracing spans, which record where a request spent its time and which step caused which.
 
-A door begins a span for a request where tracing is on; what runs for that request finds it by
-`current()` and adds its own below it. Where it is off, that is one look at an empty variable.
-Identifiers, times and where ended spans go are the tracer's. Must not know how they are sent.
+If tracing is enabled, the listener starts a span for each request. Code that runs for the request
+finds the span with `current()` and adds child spans. If tracing is disabled, the only cost is
+reading an empty context variable. The tracer supplies ids and times and receives the finished
+spans. This module must not know how spans are exported.
 
-https://www.w3.org/TR/trace-context/ for `traceparent`, by which a caller's trace goes on here.
+A caller's trace is continued from its `traceparent` header: https://www.w3.org/TR/trace-context/
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _SAMPLED: Final = 1
 
 @dataclass(slots=True)
 class Span:
-    """Something that took time. Times: microseconds since 1970, by a clock that does not jump."""
+    """A timed operation. Times are microseconds since 1970, from a clock that does not jump."""
 
     tracer: Tracer
     trace: bytes
@@ -38,7 +39,7 @@ class Span:
     attributes: dict[str, str | int] = field(default_factory=dict)
     failed: bool = False
     served: bool = False
-    """Whether it answers a request, rather than making one or being a step of it."""
+    """Whether this is a server span, as opposed to an outgoing request or an internal step."""
 
     def child(self, name: str, attributes: Mapping[str, str | int]) -> Span:
         return self.tracer.span(name, attributes, self.trace, self.id)
@@ -52,18 +53,19 @@ _current: ContextVar[Span | None] = ContextVar("span", default=None)
 
 
 def current() -> Span | None:
-    """The span of the request that this runs for; None: it is not traced."""
+    """Return the span of the current request, or None if the request is not traced."""
     return _current.get()
 
 
 def current_place() -> bytes:
-    """Trace and span of `current()`, for a node that is asked to do some of it; empty without."""
+    """Return the trace and span ids of `current()` to propagate in an RPC, or b"" if there is
+    none."""
     span = _current.get()
     return b"" if span is None else span.trace + span.id
 
 
 class Parent:
-    """What a caller says of the trace that its request belongs to."""
+    """The trace context that a caller sent with its request."""
 
     __slots__ = ("sampled", "span", "trace")
 
@@ -72,7 +74,8 @@ class Parent:
 
 
 def read_traceparent(header: str | None) -> Parent | None:
-    """None where there is none, or nothing that can be one: the trace begins here."""
+    """Parse a `traceparent` header. Return None if it is absent or invalid, to start a new
+    trace."""
     found = _PARENT.fullmatch(header or "")
     if found is None:
         return None
@@ -83,7 +86,7 @@ def read_traceparent(header: str | None) -> Parent | None:
 
 
 class Tracer:
-    """Makes spans and hands them to `emit` when they have ended."""
+    """A span factory that passes finished spans to `emit`."""
 
     def __init__(self, clock: Clock, entropy: Entropy, emit: Callable[[Span], None]) -> None:
         self.emit = emit
@@ -108,9 +111,11 @@ class Tracer:
     def request(
         self, name: str, attributes: Mapping[str, str | int], traceparent: str | None
     ) -> Span | None:
-        """The span of a request, below its caller's, and current from now on in this context;
-        None where the caller does not want it traced. It stays current after its end: what is
-        sent later is still sent for that request."""
+        """Start the span of a request as a child of the caller's span, and make it current.
+
+        Return None if the caller disabled sampling. The span remains current in this context after
+        it ends, because data sent later still belongs to the request.
+        """
         caller = read_traceparent(traceparent)
         if caller is not None and not caller.sampled:
             _current.set(None)
@@ -119,8 +124,10 @@ class Tracer:
         return self._serving(self.span(name, attributes, *place))
 
     def asked(self, name: str, attributes: Mapping[str, str | int], place: bytes) -> Span:
-        """As `request`, where another node asks, from that `current_place`. ValueError if it is
-        none."""
+        """Like `request`, for an RPC from a node whose `current_span_context()` was `span_context`.
+
+        Raises ValueError if `span_context` is malformed.
+        """
         if len(place) != TRACE_BYTES + SPAN_BYTES:
             raise ValueError("a place in a trace is a trace and a span")
         place_in = (place[:TRACE_BYTES], place[TRACE_BYTES:])
@@ -134,8 +141,7 @@ class Tracer:
 
 @contextmanager
 def step(parent: Span, name: str, **attributes: str | int) -> Iterator[None]:
-    """A span below `parent` around what is done inside, and current there; it has failed if that
-    raises."""
+    """Run the block in a new current span below `parent`. The span fails if the block raises."""
     span = parent.child(name, attributes)
     before = _current.set(span)
     try:

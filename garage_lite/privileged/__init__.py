@@ -1,1 +1,11 @@
-"""The one program of an appliance that is the superuser, and how a node asks it for something."""
+"""The privileged service (`garage-lite caretaker`), which is the only part of an appliance that
+runs as root, and the client through which a node calls it.
+
+    protocol    the allowed operations and the validation of their arguments
+    client      the node's client
+    server      accepts, authorizes and dispatches requests on a Unix socket
+    disks       lists, formats and mounts disks
+    host        clock, Wi-Fi and power
+    upgrade     installs a signed Debian package
+    commands    interface to the system's commands and files
+"""

@@ -1,4 +1,4 @@
-"""The door from a node to the caretaker, where there is one."""
+"""The node's client for the privileged service, which may not be installed."""
 
 from __future__ import annotations
 
@@ -15,17 +15,18 @@ from garage_lite.privileged.protocol import (
 )
 
 ANSWER_SECONDS_MAX: Final = 900.0
-"""A file system on a big, slow disk takes minutes."""
+"""Formatting a large, slow disk takes minutes."""
 
 
 class Caretaker:
-    """Does for a node what needs the superuser. Without one, all is refused as `absent`."""
+    """Requests operations that need root. If the service is missing, every request is refused as
+    `absent`."""
 
     def __init__(self, path: str = SOCKET) -> None:
         self.path = path
 
     async def ask(self, verb: str, **arguments: object) -> Any:
-        """What the verb gives; see protocol.py. Raises Refused."""
+        """Run an operation (see protocol.py) and return its result. Raises Refused."""
         try:
             reader, writer = await asyncio.open_unix_connection(self.path, limit=ANSWER_BYTES_MAX)
         except OSError as error:
@@ -37,13 +38,14 @@ class Caretaker:
                 return read_answer(await reader.readline())
         except TimeoutError as error:
             raise Refused("failed", f"{verb} takes too long") from error
-        except (OSError, ValueError) as error:  # ValueError: a line beyond the limit
+        except (OSError, ValueError) as error:  # ValueError: the line exceeds the limit
             raise Refused("failed", f"the caretaker went away: {error}") from error
         finally:
             writer.close()
 
     async def disks(self) -> list[Disk]:
-        """All of this box; none where there is no caretaker. Raises Refused."""
+        """Return the machine's disks, or an empty list if the service is missing. Raises
+        Refused."""
         try:
             return [Disk(**told) for told in await self.ask("list_disks")]
         except Refused as refused:

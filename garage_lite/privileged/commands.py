@@ -1,6 +1,6 @@
-"""What the caretaker works on: the programs and files of the system, all by their full names.
+"""The privileged service's access to the system's commands and files, all named in full.
 
-`World` is its port; tests/caretaker has a simulated box behind it.
+`HostSystem` is the interface. The tests implement it with a simulated machine.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Ran(NamedTuple):
-    """How a program ended."""
+    """The exit status, standard output and standard error of a finished command."""
 
     status: int
     output: str
@@ -24,45 +24,51 @@ class Ran(NamedTuple):
 
 class World(Protocol):
     def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
-        """A program to its end, without a shell; `given` is its standard input. Raises Refused:
-        `missing` where there is no such program, `failed` where it takes longer."""
+        """Run a command to completion without a shell. `given` is its standard input.
+
+        Raises Refused with code `missing` if the program does not exist, or `failed` if it times
+        out.
+        """
         ...
 
     def read(self, path: str) -> str:
-        """A small file's text; "" if there is none."""
+        """Return the text of a small file, or "" if it does not exist."""
         ...
 
     def names(self, path: str) -> list[str]:
-        """What is in a folder; nothing if there is none."""
+        """Return the entries of a directory, or an empty list if it does not exist."""
         ...
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:
-        """Write a file anew, atomically and durably; `mode`: who may read it, at any time. Raises
-        OSError."""
+        """Replace a file atomically and durably. `mode` applies from the moment that the file is
+        created. Raises OSError."""
         ...
 
     def remove(self, path: str) -> None:
-        """No error where there is none."""
+        """Remove a file if it exists."""
         ...
 
     def is_free(self, device: str) -> bool:
-        """Whether the kernel lets nothing else use a block device: no file system of it is
-        mounted, anywhere, and it is no part of a RAID, a volume or the swap space."""
+        """Return whether the kernel reports a block device as unused.
+
+        That means that it is not mounted anywhere and is not part of a RAID, a volume or swap
+        space.
+        """
         ...
 
     def beginning(self, device: str, length: int) -> bytes:
-        """What a block device begins with. Raises OSError."""
+        """Return the first `length` bytes of a block device. Raises OSError."""
         ...
 
     def owner(self, path: str) -> int:
-        """The id of the user whom a folder belongs to. Raises OSError."""
+        """Return the id of the user who owns a directory. Raises OSError."""
         ...
 
     def new_uuid(self) -> str: ...
 
 
 class RealWorld:
-    """This machine."""
+    """The `HostSystem` of this machine."""
 
     def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
         try:

@@ -1,7 +1,7 @@
-"""The disks of the box: what they are, how they are, and one made ready for a node's data.
+"""Lists the machine's disks with their health, and formats or mounts one for a node's data.
 
-A disk is only ever written to if the kernel says that nothing uses any part of it. If there is
-anything on it, the request must also name it once more, as its owner has typed it.
+A disk is written to only if the kernel reports that no part of it is in use. If the disk is not
+empty, the request must also include the disk's name, typed by the user as confirmation.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ log = logging.getLogger("garage_lite.caretaker.disks")
 
 _COLUMNS: Final = "NAME,TYPE,SIZE,MODEL,SERIAL,WWN,TRAN,RM,RO,FSTYPE,LABEL,UUID,MOUNTPOINTS"
 _NAMES: Final = re.compile(r"[hsv]d[a-z]{1,3}|xvd[a-z]|nvme\d{1,3}n\d{1,3}|mmcblk\d{1,2}")
-"""No floppy, no RAM disk, none that is made of others."""
+"""Names of real disks. Floppy, RAM and composite devices are excluded."""
 LOOKED_AT: Final = 1024 * 1024
-"""Bytes at the beginning of a disk that must be zero for it to count as empty."""
+"""Number of bytes at the start of a disk that must be zero for it to count as empty."""
 FORMAT_SECONDS_MAX: Final = 600
 MOUNT_SECONDS_MAX: Final = 90
 LABEL: Final = "garage-lite"
@@ -30,14 +30,14 @@ UNITS: Final = "/etc/systemd/system"
 
 
 class Owner(NamedTuple):
-    """Who may write to a new file system: the node."""
+    """The user and group that own a new file system, which are those of the node."""
 
     uid: int
     gid: int
 
 
 class Disks:
-    """Of one box."""
+    """The disks of one machine."""
 
     def __init__(
         self,
@@ -46,16 +46,20 @@ class Disks:
         names: re.Pattern[str] = _NAMES,
         mounts: str = "/srv",
     ) -> None:
-        """`names`: of the disks that are looked at; `mounts`: the folder they are mounted in."""
+        """`names` selects the disks to consider. `mounts` is the directory under which they are
+        mounted."""
         self._world, self._owner, self._names, self._mounts = world, owner, names, mounts
 
     def all(self) -> list[Disk]:
-        """All that could hold data, the system's own among them. Raises Refused."""
+        """Return every disk that could hold data, including the system disk. Raises Refused."""
         return [self._described(found) for found in self._found()]
 
     def format(self, id: str, confirmation: str) -> str:
-        """An ext4 file system on the whole disk, mounted now and from now on; its path. All that
-        was on the disk is gone. Raises Refused; OSError where the unit can't be written."""
+        """Create an ext4 file system on the whole disk, mount it persistently and return its path.
+
+        This destroys all data on the disk. Raises Refused, or OSError if the mount unit cannot be
+        written.
+        """
         found = self._free(id)
         name = found["name"]
         if found["ro"]:
@@ -74,8 +78,11 @@ class Disks:
         return self._mount(uuid)
 
     def mount(self, id: str) -> str:
-        """A disk that was formatted here, or by another box, with all that is on it; its path.
-        Raises Refused; OSError where the unit can't be written."""
+        """Mount a disk formatted by this or another appliance, keeping its data, and return its
+        path.
+
+        Raises Refused, or OSError if the mount unit cannot be written.
+        """
         found = self._free(id)
         if not _is_ours(found):
             raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
@@ -83,7 +90,7 @@ class Disks:
             if other["uuid"] == found["uuid"] and other["name"] != found["name"]:
                 raise Refused("copy", f"{found['name']} is a copy of {other['name']}")
         path = self._mount(found["uuid"])
-        if self._world.owner(path) != self._owner.uid:  # each installation numbers its users anew
+        if self._world.owner(path) != self._owner.uid:  # user ids differ between installations
             log.info("Giving what is in %s to user %d", path, self._owner.uid)
             owner = f"{self._owner.uid}:{self._owner.gid}"
             words = ("chown", "--recursive", "--no-dereference", owner, path)
@@ -91,7 +98,7 @@ class Disks:
         return path
 
     def _free(self, id: str) -> Mapping[str, Any]:
-        """The disk, if it is still there and nothing uses it. Raises Refused."""
+        """Return the disk if it is still present and unused. Raises Refused otherwise."""
         found = next((each for each in self._found() if _id(each) == id), None)
         if found is None:
             raise Refused("changed", f"there is no disk {id} any more")
@@ -113,7 +120,7 @@ class Disks:
         return path
 
     def _do(self, *words: str, seconds: float = 60) -> str:
-        """The output of a program that must succeed. Raises Refused."""
+        """Run a command and return its output. Raises Refused if it fails."""
         ran = self._world.run(*words, seconds=seconds)
         if ran.status:
             raise Refused("failed", f"{words[0]}: status {ran.status}: {ran.complaint[-500:]}")
@@ -160,8 +167,11 @@ class Disks:
         return not all(self._world.is_free(f"/dev/{part['name']}") for part in _plain_parts(found))
 
     def _is_empty(self, found: Mapping[str, Any]) -> bool:
-        """No partitions, no trace of a file system, and nothing but zeros at its beginning. One
-        that can't be read may hold anything."""
+        """Return whether the disk has no partitions, no file system signature and only zeros at its
+        start.
+
+        An unreadable disk does not count as empty.
+        """
         device = f"/dev/{found['name']}"
         if found.get("children") or found["fstype"]:
             return False
@@ -174,7 +184,8 @@ class Disks:
             return False
 
     def _health(self, name: str) -> tuple[str, int | None]:
-        """What SMART says. A disk that sleeps is not woken; one that has no SMART says nothing."""
+        """Return the SMART health and temperature, or ("", None) if unavailable. A sleeping disk is
+        not woken."""
         asked = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
         try:
             ran = self._world.run("smartctl", *asked, f"/dev/{name}", seconds=20)
@@ -186,7 +197,7 @@ class Disks:
 
 
 def judged(told: Mapping[str, Any]) -> tuple[str, int | None]:
-    """Health and temperature, of what smartctl's JSON says."""
+    """Extract health and temperature from smartctl's JSON output."""
     celsius = told.get("temperature", {}).get("current")
     match told.get("smart_status"):
         case {"passed": False}:
@@ -197,7 +208,8 @@ def judged(told: Mapping[str, Any]) -> tuple[str, int | None]:
 
 
 def _is_worn(told: Mapping[str, Any]) -> bool:
-    """Sectors that could not be read, or as much written as its maker had in mind."""
+    """Return whether the disk has had unreadable sectors or has used up its rated write
+    endurance."""
     raw = {
         each["id"]: each["raw"]["value"]
         for each in told.get("ata_smart_attributes", {}).get("table", ())
@@ -207,14 +219,14 @@ def _is_worn(told: Mapping[str, Any]) -> bool:
 
 
 def _tree(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """A disk, its partitions, and all that is made of them."""
+    """Yield a disk, its partitions and all devices built on them."""
     yield found
     for child in found.get("children", ()):
         yield from _tree(child)
 
 
 def _plain_parts(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """The disk and its partitions: what is made of them keeps them busy."""
+    """Yield a disk and its partitions. Any device built on them makes them busy."""
     yield found
     yield from (child for child in found.get("children", ()) if child["type"] == "part")
 
@@ -225,8 +237,11 @@ def _is_ours(found: Mapping[str, Any]) -> bool:
 
 
 def _id(found: Mapping[str, Any]) -> str:
-    """Also of what is on it: what is agreed for a disk holds for no twin of it without a serial
-    number, and not once its content is another."""
+    """Return an id that covers both the disk's identity and its contents.
+
+    A confirmation for one disk therefore does not apply to an identical model without a serial
+    number, nor to the same disk after its contents have changed.
+    """
     told = [found[name] for name in ("serial", "wwn", "model")]
     told += [
         part[name] for part in _tree(found) for name in ("name", "size", "fstype", "label", "uuid")
@@ -235,13 +250,17 @@ def _id(found: Mapping[str, Any]) -> str:
 
 
 def escaped(path: str) -> str:
-    """A path as systemd writes it in a unit's name."""
+    """Escape a path for use in a systemd unit name."""
     kept = re.sub(r"[^A-Za-z0-9:_./]", lambda match: f"\\x{ord(match[0]):02x}", path.strip("/"))
     return kept.replace("/", "-")
 
 
 def mount_unit(path: str, uuid: str) -> str:
-    """The box starts without the disk, too; the node waits for it a little and then says so."""
+    """Return the text of the systemd mount unit for a data disk.
+
+    The machine also boots without the disk. The node waits briefly for it and then reports it
+    missing.
+    """
     device = f"/dev/disk/by-uuid/{uuid}"
     check = f"systemd-fsck@{escaped(device)}.service"
     return (

@@ -1,4 +1,4 @@
-"""The box but for its disks: its clock, its Wi-Fi, its power."""
+"""Controls the machine's clock, Wi-Fi and power."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from garage_lite.privileged.protocol import Refused
 log = logging.getLogger("garage_lite.caretaker.board")
 
 OTHER_TOOL: Final = "NetworkManager.service"
-"""Where it runs, it would undo what is done here."""
+"""If NetworkManager is running, it would undo the Wi-Fi changes made here."""
 SUPPLICANT: Final = "/etc/wpa_supplicant/wpa_supplicant-{}.conf"
 NETWORKS_MAX: Final = 8
 _BLOCK: Final = re.compile(r"^network=\{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
@@ -21,22 +21,26 @@ _COUNTRY: Final = re.compile(r"^country=.*\n", re.MULTILINE)
 
 
 class Board:
-    """Of one box."""
+    """The clock, Wi-Fi and power of one machine."""
 
     def __init__(self, world: World) -> None:
         self._world = world
 
     def is_synchronised(self) -> bool:
-        """Whether the clock was set by other clocks, and is kept by them. Raises Refused."""
+        """Return whether the clock is synchronised with time servers. Raises Refused."""
         words = ("timedatectl", "show", "--property=NTPSynchronized", "--value")
         return self._do(*words).strip() == "yes"
 
     def set_clock(self, seconds: int) -> None:
-        """By hand, for a box that nothing else tells the time; from then on the system keeps it
-        right as soon as it can. Raises Refused, also for a clock that is right."""
+        """Set the clock manually on a machine that has no time source.
+
+        NTP is then enabled, so that it takes over as soon as it can. Raises Refused on failure, or
+        if the clock is already synchronised.
+        """
         if self.is_synchronised():
             raise Refused("synchronised", "the clock is kept by time servers already")
-        # By systemd's hand: it needs no right here, and works while a time server is asked for.
+        # Running `date` through systemd needs no capability in this process and works while NTP is
+        # enabled.
         words = ("systemd-run", "--quiet", "--collect", "--wait", "date", f"--set=@{seconds}")
         self._do(*words)
         ran = self._world.run("timedatectl", "set-ntp", "true")
@@ -44,13 +48,16 @@ class Board:
             log.warning("No program here asks time servers: %s", ran.complaint[-500:])
 
     def wireless(self) -> str:
-        """The first interface for Wi-Fi; "" where there is none."""
+        """Return the name of the first Wi-Fi interface, or "" if there is none."""
         names = self._world.names("/sys/class/net")
         return next((name for name in names if name.startswith("wl")), "")
 
     def join_wifi(self, network: str, passphrase: str, country: str) -> None:
-        """Join a network of that name, before those that the box knows: with a wrong password it
-        stays where it is. Raises Refused; OSError where that can't be written."""
+        """Add a Wi-Fi network with priority over the known ones, and connect to it.
+
+        If the passphrase is wrong, the machine stays on its current network. Raises Refused, or
+        OSError if the configuration cannot be written.
+        """
         interface = self.wireless()
         if not interface:
             raise Refused("no_wifi", "this box has no Wi-Fi")
@@ -64,11 +71,12 @@ class Board:
             self._do("systemctl", verb, unit)
 
     def end(self, verb: str) -> None:
-        """ "reboot" or "poweroff", in the order in which services want to stop. Raises Refused."""
+        """Shut down in order, stopping services first. `action` is "reboot" or "poweroff". Raises
+        Refused."""
         self._do("systemctl", "--no-block", verb)
 
     def _do(self, *words: str) -> str:
-        """The output of a program that must succeed. Raises Refused."""
+        """Run a command and return its output. Raises Refused if it fails."""
         ran = self._world.run(*words)
         if ran.status:
             raise Refused("failed", f"{' '.join(words)}: {ran.complaint[-500:]}")
@@ -76,9 +84,11 @@ class Board:
 
 
 def with_network(text: str, network: str, passphrase: str, country: str) -> str:
-    """wpa_supplicant.conf(5) with one more network, which counts more than the others. It holds the
-    network's key, and not the password, which may be used elsewhere; names are in hex, so that
-    nothing in them has a meaning there."""
+    """Return the wpa_supplicant.conf(5) text with a network added at the highest priority.
+
+    The file stores the derived key instead of the passphrase, which may also be used elsewhere. The
+    network name is hex-encoded, so that it cannot be interpreted as configuration syntax.
+    """
     name = network.encode()
     access = "key_mgmt=NONE"
     if passphrase:

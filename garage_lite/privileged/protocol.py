@@ -1,12 +1,12 @@
-"""What a node may ask of the caretaker: a few fixed verbs, each with strictly checked arguments.
+"""The privileged service's protocol: a few fixed operations with strictly validated arguments.
 
-One connection, one request, one answer. Each is one line of JSON:
+Each connection carries one request and one response, each a single line of JSON:
 
     {"verb": "format_disk", "disk": "sda-1f0c77aa90b35d21", "confirmation": "sda"}
     {"done": {"path": "/srv/disk-5b1e0c44"}}    or    {"refused": "in_use", "why": "..."}
 
-No argument is ever a path, an option or a command: what matches no rule here gets no further.
-Pure.
+No argument is ever a path, an option or a command, and anything that matches no validator is
+rejected. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ class Refused(NodeError):
     """The caretaker did not do what it was asked for."""
 
     def __init__(self, code: str, why: str = "") -> None:
-        """`code`: one word that the console has a text for; `why`: for the log."""
+        """`code` is a keyword for which the console has a message. `why` is the detail for the
+        log."""
         super().__init__(why or code)
         self.code = code
 
@@ -42,12 +43,12 @@ def _text(pattern: str) -> Rule:
 
 
 def _is_time(value: object) -> bool:
-    """Seconds since 1970 that could be now."""
+    """Return whether the value is a plausible current time, in seconds since 1970."""
     return type(value) is int and _NOW_MIN <= value < _NOW_MAX
 
 
 def _is_network(value: object) -> bool:
-    """A Wi-Fi's name: any characters that are seen."""
+    """Return whether the value is a valid Wi-Fi network name: printable, and 1 to 32 bytes long."""
     return isinstance(value, str) and value.isprintable() and 0 < len(value.encode()) <= 32
 
 
@@ -75,30 +76,30 @@ VERBS: Final[Mapping[str, Mapping[str, Rule]]] = {
     "restart_box": {},
     "switch_off": {},
 }
-"""By verb its arguments, all of which must be given, and what each may be."""
+"""The arguments of each operation, with their validators. All arguments are required."""
 SECRET: Final = frozenset({"passphrase"})
-"""Arguments that no log shows."""
+"""Arguments that are redacted in the log."""
 
 
 class Disk(NamedTuple):
-    """A whole disk, as `list_disks` tells it."""
+    """A whole disk, as reported by `list_disks`."""
 
     id: str
-    """Its name and a fingerprint of what it calls itself and of what is on it: names change when
-    disks are plugged."""
+    """The disk's name plus a fingerprint of its identity and contents. Names alone change when
+    disks are plugged in."""
     name: str
-    """Below /dev, such as sda."""
+    """The device name under /dev, such as sda."""
     model: str
     size: int
     kind: str
-    """"disk", "usb" or "sd" (a memory card)."""
+    """One of "disk", "usb" or "sd" (a memory card)."""
     state: str
-    """"in_use" (mounted, or part of something), "empty", "ours" (a file system that `format_disk`
-    has made), "full" (with anything else on it)."""
+    """One of "in_use" (mounted, or part of another device), "empty", "ours" (has a file system
+    created by `format_disk`) or "full" (has any other content)."""
     holds: str
-    """What that seems to be, such as `ntfs "Photos"`; "" if it can't be told."""
+    """The detected content, such as `ntfs "Photos"`. Empty if unknown."""
     health: str
-    """Its own judgement: "good", "worn", "failing"; "" if it gives none."""
+    """The disk's SMART self-assessment: "good", "worn" or "failing". Empty if it reports none."""
     celsius: int | None
 
 
@@ -107,13 +108,14 @@ class Request(NamedTuple):
     arguments: Mapping[str, Any]
 
     def shown(self) -> str:
-        """For the log."""
+        """Format the request for the log, with secrets redacted."""
         told = (f" {n}={'…' if n in SECRET else v!r}" for n, v in self.arguments.items())
         return self.verb + "".join(told)
 
 
 def read_request(line: bytes) -> Request:
-    """Raises Refused for all that is not exactly a verb with its arguments."""
+    """Parse a request. Raises Refused unless it is a known operation with exactly its valid
+    arguments."""
     if len(line) > REQUEST_BYTES_MAX or not line.endswith(b"\n"):
         raise Refused("malformed", "not one line, or too long")
     try:
@@ -135,12 +137,12 @@ def read_request(line: bytes) -> Request:
 
 
 def written(message: Mapping[str, Any]) -> bytes:
-    """One line."""
+    """Encode a message as one line of JSON."""
     return json.dumps(message, separators=(",", ":")).encode() + b"\n"
 
 
 def read_answer(line: bytes) -> Any:
-    """What was done gave. Raises Refused."""
+    """Parse a response and return the operation's result. Raises Refused."""
     try:
         match json.loads(line):
             case {"done": value}:

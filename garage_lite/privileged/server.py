@@ -1,8 +1,8 @@
-"""Where the caretaker takes requests: a Unix socket that systemd opened.
+"""The server of the privileged service, which listens on a Unix socket opened by systemd.
 
-Who may connect is the socket's mode; who has connected is asked of the kernel once more. Requests
-are done one after another, each is logged, and with nothing left to do the program ends: systemd
-starts it again for the next one.
+The socket's mode controls which users can connect, and the server also checks each client's
+credentials with the kernel. Requests are handled one at a time, and each is logged. The process
+exits when idle, and systemd restarts it for the next request.
 """
 
 from __future__ import annotations
@@ -28,17 +28,18 @@ log = logging.getLogger("garage_lite.caretaker.desk")
 
 IDLE_SECONDS: Final = 60.0
 TALK_SECONDS_MAX: Final = 5.0
-"""For a request to arrive, and for its answer to be taken."""
+"""Socket timeout for receiving a request and for sending its response."""
 PIECES_MAX: Final = 8
-"""A request comes in one; who sends it byte by byte shall not keep others waiting."""
+"""Maximum reads per request. A request normally needs one, and a client that sends it byte by byte
+must not block other clients."""
 _CREDENTIALS: Final = struct.Struct("=iII")
-"""socket(7)'s ucred: process, user, group."""
+"""`struct ucred` from socket(7): process, user and group ids."""
 
 Verb = Callable[..., Any]
 
 
 def verbs(disks: Disks, board: Board, packages: Packages) -> Mapping[str, Verb]:
-    """What does each of protocol.VERBS."""
+    """Return the handler for each operation in protocol.OPERATIONS."""
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],
         "format_disk": lambda disk, confirmation: {"path": disks.format(disk, confirmation)},
@@ -54,14 +55,14 @@ def verbs(disks: Disks, board: Board, packages: Packages) -> Mapping[str, Verb]:
 
 
 class Desk:
-    """Serves one socket."""
+    """Serves requests on one listening socket."""
 
     def __init__(self, listening: socket.socket, users: Collection[int], done: Mapping[str, Verb]):
-        """`users`: ids of those whose requests count."""
+        """`users` holds the ids of the users whose requests are accepted."""
         self._listening, self._users, self._done = listening, users, done
 
     def serve(self, idle_seconds: float | None = IDLE_SECONDS) -> None:
-        """Until nobody has come for so long."""
+        """Serve requests until no client has connected for `idle_seconds`."""
         self._listening.settimeout(idle_seconds)
         while True:
             try:
@@ -79,7 +80,8 @@ class Desk:
         size = _CREDENTIALS.size
         found = visitor.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
         process, user, _ = _CREDENTIALS.unpack(found)
-        line = _line(visitor)  # also of those who are turned away: else they see no answer
+        # also read from rejected clients, which would otherwise miss the response
+        line = _line(visitor)
         try:
             if user not in self._users:
                 raise Refused("forbidden", "not one of the node's users")
@@ -102,7 +104,7 @@ class Desk:
 
 
 def _line(visitor: socket.socket) -> bytes:
-    """What came up to a line's end, or a little more than is allowed. Raises OSError."""
+    """Read up to the end of a line, or to just past the size limit. Raises OSError."""
     found = b""
     for _ in range(PIECES_MAX):
         part = visitor.recv(REQUEST_BYTES_MAX + 1 - len(found))

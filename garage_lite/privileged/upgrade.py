@@ -1,4 +1,4 @@
-"""A new version of the Debian package that this very program came in."""
+"""Upgrades the Debian package that this program was installed from."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from garage_lite.updates.manifest import Installed
 from garage_lite.updates.package import taken_over
 
 OFFERED: Final = "/var/lib/garage-lite"
-"""The node's folder."""
+"""The node's directory, where it stages an update."""
 KEPT: Final = "/var/cache/garage-lite-caretaker"
-"""Root's own."""
+"""A directory owned by root, to which the update is copied."""
 FILE: Final = "garage-lite.deb"
 UNIT: Final = "garage-lite-update.service"
-"""Installs that file there."""
+"""The systemd unit that installs the copied package."""
 INSTALL_SECONDS_MAX: Final = 840.0
-"""On a slow card, behind another installation."""
+"""Allows for a slow memory card and for waiting on another installation."""
 
 
 class Packages:
-    """What is installed here, and may be replaced by what its makers have signed."""
+    """Replaces the installed package with an update signed by the release key."""
 
     def __init__(
         self,
@@ -38,8 +38,10 @@ class Packages:
         self._offered, self._kept = offered, kept
 
     def install(self) -> str:
-        """Install the update that the node offers; its version. The node, and this program, are
-        restarted by it. Raises Refused."""
+        """Install the update that the node has staged and return its version. Raises Refused.
+
+        The installation restarts both the node and this service.
+        """
         path = f"{self._kept}/{FILE}"
         self._world.remove(path)
         try:

@@ -1,0 +1,8 @@
+"""Runs a configured node as a process, with its listeners and its connections to external services.
+
+main              startup, signal handling and graceful shutdown
+listeners         opens and drains the admin, console, S3, website and K2V listeners
+default_bucket    creates the default access key and bucket
+discovery         peer discovery through Consul or Kubernetes
+otlp              exports spans to an OpenTelemetry collector
+"""

@@ -1,7 +1,8 @@
-"""The access key and the bucket that `--default-access-key` and `--default-bucket` ask for.
+"""Creates the access key and bucket requested by `--default-access-key` and `--default-bucket`.
 
-A node alone has them before its doors open. One of a cluster may have to wait for its peers: then
-it opens its doors, and makes them as soon as it can. Must not know doors.
+A single node creates them before its listeners open. A cluster node may have to wait for its peers,
+in which case it opens its listeners and retries in the background. This module must not depend on
+the listeners.
 """
 
 from __future__ import annotations
@@ -25,8 +26,12 @@ RETRY_SECONDS: Final = 2.0
 async def defaults_made(
     node: Node, bucket_name: str | None, access_key: tuple[str, str] | None
 ) -> AsyncIterator[None]:
-    """`access_key`: its id and secret; None: nothing is asked for. Raises what can't be helped by
-    waiting: KeyAlreadyExists, InvalidArgument, InvalidName, StorageFailed."""
+    """Create the default key and bucket, retrying in the background while the cluster is
+    unavailable.
+
+    `access_key` is the key's id and secret. If it is None, nothing is created. Raises the errors
+    that a retry cannot fix: KeyAlreadyExists, InvalidArgument, InvalidName and StorageFailed.
+    """
     if access_key is None:
         yield
         return

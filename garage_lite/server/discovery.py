@@ -1,9 +1,9 @@
-"""Finding peers by Consul or Kubernetes, over HTTP: beside the node, for core speaks no HTTP.
+"""Peer discovery through Consul or Kubernetes. It lives outside `core`, which has no HTTP client.
 
-Once a minute this node's address is published and the others' are read and given to the mesh,
-which dials them. A directory that fails is complained of and asked again; the mesh goes on with
-what it knows. What is asked is core/wire/discovery.py's. aiohttp is imported when there is a
-directory to ask.
+Once a minute the node publishes its address, reads the other nodes' addresses and passes them to
+the mesh, which dials them. If a registry fails, the failure is logged and the next round retries.
+Meanwhile the mesh uses the addresses that it has. The requests are built in
+core/wire/discovery/catalogs.py. aiohttp is imported only when a registry is queried.
 """
 
 from __future__ import annotations
@@ -52,31 +52,34 @@ class DirectoryFailed(NodeError):
 
 
 class PeerDirectory(Protocol):
-    """A place where nodes say where they are."""
+    """A service registry in which nodes publish their addresses."""
 
     async def nodes(self) -> list[Peer]:
-        """Raises DirectoryFailed, WireDamaged."""
+        """Return the registered nodes. Raises DirectoryFailed or WireDamaged."""
         ...
 
     async def publish(self, own: Advertisement) -> None:
-        """Raises DirectoryFailed."""
+        """Register this node's address. Raises DirectoryFailed."""
         ...
 
     async def withdraw(self, node: NodeId) -> None:
-        """This node goes. Raises DirectoryFailed."""
+        """Deregister this node at shutdown. Raises DirectoryFailed."""
         ...
 
 
 @dataclass(frozen=True)
 class HttpClient:
-    """Calls to one server. Raises DirectoryFailed, whatever goes wrong."""
+    """An HTTP client for one server. Every failure is raised as DirectoryFailed."""
 
     url: str
     context: ssl.SSLContext | None = None
     headers: Callable[[], dict[str, str]] = dict
 
     async def call(self, wanted: HttpCall, may_miss: bool = False) -> Any:
-        """The answer's JSON, None if it is empty; None too for 404 if that `may_miss`."""
+        """Send a request and return the response's JSON.
+
+        Return None if the body is empty, or if the status is 404 and `allow_404` is set.
+        """
         import aiohttp
 
         timeout = aiohttp.ClientTimeout(total=CALL_SECONDS)
@@ -111,10 +114,10 @@ class HttpClient:
 
 
 class ConsulDirectory:
-    """Consul's catalogue, written by its catalogue or its agent API."""
+    """The Consul catalog, written through either the catalog API or the agent API."""
 
     def __init__(self, config: ConsulConfig) -> None:
-        """Raises ConfigError for certificates that can't be used."""
+        """Raise ConfigError if the certificates are unusable."""
         self._consul = Consul(
             config.service_name,
             config.api == "agent",
@@ -142,10 +145,11 @@ class ConsulDirectory:
 
 
 class KubernetesDirectory:
-    """Objects of the kind GarageNode, which it introduces itself unless told not to."""
+    """A registry of GarageNode custom resources. It creates their definition unless `skip_crd` is
+    set."""
 
     def __init__(self, config: KubernetesConfig, api: KubernetesApi) -> None:
-        """Raises ConfigError for a certificate that can't be used."""
+        """Raise ConfigError if the CA certificate is unusable."""
         self._kubernetes = Kubernetes(config.namespace, config.service_name)
         self._kind_is_known = config.skip_crd
         self._http = HttpClient(api.url, _tls(api.ca_file), lambda: _bearer(api.token_file))
@@ -161,11 +165,11 @@ class KubernetesDirectory:
         await self._http.call(self._kubernetes.publish(own, found))
 
     async def withdraw(self, node: NodeId) -> None:
-        """As Garage: the object stays, and is replaced when the node comes back."""
+        """Do nothing. As in Garage, the resource stays and is replaced when the node returns."""
 
 
 def _bearer(token_file: str | None) -> dict[str, str]:
-    """Raises OSError, ValueError."""
+    """Return the Authorization header for a token file. Raises OSError or ValueError."""
     if token_file is None:
         return {}
     file = LocalFiles().open(token_file, OpenMode.READ)
@@ -179,7 +183,7 @@ def _bearer(token_file: str | None) -> dict[str, str]:
 def _tls(
     ca: str | None, certificate: str | None = None, key: str | None = None, skip: bool = False
 ) -> ssl.SSLContext | None:
-    """None for the system's defaults. Raises ConfigError."""
+    """Return a TLS context, or None to use the system's defaults. Raises ConfigError."""
     if (certificate is None) != (key is None):
         raise ConfigError("[consul_discovery]: client_cert and client_key go together")
     if ca is None and certificate is None and not skip:
@@ -199,7 +203,7 @@ def _tls(
 
 
 def directories(config: Config) -> list[PeerDirectory]:
-    """Those of the configuration. Raises ConfigError."""
+    """Return the configured registries. Raises ConfigError."""
     found: list[PeerDirectory] = []
     if config.consul_discovery is not None:
         found.append(ConsulDirectory(config.consul_discovery))
@@ -209,7 +213,7 @@ def directories(config: Config) -> list[PeerDirectory]:
 
 
 class Discovery:
-    """Asks the directories as long as the node runs."""
+    """Polls the registries for as long as the node runs."""
 
     def __init__(self, mesh: Mesh, directories: list[PeerDirectory], hostname: str) -> None:
         self._mesh = mesh
@@ -222,7 +226,7 @@ class Discovery:
             self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        """Says goodbye, if that does not take long."""
+        """Stop polling and deregister this node, waiting at most STOP_SECONDS per registry."""
         if self._task is None:
             return
         self._task.cancel()

@@ -1,6 +1,7 @@
-"""The doors of a running node: what it answers to clients, administrators and browsers.
+"""Opens and closes a running node's listeners for clients, administrators and browsers.
 
-Each is given what it works with and no more. Must not know how the node below them starts.
+Each listener is given only the components that it needs. This module must not know how the node is
+started.
 """
 
 from __future__ import annotations
@@ -60,19 +61,22 @@ log = logging.getLogger("garage_lite.doors")
 
 Told = Callable[[], Mapping[str, Any]]
 _TITLES: Final = {"api_admin": "Admin API", "api_s3": "S3 API", "api_k2v": "K2V API", "web": "Web"}
-"""Of spans, by what a door's series begin with."""
+"""Span title for each listener, keyed by the prefix of its metrics."""
 DRAIN_SECONDS: Final = 5.0
 QUORUM_SECONDS_MAX: Final = 5.0
 TOLD_SECONDS: Final = 10.0
-"""Between looks at the disks, for what peers are told of this node."""
+"""Interval between refreshes of the node status sent to peers, which includes disk usage."""
 
 
 @contextlib.asynccontextmanager
 async def open_doors(
     node: Node, mesh: Mesh, supervisor: Supervisor, entrance: Entrance
 ) -> AsyncIterator[None]:
-    """The operations over RPC, admin with the console, S3, websites and K2V, in this order; closed
-    in reverse. Of the console's ports those that are open already stay open."""
+    """Start serving admin operations over RPC, the Admin API with the console, S3, websites and
+    K2V.
+
+    They open in this order and close in reverse. Console ports that were already open stay open.
+    """
     config = node.config
     admin = _admin_context(node, mesh)
     async with contextlib.AsyncExitStack() as stop:
@@ -139,15 +143,21 @@ async def open_doors(
 
 
 async def close_together(doors: Iterable[Door], background: Background) -> None:
-    """Let the requests of all, and the workers' steps, end within the same DRAIN_SECONDS: one after
-    the other, a few clients that take nothing in would hold up a stop several times as long."""
+    """Drain all listeners and stop the workers concurrently, within one DRAIN_SECONDS period.
+
+    If they were drained in sequence, a few stalled clients could make shutdown take several times
+    as long.
+    """
     ends = [door.stop(DRAIN_SECONDS) for door in doors]
     await asyncio.gather(background.stop(), *ends)
 
 
 async def _quorum(admin: AdminContext, mesh: Mesh) -> None:
-    """Wait until requests can succeed, or no peer is left that could help: clients of a node that
-    starts again find another one meanwhile, and would take an error for an answer."""
+    """Wait until requests can reach a quorum, or until every known peer has been tried.
+
+    While a restarting node is not yet listening, its clients fail over to another node. They would
+    treat an error response as final.
+    """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(QUORUM_SECONDS_MAX):
             while True:
@@ -160,7 +170,10 @@ async def _quorum(admin: AdminContext, mesh: Mesh) -> None:
 async def _certificates(
     config: Config, supervisor: Supervisor
 ) -> AsyncIterator[dict[str, Certificate]]:
-    """Of the doors that speak TLS, by section. They are looked at now and then, and on SIGHUP."""
+    """Load the certificates of the TLS listeners, keyed by configuration section.
+
+    They are checked for changes periodically and on SIGHUP.
+    """
     certificates: dict[str, Certificate] = {}
     for name in ("s3_api", "k2v_api", "s3_web", "admin", "console"):
         section = getattr(config, name)
@@ -188,8 +201,10 @@ async def _certificates(
 
 @contextlib.asynccontextmanager
 async def _telling(mesh: Mesh, admin: AdminContext) -> AsyncIterator[Told]:
-    """Tell peers what they show of this node, and whoever calls what this gives; a disk that hangs
-    when it is asked holds nobody."""
+    """Publish this node's status to peers, and yield a function that returns the same status.
+
+    The status is refreshed in the background, so a disk that hangs blocks no caller.
+    """
     told = await told_to_peers(admin)
 
     async def refresh() -> None:
@@ -208,13 +223,13 @@ async def _telling(mesh: Mesh, admin: AdminContext) -> AsyncIterator[Told]:
 
 
 def _port(address: object) -> int | None:
-    """Of an address to listen on; None where that is a socket's path, or none."""
+    """Return the port of a listen address, or None for a Unix socket or no address."""
     text = "/" if address is None else str(address)
     return None if text.startswith("/") else split_address(text)[1]
 
 
 def _console_addresses(config: Config) -> list[tuple[str, str]]:
-    """Where the console answers, with the section whose certificate counts there."""
+    """Return the console's listen addresses, each with the section whose certificate applies."""
     found = []
     if config.admin.api_bind_addr is not None:
         found.append(("admin", str(config.admin.api_bind_addr)))
@@ -303,7 +318,7 @@ def _access(node: Node) -> Access:
 def _watch(
     door: Door | AdminEndpoint, name: str, measured: Measured, spans: SpanExporter | None
 ) -> None:
-    """Show what the door counts and, where that is wanted, trace what it serves."""
+    """Export a listener's metrics and, if tracing is enabled, trace its requests."""
     measured.doors[name] = door.counts
     if spans is not None:
         door.trace_by(spans.tracer, _TITLES[name])

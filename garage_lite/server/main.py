@@ -1,7 +1,8 @@
-"""The node as a process: the signals, a clean stop.
+"""Runs a node as a process: startup, signal handling and graceful shutdown.
 
-Ready means every door is open. On SIGTERM or SIGINT the doors close first (requests under way get
-some seconds to end), then the node below them. Whatever hangs then, the process ends in time.
+The node is ready once every listener is open. On SIGTERM or SIGINT the listeners close first, and
+requests in flight get a few seconds to finish. Then the node stops. The process exits within
+`STOP_SECONDS_MAX` even if shutdown hangs.
 """
 
 from __future__ import annotations
@@ -65,15 +66,16 @@ log = logging.getLogger("garage_lite.server")
 
 RECEIVE_BYTES: Final = 64 * KIB
 TLS_RECEIVE_BYTES: Final = 32 * KIB
-"""Two records. Every connection keeps so much for as long as it lasts."""
+"""Two TLS records. Every connection holds a buffer of this size for its lifetime."""
 HEAP_SECONDS: Final = 5.0
 COLLECT_SECONDS: Final = 60.0
 STOP_SECONDS_MAX: Final = 9.5
-"""From the signal to the end of the process."""
+"""Maximum time from the stop signal to process exit."""
 CORES_TO_SPARE: Final = 4
-"""With so many one may encrypt what peers are sent while another serves requests."""
+"""With at least this many cores, one core can encrypt peer traffic while another serves
+requests."""
 OLDER_THAN_THIS_PROGRAM_US: Final = 1_735_689_600_000_000
-"""2025-01-01: a clock that shows less was never set."""
+"""2025-01-01, which predates this program. A clock that shows an earlier time was never set."""
 
 
 def run_server(
@@ -83,7 +85,8 @@ def run_server(
     default_bucket: str | None = None,
     default_access_key: tuple[str, str] | None = None,
 ) -> int:
-    """Run the node until SIGTERM or SIGINT; the exit status. What is wrong is told on stderr."""
+    """Run the node until SIGTERM or SIGINT and return the exit status. Errors are printed to
+    stderr."""
     for warning in config.warnings:
         log.warning("%s", warning)
     tune()
@@ -95,7 +98,7 @@ def run_server(
 
 
 def advised(error: GarageLiteError) -> str:
-    """Why a node does not start, and what helps where a disk has lost some of its metadata."""
+    """Return the message for a startup error, with repair advice if the metadata is damaged."""
     if isinstance(error, StorageFailed):
         return (
             f"{error.message.rstrip('.')}. `garage-lite doctor` tells what is damaged,"
@@ -105,16 +108,16 @@ def advised(error: GarageLiteError) -> str:
 
 
 def tune() -> None:
-    """What the interpreter's defaults make too slow or too big for a small board."""
+    """Adjust interpreter defaults that are too slow or use too much memory on a small board."""
     share_one_heap()
     allow_open_files()
-    # Hand over often, so that a busy background thread delays no request.
+    # Switch threads often, so that a busy background thread does not delay requests.
     sys.setswitchinterval(0.0005)
     gc.set_threshold(50_000, 20, 50)
-    # Each socket read allocates this much before it knows how much has come: at asyncio's
-    # 256 KiB, 100 uploads at once take 140 MB instead of 117.
+    # Each socket read allocates this much before it knows how much data has arrived. With asyncio's
+    # default of 256 KiB, 100 concurrent uploads use 140 MB instead of 117 MB.
     selector_events._SelectorTransport.max_size = RECEIVE_BYTES  # type: ignore[attr-defined]
-    # asyncio's own 256 KiB would be 25 MiB for 100 clients.
+    # With asyncio's default of 256 KiB, 100 clients would use 25 MiB.
     sslproto.SSLProtocol.max_size = TLS_RECEIVE_BYTES
     cipher_in_threads(usable_cores() >= CORES_TO_SPARE)
 
@@ -148,10 +151,10 @@ async def _serve(
 
 
 class Ending(asyncio.Event):
-    """Set once this process is told to end."""
+    """An event that is set when this process is asked to shut down."""
 
     status = 0
-    """With which it ends."""
+    """The exit status of the process."""
 
     def set(self) -> None:
         if not self.is_set():
@@ -160,20 +163,21 @@ class Ending(asyncio.Event):
         super().set()
 
     def _leave(self, *_: object) -> None:
-        """Nothing is lost: what was acknowledged is durable already."""
+        """Exit after the shutdown deadline. Nothing is lost, because acknowledged writes are
+        already durable."""
         try:
             log.warning("The node did not stop in time: the process ends without it")
         finally:
             leave(self.status)
 
     def start_again(self) -> None:
-        """End, for a new version of the program."""
+        """Shut down with the status that makes a new version of the program start."""
         self.status = START_AGAIN
         self.set()
 
 
 def stop_signal() -> Ending:
-    """Heard from now on."""
+    """Install the signal handlers and return the event that they set."""
     ending = Ending()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -191,8 +195,11 @@ async def serving(
     single_node: bool = False,
     prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
 ) -> AsyncIterator[Node]:
-    """A node with all its doors open, to be had once a process. The metadata directory is locked
-    by the caller. `prepared` is entered before the doors open. Raises GarageLiteError, OSError."""
+    """Run a node with all its listeners open. Use this only once per process.
+
+    The caller must hold the lock on the metadata directory. `prepared` is entered before the
+    listeners open. Raises GarageLiteError or OSError.
+    """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     mesh = Mesh(mesh_settings(config), clock, entropy, partial(machine_hosts, files))
     found_by = directories(config)
@@ -218,7 +225,7 @@ async def serving(
 
 @contextlib.asynccontextmanager
 async def _trusted_clock(node: Node, mesh: Mesh) -> AsyncIterator[None]:
-    """Hold writes while this node's clock can't be trusted."""
+    """Hold back writes while this node's clock cannot be trusted."""
     floor_us = max(OLDER_THAN_THIS_PROGRAM_US, node.tables.newest_stamp)
     clocks = Clocks(mesh, node.world.clock, floor_us)
     node.cluster.clock_is_sane = clocks.is_sane
@@ -232,8 +239,10 @@ async def _trusted_clock(node: Node, mesh: Mesh) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def _bounded_heap() -> AsyncIterator[None]:
-    """Give freed memory back once there is much of it. If that is not enough, look for what is
-    free but for circles of references, which holds everything up."""
+    """Return freed memory to the system whenever memory use exceeds MEMORY_KEPT.
+
+    If that is not enough, run the cyclic garbage collector, which pauses all threads.
+    """
 
     async def look() -> None:
         loop = asyncio.get_running_loop()
@@ -257,7 +266,7 @@ async def _bounded_heap() -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def _found(mesh: Mesh, found_by: list[PeerDirectory]) -> AsyncIterator[None]:
-    """Let peers find this node, and find them, by Consul or Kubernetes."""
+    """Advertise this node and discover its peers through Consul or Kubernetes."""
     discovery = Discovery(mesh, found_by, socket.gethostname())
     discovery.start()
     try:
@@ -267,7 +276,7 @@ async def _found(mesh: Mesh, found_by: list[PeerDirectory]) -> AsyncIterator[Non
 
 
 def mesh_settings(config: Config) -> MeshSettings:
-    """What the mesh needs of the configuration. Raises ConfigError."""
+    """Build the mesh settings from the configuration. Raises ConfigError."""
     public = config.rpc_public_addr
     ping_ms, call_ms = config.rpc_ping_timeout_ms, config.rpc_timeout_ms
     return MeshSettings(
@@ -284,7 +293,7 @@ def mesh_settings(config: Config) -> MeshSettings:
 
 
 def _capacity(config: Config, node: Node) -> int:
-    """Bytes of the disks that hold the data, as configured or as they are."""
+    """Return the data capacity in bytes: the configured one, or else the size of the disks."""
     configured = [directory.capacity for directory in config.data_dir if directory.capacity]
     if configured:
         return sum(configured)

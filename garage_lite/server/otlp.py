@@ -1,9 +1,10 @@
-"""Sends spans to an OpenTelemetry collector: OTLP over HTTP, in its JSON form.
+"""Exports spans to an OpenTelemetry collector using OTLP over HTTP with JSON encoding.
 
-https://opentelemetry.io/docs/specs/otlp/#otlphttp
-Spans wait in a bounded queue and go out together; when the collector is slow or away they are
-dropped and counted, and nothing else notices. Garage speaks OTLP over gRPC, which takes a library
-of its own: such a sink is told so, once, and not used.
+    https://opentelemetry.io/docs/specs/otlp/#otlphttp
+
+Spans are held in a bounded queue and sent in batches. If the collector is slow or unreachable,
+spans are dropped and counted, and nothing else is affected. Garage uses OTLP over gRPC, which would
+need another library. A gRPC sink causes one warning and is not used.
 """
 
 from __future__ import annotations
@@ -31,15 +32,16 @@ BATCH_SPANS: Final = 512
 FLUSH_SECONDS: Final = 2.0
 SEND_SECONDS_MAX: Final = 5.0
 SERVICE_NAME: Final = "garage"
-"""Garage's, so that what was made for its traces finds these."""
+"""The same name that Garage uses, so that tools set up for its traces also find these."""
 _PATH: Final = "/v1/traces"
 _GRPC_PORT: Final = 4317
 _SERVER, _INTERNAL, _FAILED = 2, 1, 2
-"""Of the protocol: SPAN_KIND_SERVER, SPAN_KIND_INTERNAL, STATUS_CODE_ERROR."""
+"""OTLP's SPAN_KIND_SERVER, SPAN_KIND_INTERNAL and STATUS_CODE_ERROR."""
 
 
 def http_url(sink: str) -> str | None:
-    """Where the spans of a `trace_sink` go; None where it does not speak HTTP."""
+    """Return the URL to which spans are posted for a `trace_sink`, or None if it is not an HTTP
+    sink."""
     parts = urlsplit(sink)
     if parts.scheme not in ("http", "https") or parts.port == _GRPC_PORT:
         return None
@@ -47,14 +49,15 @@ def http_url(sink: str) -> str | None:
 
 
 class SpanExporter:
-    """One for the node: `add` spans, between `start` and `stop`."""
+    """The node's span exporter. Call `add` between `start` and `stop`."""
 
     def __init__(
         self, url: str, resource: Mapping[str, str], clock: Clock, entropy: Entropy
     ) -> None:
         self.tracer = Tracer(clock, entropy, self.add)
         self.dropped = Counter("why")
-        """Spans that no collector got: for want of room, or of an answer."""
+        """Spans that never reached the collector, because the queue was full or the request
+        failed."""
         self._url = url
         self._resource = resource
         self._queue: deque[Span] = deque()
@@ -74,7 +77,7 @@ class SpanExporter:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        """Send what is there, if that goes quickly."""
+        """Stop exporting and flush the queue, waiting at most SEND_SECONDS_MAX."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -126,7 +129,7 @@ class SpanExporter:
 async def tracing(
     sink: str | None, node: str, clock: Clock, entropy: Entropy
 ) -> AsyncIterator[SpanExporter | None]:
-    """What takes the spans of this node, where `sink` is a collector that can be spoken to."""
+    """Run this node's span exporter. Yield None unless `sink` names a supported collector."""
     url = None if sink is None else http_url(sink)
     if sink is not None and url is None:
         log.warning(
@@ -147,7 +150,8 @@ async def tracing(
 
 
 def request_json(resource: Mapping[str, str], spans: Sequence[Span]) -> dict[str, Any]:
-    """ExportTraceServiceRequest, by protobuf's JSON mapping with OTLP's hexadecimal ids."""
+    """Build an ExportTraceServiceRequest in protobuf's JSON mapping, with OTLP's hexadecimal
+    ids."""
     return {
         "resourceSpans": [
             {

@@ -1,12 +1,22 @@
-"""A one-file program that replaces itself, and is whole after a power cut at any moment.
+"""Signed updates. A single-file program replaces itself and survives a power failure at any point.
 
-Beside the program `garage-lite` lie
+These files are stored next to the program `garage-lite`:
 
-    garage-lite.update-0.2.0    a version that was checked; the node may run from it
-    garage-lite.update          what became of it (plan.py)
-    garage-lite.old             the version before this one
+    garage-lite.update-0.2.0    a verified version, which the node may be running from
+    garage-lite.update          the state of that update (plan.py)
+    garage-lite.old             the previous version
 
-The name `garage-lite` always holds a version that has worked on this machine: a new one takes it
-only after it has run the node well (launching.py). So whatever is interrupted, the next start is
-one of a program that is known to work, and that program decides what to do.
+The path `garage-lite` always holds a version that has worked on this machine. A new version is
+promoted to that path only after it has run the node successfully (launcher.py). After any
+interruption, the next start therefore runs a program that is known to work, and that program
+decides how to continue.
+
+    manifest    the signed manifest and the compatibility checks
+    key         the public key that verifies updates
+    sources     reads an update from a file, a directory or an HTTPS URL
+    install     download, promotion and cleanup of version files
+    plan        the update state machine and its record
+    launcher    runs a new version on trial and rolls back if it fails
+    program     how this program is installed, and which node runs from it
+    package     stages a Debian package for the privileged service
 """

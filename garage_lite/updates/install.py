@@ -1,6 +1,6 @@
-"""The files of an update: taken in, given the program's name, cleared away.
+"""File operations of an update: download, promotion to the program's path, and cleanup.
 
-Every step leaves a whole program at the program's name, whatever the next start finds.
+Every step leaves a complete program at the program's path, wherever it is interrupted.
 """
 
 from __future__ import annotations
@@ -17,20 +17,22 @@ from garage_lite.core.ports import Files, OpenMode
 from garage_lite.updates.plan import RECORD_BYTES, Record, decode, encode
 
 if TYPE_CHECKING:
-    from garage_lite.updates.manifest import Product  # a launcher checks no signature
+    from garage_lite.updates.manifest import Product  # a launcher verifies no signatures
 
 SPARE_BYTES: Final = 16 * MIB
-"""Left free beside the new program."""
+"""Space that must remain free after the new program is written."""
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 
 class Place:
-    """Where a one-file program lies."""
+    """The files of an installed single-file program: the program, its versions and the update
+    record."""
 
     def __init__(
         self, files: Files, program: str, make_executable: Callable[[str], None] = lambda _: None
     ) -> None:
-        """`program`: its path. `make_executable`: lets run a file whoever may run the program."""
+        """`program` is the program's path. `make_executable` lets every user who may run the
+        program run the given file."""
         self.files, self.program, self._make_executable = files, program, make_executable
         self.directory, _, self.name = program.rpartition("/")
         self.record_path = f"{program}.update"
@@ -39,18 +41,19 @@ class Place:
     def path(self, version: str) -> str:
         return f"{self.program}.update-{version}"
 
-    # --- what is known of the newest update
+    # --- the update record
 
     def record(self) -> Record | None:
-        """Raises OSError."""
+        """Return the record of the latest update, if any. Raises OSError."""
         return decode(read_whole(self.files, self.record_path, RECORD_BYTES) or b"")
 
     def begin(self, record: Record) -> None:
-        """From now on starts know of it. Raises OSError."""
+        """Create the update record, which makes the update visible to later starts. Raises
+        OSError."""
         replace_whole(self.files, self.directory, f"{self.name}.update", encode(record))
 
     def note(self, record: Record) -> None:
-        """Durable on return. Raises OSError."""
+        """Overwrite the update record in place. It is durable on return. Raises OSError."""
         file = self.files.open(self.record_path, OpenMode.UPDATE)
         try:
             file.write_at(0, [encode(record)])
@@ -58,11 +61,13 @@ class Place:
         finally:
             file.close()
 
-    # --- the end of it
+    # --- promotion and cleanup
 
     def finish(self, version: str) -> None:
-        """Give a version that works the program's name, and keep the one that had it. What was
-        interrupted may be done again. Raises OSError."""
+        """Move a working version to the program's path and keep the previous program as a backup.
+
+        It is safe to repeat this after an interruption. Raises OSError.
+        """
         self._link(self.program, self.old)
         self.files.sync_directory(self.directory)
         self._link(self.path(version), self.program)
@@ -70,8 +75,11 @@ class Place:
         self.clear(in_use=self.path(version))
 
     def clear(self, in_use: str = "") -> None:
-        """Remove the record and what else is left over. `in_use`: the file that a node runs from,
-        which goes on reading it. Raises OSError."""
+        """Remove the update record and leftover versions. Raises OSError.
+
+        `in_use` is the file that a node is running from. It is kept because the node still reads
+        it.
+        """
         if self.files.exists(self.record_path):
             self.files.remove(self.record_path)
         for path in self._versions():
@@ -80,30 +88,34 @@ class Place:
         self.files.sync_directory(self.directory)
 
     def _link(self, source: str, target: str) -> None:
-        """Let a second name, which may be taken, mean the same file."""
+        """Hard-link `source` to `target`, replacing `target` if it exists."""
         beside = f"{target}.part"
         if self.files.exists(beside):
             self.files.remove(beside)
         self.files.link(source, beside)
         self.files.rename(beside, target)
-        if self.files.exists(beside):  # rename(2) leaves both where they were one file before
+        # rename(2) keeps both names if they already refer to the same file
+        if self.files.exists(beside):
             self.files.remove(beside)
 
     def _versions(self) -> list[str]:
-        """Files of versions, whole or not."""
+        """Return the paths of all version files, complete or partial."""
         names = self.files.names(self.directory)
         return [f"{self.directory}/{n}" for n in names if n.startswith(f"{self.name}.update-")]
 
-    # --- the beginning
+    # --- download
 
     def take(self, product: Product, version: str, in_use: str = "") -> Taking:
-        """Make room for a new version. `in_use`: as of `clear`. Raises UpdateRefused, OSError."""
+        """Remove leftovers and start downloading a new version. See `clear` for `in_use`.
+
+        Raises UpdateRefused or OSError.
+        """
         self.clear(in_use)
         return Taking(self.files, product, self.path(version), self._make_executable)
 
 
 class Taking:
-    """A file on its way in. It has its name only once it is the signed one, and durable."""
+    """A file being received. It gets its final name only once it is verified and durable."""
 
     def __init__(
         self,
@@ -112,7 +124,8 @@ class Taking:
         target: str,
         make_executable: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """To the path `target`. Raises UpdateRefused where there is no room, OSError."""
+        """Start a download to `target`. Raises UpdateRefused if there is not enough space, or
+        OSError."""
         self._files, self._product, self._target = files, product, target
         self._directory = target.rpartition("/")[0]
         self._make_executable = make_executable
@@ -123,14 +136,14 @@ class Taking:
                 f"The update needs {-(-needed // MIB)} MiB in {self._directory}, where"
                 f" {free // MIB} MiB are free"
             )
-        if files.exists(self._part):  # the power went while it was written
+        if files.exists(self._part):  # left by a power failure during an earlier download
             files.remove(self._part)
         self._file = files.open(self._part, OpenMode.CREATE)
         self._written = 0
         self._hash = hashlib.sha256()
 
     def write(self, data: bytes) -> None:
-        """The next bytes. Raises UpdateRefused, OSError."""
+        """Append data to the file. Raises UpdateRefused or OSError."""
         if self._written + len(data) > self._product.size:
             raise UpdateRefused(f"{self._product.name} is longer than the signed one")
         try:
@@ -145,7 +158,8 @@ class Taking:
         self._hash.update(data)
 
     def end(self) -> str:
-        """All has come: the path of the new version. Raises UpdateRefused, OSError."""
+        """Verify the complete file, move it into place and return its path. Raises UpdateRefused or
+        OSError."""
         product, files = self._product, self._files
         if self._written < product.size:
             raise UpdateRefused(
@@ -161,7 +175,8 @@ class Taking:
         return self._target
 
     def close(self) -> None:
-        """To be called in any case; what has not come to a good end is removed. Raises OSError."""
+        """Close the file and remove it unless `finish` succeeded. Always call this. Raises
+        OSError."""
         self._file.close()
         if self._files.exists(self._part):
             self._files.remove(self._part)

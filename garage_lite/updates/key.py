@@ -1,6 +1,6 @@
-"""The public key whose owner may make updates for this build.
+"""The public key that verifies updates for this build.
 
-`packaging/build.py --update-key` writes it into the copy that it builds from.
+`packaging/build.py --update-key` writes the key into the copy of the source that it builds from.
 """
 
 from __future__ import annotations
@@ -8,4 +8,4 @@ from __future__ import annotations
 from typing import Final
 
 PUBLIC_KEY: Final = ""
-"""64 hex digits of an Ed25519 key; "": this build takes no updates."""
+"""An Ed25519 key as 64 hex digits. If it is empty, this build accepts no updates."""

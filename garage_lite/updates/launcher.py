@@ -1,7 +1,8 @@
-"""A start of the program while there is a new version of it: the old one runs the new one.
+"""Starts a pending new version as a child of the old one, and rolls back if it fails.
 
-The old program stays its parent, for only a program that works can judge one that may not. That
-costs its interpreter's memory until the next restart, which is one of the new version alone.
+The old program remains the parent, because only a version that is known to work can supervise one
+that may not. This costs the memory of the old interpreter until the next restart, which runs only
+the new version.
 """
 
 from __future__ import annotations
@@ -29,16 +30,18 @@ from garage_lite.updates.program import (
 )
 
 HEALTHY_SECONDS_MAX: Final = 180.0
-"""For a new version to open all doors; a slow disk takes long to read the metadata log."""
+"""Time for a new version to open all listeners. Reading the metadata takes long on a slow disk."""
 STEADY_SECONDS: Final = 10.0
-"""It must go on after that to count as healthy."""
+"""Time for which the new version must then keep running to count as healthy."""
 STOP_SECONDS_MAX: Final = 20.0
 _FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, RESTART_SIGNAL)
 
 
 def launched(arguments: Sequence[str], environ: Mapping[str, str]) -> int | None:
-    """Run the node of a new version, if there is one, to its end; its exit status. None: this
-    program is to run the node itself."""
+    """Run the node from a new version, if there is one, and return its exit status when it exits.
+
+    Return None if this program should run the node itself.
+    """
     if installed_as() is not Form.ONE_FILE or environ.get(LAUNCHER):
         return None
     place = place_of(program_path(environ))
@@ -54,7 +57,10 @@ def launched(arguments: Sequence[str], environ: Mapping[str, str]) -> int | None
 def _obeyed(
     place: Place, record: Record | None, arguments: Sequence[str], environ: Mapping[str, str]
 ) -> int | None:
-    """Raises OSError before the new version has begun, never later."""
+    """Carry out the action that the update record calls for.
+
+    Raises OSError only before the new version has taken over.
+    """
     step = next_step(record, __version__)
     if record is None or step is Step.RUN_ITSELF:
         return None
@@ -83,8 +89,10 @@ def _obeyed(
 
 
 def _take_over(place: Place, record: Record, left_to_others: bool) -> None:
-    """Give the new version the program's name, where this user may. Where nobody does, each start
-    is one of the old version that runs the new one."""
+    """Record that the new version works and promote it, if this user is allowed to.
+
+    Until it is promoted, each start runs the old version, which launches the new one.
+    """
     try:
         place.note(record.works())
         if left_to_others:
@@ -102,7 +110,7 @@ def _say(text: str) -> None:
 
 
 class _Trial:
-    """A process of the new version."""
+    """A child process that runs the new version."""
 
     def __init__(
         self, place: Place, version: str, arguments: Sequence[str], environ: Mapping[str, str]
@@ -112,7 +120,7 @@ class _Trial:
         self._told, writing = os.pipe()
         os.set_inheritable(writing, True)
         settings = {**own_environment(environ), LAUNCHER: f"{writing}:{place.program}"}
-        # Nothing may be handed on before there is a child, nor be lost after.
+        # Block signals during the fork, so that none is lost or forwarded before the child exists.
         signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED)
         self._before = {number: signal.signal(number, self._forward) for number in _FORWARDED}
         self._process = os.fork()
@@ -127,7 +135,8 @@ class _Trial:
         os.kill(self._process, number)
 
     def trouble(self) -> str:
-        """Why it is not healthy; "" once it is."""
+        """Wait for the health check. Return the reason for failure, or "" if the child is
+        healthy."""
         told = self._hear(HEALTHY_SECONDS_MAX)
         if told is None:
             return f"it did not open its doors within {HEALTHY_SECONDS_MAX:.0f} s"
@@ -138,18 +147,18 @@ class _Trial:
         return ""
 
     def _hear(self, seconds: float) -> bytes | None:
-        """What it says, b"" at its end; None: nothing so far."""
+        """Return the child's next message, b"" if it has exited, or None on timeout."""
         ready, _, _ = select.select([self._told], [], [], seconds)
         return os.read(self._told, 4096) if ready else None
 
     def wait(self) -> int:
-        """Until it ends by itself; its exit status, as a shell tells it."""
+        """Wait for the child to exit and return its exit status as a shell would report it."""
         _, status = os.waitpid(self._process, 0)
         code = os.waitstatus_to_exitcode(status)
         return code if code >= 0 else 128 - code
 
     def end(self) -> None:
-        """Let nothing be left of it."""
+        """Terminate the child, and kill its process group if it does not stop in time."""
         os.kill(self._process, signal.SIGTERM)
         said: bytes | None = WELL
         while said:
@@ -165,7 +174,8 @@ class _Trial:
 def _become(
     path: str, arguments: Sequence[str], settings: dict[str, str], ignored: set[int]
 ) -> None:
-    """In the child. A group of its own lets the launcher end all that comes of it."""
+    """Execute the new version in the child. Its own process group lets the launcher kill all
+    descendants."""
     try:
         os.setpgid(0, 0)
         for number in _FORWARDED:

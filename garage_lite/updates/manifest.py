@@ -1,12 +1,15 @@
-"""The signed text that tells what an update is, and whether it fits a node. Pure.
+"""The signed manifest of an update, and the checks that it is compatible with a node. No I/O.
 
-    garage-lite update 1                        the kind of file, and its format
-    <128 hex digits>                            Ed25519's signature of the first and the third line
-    {"version": "0.2.0", "date": ..., ...}      what is signed: JSON in one line
-    garage-lite-0.2.0-amd64                     the file that follows; empty: the files lie beside
+An update file starts with a header of four lines:
 
-All that is believed stands in the third line. The fourth only says which of its files this one
-carries; a wrong one is found out by its hash.
+    garage-lite update 1                        file type and format version
+    <128 hex digits>                            Ed25519 signature of the first and third lines
+    {"version": "0.2.0", "date": ..., ...}      the manifest, as one line of JSON
+    garage-lite-0.2.0-amd64                     name of the file that follows, if any
+
+If the fourth line is empty, the release's files are in the same directory. Only the manifest is
+trusted. The fourth line merely selects one of its files, and a wrong name is detected by the file's
+hash.
 """
 
 from __future__ import annotations
@@ -25,14 +28,14 @@ from garage_lite.core.limits import KIB
 MAGIC: Final = b"garage-lite update 1\n"
 HEAD_BYTES_MAX: Final = 16 * KIB
 MANIFEST_NAME: Final = "garage-lite.update"
-"""Of the file that carries nothing, in a folder with the files it is about."""
+"""Name of the header-only update file in a directory that holds the release's files."""
 PROGRAM: Final = "program"
-"""The form of a one-file program."""
+"""The `form` of a single-file program."""
 PACKAGE: Final = "deb"
 _HEAD_LINES: Final = 4
 _VERSION: Final = re.compile(r"(\d+(?:\.\d+)*)(?:\.?(dev|a|b|rc)(\d+))?")
 _BEFORE: Final = ("dev", "a", "b", "rc", None)
-"""What comes before a release, in its order; None: the release."""
+"""Pre-release labels in ascending order. None stands for the final release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +44,7 @@ class Product:
 
     name: str
     arch: str
-    """As Debian calls it."""
+    """The Debian architecture name."""
     form: str
     size: int
     sha256: str
@@ -51,29 +54,29 @@ class Product:
 class Manifest:
     version: str
     date: str
-    """Of the release, as 2026-12-31."""
+    """The release date, such as 2026-12-31."""
     format: int
-    """Of the data that this version writes."""
+    """The data format that this version writes."""
     reads: int
-    """The oldest format of data that it can read."""
+    """The oldest data format that this version can read."""
     since: str
-    """The oldest version that can be updated to it."""
+    """The oldest version that can be updated to this one."""
     products: tuple[Product, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """What stands before the file that an update carries."""
+    """The parsed header of an update file."""
 
     manifest: Manifest
     carried: str
-    """Name of the file that follows; "": none does."""
+    """Name of the file that follows the header, or "" if there is none."""
     length: int
 
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """What is to be updated."""
+    """The installed program that an update would replace."""
 
     version: str
     format: int
@@ -82,8 +85,10 @@ class Installed:
 
 
 def ordered(version: str) -> tuple[list[int], int, int]:
-    """By which versions are compared: 1.2.dev4 < 1.2rc1 < 1.2 = 1.2.0 < 1.10. Raises
-    UpdateRefused."""
+    """Return the sort key of a version: 1.2.dev4 < 1.2rc1 < 1.2 = 1.2.0 < 1.10.
+
+    Raises UpdateRefused for an invalid version.
+    """
     match = _VERSION.fullmatch(version)
     if match is None:
         raise UpdateRefused(f"{version!r} is no version")
@@ -94,14 +99,15 @@ def ordered(version: str) -> tuple[list[int], int, int]:
 
 
 def signed(manifest: Manifest, key: SigningKey, carried: str = "") -> bytes:
-    """The head of an update."""
+    """Sign a manifest and return the header of an update file."""
     text = json.dumps(asdict(manifest), sort_keys=True, separators=(",", ":")).encode()
     signature = key.sign(MAGIC + text).signature.hex().encode()
     return MAGIC + signature + b"\n" + text + b"\n" + carried.encode() + b"\n"
 
 
 def is_whole(beginning: bytes) -> bool:
-    """Whether the head is all there, or what is there can't be one."""
+    """Return whether enough has been read: the header is complete, or the data cannot be a
+    header."""
     return (
         beginning.count(b"\n") >= _HEAD_LINES
         or len(beginning) >= HEAD_BYTES_MAX
@@ -110,7 +116,8 @@ def is_whole(beginning: bytes) -> bool:
 
 
 def read_head(beginning: bytes, public_key: str) -> Head:
-    """Of a file that begins so. Raises UpdateRefused unless the owner of the key signed it."""
+    """Parse the header at the start of an update file. Raises UpdateRefused unless `public_key`
+    verifies it."""
     if not public_key:
         raise UpdateRefused(
             "This build of Garage Lite takes no updates: it was built without a key to check"
@@ -132,7 +139,8 @@ def read_head(beginning: bytes, public_key: str) -> Head:
 
 
 def _manifest(text: bytes) -> Manifest:
-    """Of what has a good signature; what makes no sense to us is from a later program."""
+    """Parse a verified manifest. One that cannot be parsed is assumed to come from a later
+    version."""
     try:
         found: dict[str, Any] = json.loads(text)
         products = tuple(Product(**each) for each in found.pop("products"))
@@ -146,8 +154,11 @@ def _manifest(text: bytes) -> Manifest:
 def chosen(
     head: Head, installed: Installed, *, downgrade: bool = False, no_way_back: bool = False
 ) -> Product:
-    """The file to install. Raises UpdateRefused where the update does not fit. `downgrade`,
-    `no_way_back`: whoever asks for it knows that it is one."""
+    """Return the file to install. Raises UpdateRefused if the update is incompatible.
+
+    `downgrade` confirms an older version. `no_way_back` confirms an irreversible change of the data
+    format.
+    """
     manifest = head.manifest
     _check_versions(manifest, installed, downgrade)
     if manifest.format > installed.format and not no_way_back:

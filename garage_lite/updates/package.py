@@ -1,8 +1,8 @@
-"""An update of the Debian package: the node leaves it in its own folder, where root's caretaker
-looks for it.
+"""Staging of Debian package updates: the node stores the update for the privileged service to
+install.
 
-The node's word counts for nothing there. What gets installed was first copied out of the node's
-reach, and then found to be signed, whole and newer than what runs.
+The privileged service does not trust the node. It copies the package out of the node's reach, and
+installs the copy only if it is signed, complete and newer than the running version.
 """
 
 from __future__ import annotations
@@ -19,27 +19,29 @@ from garage_lite.updates.install import Taking
 from garage_lite.updates.manifest import HEAD_BYTES_MAX, Installed, Product, chosen, read_head
 
 HEAD: Final = "package.update"
-"""What stands before the package in a signed file; the package itself lies beside it."""
+"""File that holds the update's signed header. The package is a separate file in the same
+directory."""
 PACKAGE_FILE: Final = "package.deb"
 _PIECE_BYTES: Final = 256 * KIB
 
 
 class Offer:
-    """The node's side: one update at a time."""
+    """The node's staging area, which holds one update at a time."""
 
     def __init__(self, files: Files, directory: str) -> None:
         self._files, self._directory = files, directory
 
     def take(self, product: Product) -> Taking:
-        """Raises UpdateRefused where there is no room, OSError."""
+        """Start receiving a package. Raises UpdateRefused if there is not enough space, or
+        OSError."""
         return Taking(self._files, product, f"{self._directory}/{PACKAGE_FILE}")
 
     def complete(self, head: bytes) -> None:
-        """The package has come: here is what shows who made it. Raises OSError."""
+        """Store the signed header after the package has been received. Raises OSError."""
         replace_whole(self._files, self._directory, HEAD, head)
 
     def withdraw(self) -> None:
-        """Nobody needs it any more. Raises OSError."""
+        """Remove the staged update, if any. Raises OSError."""
         for name in (HEAD, PACKAGE_FILE):
             if self._files.exists(f"{self._directory}/{name}"):
                 self._files.remove(f"{self._directory}/{name}")
@@ -48,11 +50,13 @@ class Offer:
 def taken_over(
     files: Files, offered: str, target: str, installed: Installed, public_key: str
 ) -> str:
-    """Copy what a node offers in the folder `offered` to the path `target`, and return its version.
-    Raises UpdateRefused for all that is not a good update, OSError."""
+    """Verify the update in `staging_dir`, copy it to `target` and return its version.
+
+    Raises UpdateRefused if the update is invalid, or OSError.
+    """
     with _opened(f"{offered}/{HEAD}") as stream:
         head = read_head(stream.read(HEAD_BYTES_MAX), public_key)
-    # The package manager can't bring the old version back, whatever the format of the data.
+    # The package manager cannot roll back in any case, whatever the data format.
     product = chosen(head, installed, no_way_back=True)
     with _opened(f"{offered}/{PACKAGE_FILE}") as stream:
         taking = Taking(files, product, target)
@@ -66,8 +70,10 @@ def taken_over(
 
 
 def _opened(path: str) -> IO[bytes]:
-    """A plain file that lies there itself: a link would let the node choose what root opens, and
-    a pipe would hold it for good. Raises UpdateRefused."""
+    """Open a regular file without following a symbolic link. Raises UpdateRefused.
+
+    A link would let the node choose which file root opens, and a pipe would block forever.
+    """
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:
         descriptor = os.open(path, flags)

@@ -1,12 +1,12 @@
-"""What becomes of a new version, and what a start does about it. Pure.
+"""The state machine of an update, and the action that each startup takes. No I/O.
 
-    waiting   it was checked and lies beside the program
-    tried     a node was started from it; nobody knows yet how it does
-    works     it has run a node well; what is left is to give it the program's name
-    failed    it did not: the old one goes on
+    waiting   the new version is verified and stored next to the program
+    tried     a node was started from it, and the outcome is not yet known
+    works     it ran a node successfully and only remains to be promoted
+    failed    it failed, and the old version keeps running
 
-The record is one sector, written in place: a user who may not write the program's folder can still
-keep it, and a disk writes a sector wholly or not at all.
+The record is one sector that is overwritten in place. A user without write access to the program's
+directory can therefore update it, and the disk writes it atomically.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from enum import Enum
 from typing import Final
 
 TRIES_MAX: Final = 2
-"""Starts of a new version that a power cut may interrupt. Perhaps it is what crashes the box."""
+"""Number of trials that may be interrupted, for example by a power failure, before the update is
+abandoned. The new version may be what crashes the machine."""
 RECORD_BYTES: Final = 512
 _WHY_CHARS_MAX: Final = 200
 
@@ -30,11 +31,11 @@ class Stage(Enum):
 
 
 class Step(Enum):
-    """What the program does that is started under its own name."""
+    """The action that the program takes when it is started from its regular path."""
 
     RUN_ITSELF = "run itself"
     FORGET = "forget"
-    """The record is of what it is itself: run, and remove what is left over."""
+    """The record describes the running version: remove the leftovers and run."""
     GIVE_UP = "give up"
     TRY = "try"
     RUN_THE_NEW = "run the new"
@@ -46,15 +47,17 @@ class Record:
     stage: Stage = Stage.WAITING
     tries: int = 0
     why: str = ""
-    """It failed."""
+    """The reason why the update failed."""
     by_command: bool = False
-    """Another user than the node's waits for this, and gives the new version its name."""
+    """Whether an `update` command, run by a user other than the node's, waits to promote the new
+    version."""
 
     def tried(self) -> Record:
         return replace(self, stage=Stage.TRIED, tries=self.tries + 1)
 
     def untried(self) -> Record:
-        """Somebody ended the trial, who can't know either."""
+        """Return the record without the current trial, which was stopped on request and proves
+        nothing."""
         return replace(self, stage=Stage.WAITING, tries=self.tries - 1)
 
     def works(self) -> Record:
@@ -65,7 +68,7 @@ class Record:
 
 
 def next_step(record: Record | None, version: str) -> Step:
-    """At a start of the program of this version, whatever happened before."""
+    """Return the action for a start of the program with this version, given the stored record."""
     if record is None or record.stage is Stage.FAILED:
         return Step.RUN_ITSELF
     if record.version == version:
@@ -76,17 +79,17 @@ def next_step(record: Record | None, version: str) -> Step:
 
 
 def encode(record: Record) -> bytes:
-    """One sector."""
+    """Encode a record as one sector."""
     fields = asdict(record) | {"stage": record.stage.value, "why": record.why[:_WHY_CHARS_MAX]}
     text = json.dumps(fields).encode()
-    while len(text) >= RECORD_BYTES:  # each letter of some alphabets takes 6 bytes
+    while len(text) >= RECORD_BYTES:  # JSON escapes each non-ASCII letter to 6 bytes
         fields["why"] = str(fields["why"])[:-20]
         text = json.dumps(fields).encode()
     return text.ljust(RECORD_BYTES - 1) + b"\n"
 
 
 def decode(data: bytes) -> Record | None:
-    """None: there is none, or none that makes sense."""
+    """Decode a record. Return None if it is missing or invalid."""
     try:
         fields = json.loads(data)
         return Record(**(fields | {"stage": Stage(fields["stage"])}))

@@ -1,4 +1,4 @@
-"""How this program is installed, where it lies, and which node runs from it."""
+"""Determines how and where this program is installed, and which node is running from it."""
 
 from __future__ import annotations
 
@@ -15,28 +15,30 @@ from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.install import Place
 
 START_AGAIN: Final = 86
-"""A one-file program that ends with this status is started again, from the file that has its name
-then. packaging/unpacking.patch has it, too."""
+"""Exit status that restarts a single-file program from the file that is then at its path.
+packaging/unpacking.patch defines the same value."""
 RESTART_SIGNAL: Final = signal.SIGUSR2
-"""To a node of a one-file program: end cleanly, with that status."""
+"""Signal that makes the node of a single-file program shut down cleanly with status START_AGAIN."""
 LAUNCHER: Final = "GARAGE_LITE_LAUNCHER"
-"""Variable that a new version finds on its trial: "<descriptor>:<the program's path>"."""
+"""Environment variable that the launcher sets for a new version: "<descriptor>:<the program's
+path>"."""
 _ARCHIVE: Final = "_PYI_ARCHIVE_FILE"
-"""Variable by which PyInstaller tells a one-file program's own processes its path."""
+"""Environment variable in which PyInstaller passes a single-file program's path to its
+processes."""
 WELL: Final = b"well\n"
 START_SECONDS: Final = 120
-"""For a slow card to unpack a program."""
+"""Allows time to unpack a program on a slow memory card."""
 
 
 class Form(Enum):
     ONE_FILE = "one file"
     FOLDER = "folder"
-    """Of a package or an image."""
+    """Installed from a package or a disk image."""
     PYTHON = "Python"
 
 
 def installed_as() -> Form:
-    """What of this the running program is."""
+    """Return how the running program is installed."""
     if not getattr(sys, "frozen", False):
         return Form.PYTHON
     unpacked = str(getattr(sys, "_MEIPASS", ""))
@@ -44,7 +46,8 @@ def installed_as() -> Form:
 
 
 def program_path(environ: Mapping[str, str]) -> str:
-    """Where the one-file program lies, also for a version that still runs beside it."""
+    """Return the regular path of the single-file program, even in a new version that is not yet
+    promoted."""
     return _launched_by(environ) or own_file()
 
 
@@ -53,12 +56,13 @@ def _launched_by(environ: Mapping[str, str]) -> str:
 
 
 def own_file() -> str:
-    """What this very process runs from."""
+    """Return the file that this process is running from."""
     return os.path.realpath(sys.executable)
 
 
 def require_one_file() -> None:
-    """Raises UpdateRefused, which tells how else this installation is updated."""
+    """Unless this is a single-file program, raise an UpdateRefused that explains how to update
+    it."""
     match installed_as():
         case Form.FOLDER:
             raise UpdateRefused(
@@ -75,7 +79,8 @@ def require_one_file() -> None:
 
 
 def architecture(machine: str, pointer_bytes: int) -> str:
-    """Debian's name of what this program was built for; a 32-bit one may run on a 64-bit kernel."""
+    """Return the Debian architecture that this program was built for. A 32-bit program may run on a
+    64-bit kernel."""
     if machine in ("x86_64", "amd64") and pointer_bytes == 8:
         return "amd64"
     if machine in ("aarch64", "arm64") and pointer_bytes == 8:
@@ -88,7 +93,8 @@ def own_architecture() -> str:
 
 
 def place_of(program: str) -> Place:
-    """Its new versions get its owner and its rights."""
+    """Return the installation of `program`. New versions inherit the program's owner and
+    permissions."""
 
     def make_executable(path: str) -> None:
         facts = os.stat(program)
@@ -100,15 +106,16 @@ def place_of(program: str) -> Place:
 
 
 def tell_launcher(trouble: str = "") -> None:
-    """Let the old version know that this one serves, or why it can't. Without one, nothing."""
+    """Report to the launcher, if there is one, that this version is serving or why it is not."""
     descriptor = os.environ.get(LAUNCHER, "").partition(":")[0]
     if descriptor:
-        with contextlib.suppress(BrokenPipeError):  # it was killed meanwhile
+        with contextlib.suppress(BrokenPipeError):  # the launcher was killed
             os.write(int(descriptor), trouble.encode()[:200] + b"\n" if trouble else WELL)
 
 
 def own_environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Without what this program's own unpacking put there, for another program."""
+    """Return the environment for another program, without the changes that PyInstaller made for
+    this one."""
     settings = {name: value for name, value in environ.items() if not name.startswith("_PYI_")}
     before = settings.pop("LD_LIBRARY_PATH_ORIG", None)
     settings.pop("LD_LIBRARY_PATH", None)
@@ -116,9 +123,9 @@ def own_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def require_start(path: str, version: str) -> None:
-    """Let a new program say its version, which shows that this machine can run it. Raises
+    """Check that this machine can run a new program by calling it with `--version`. Raises
     UpdateRefused."""
-    import subprocess  # a launcher needs none
+    import subprocess  # imported late: a launcher does not need it
 
     settings = own_environment(os.environ)
     settings.pop(LAUNCHER, None)
@@ -134,33 +141,35 @@ def require_start(path: str, version: str) -> None:
 
 
 def own_place() -> Place:
-    """Of the program that runs here."""
+    """Return the installation of the running program."""
     return place_of(program_path(os.environ))
 
 
 def start_again() -> None:
-    """End this node cleanly, for a new version of the program."""
+    """Shut this node down cleanly, so that a new version of the program starts."""
     os.kill(os.getpid(), RESTART_SIGNAL)
 
 
 class RunningNode(NamedTuple):
     process: int
-    """Which hands RESTART_SIGNAL on to the node, if it is its launcher."""
+    """The process to signal. If it is a launcher, it forwards RESTART_SIGNAL to the node."""
     user: int
     file: str
-    """What it runs from: the program, or a version beside it."""
+    """The file that the node runs from: the program, or a version stored next to it."""
 
 
 def running_node(program: str) -> RunningNode | None:
-    """The node that was started from this program, as far as this user may see it. Raises
-    UpdateRefused where there are several."""
+    """Find the node that was started from `program`, among the processes visible to this user.
+
+    Raises UpdateRefused if there are several.
+    """
     found: dict[int, RunningNode] = {}
     parents: dict[int, int] = {}
     for name in filter(str.isdecimal, os.listdir("/proc")):
         try:
             environ, status = _environ(name), _status(name)
         except (PermissionError, FileNotFoundError, ProcessLookupError):
-            continue  # another user's, or gone meanwhile
+            continue  # another user's process, or one that has exited
         archive = environ.get(_ARCHIVE, program)
         listens = int(status.get("SigCgt", "0"), 16) >> (RESTART_SIGNAL - 1) & 1
         if listens and program in (environ.get(_ARCHIVE), _launched_by(environ)):
@@ -177,13 +186,13 @@ def running_node(program: str) -> RunningNode | None:
 
 
 def _environ(process: str) -> dict[str, str]:
-    """What it was started with."""
+    """Return the environment that a process was started with."""
     with open(f"/proc/{process}/environ", "rb") as file:
         pairs = (entry.partition(b"=") for entry in file.read().split(b"\0"))
         return {os.fsdecode(name): os.fsdecode(value) for name, _, value in pairs}
 
 
 def _status(process: str) -> dict[str, str]:
-    """proc(5)."""
+    """Return the fields of a process's status file. See proc(5)."""
     with open(f"/proc/{process}/status", encoding="utf-8", errors="replace") as file:
         return dict(line.rstrip("\n").split(":", 1) for line in file if ":" in line)

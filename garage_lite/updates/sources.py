@@ -1,4 +1,4 @@
-"""Where updates come from: a file, a folder, an address."""
+"""Reads updates from a file, a directory or an HTTPS URL."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _SECURE: Final = "https://"
 
 
 class Source:
-    """What the command line names."""
+    """The location of an update, as given on the command line."""
 
     def __init__(self, name: str) -> None:
-        """Raises UpdateRefused."""
+        """Raise UpdateRefused for a URL that is not HTTPS."""
         if "://" in name and not name.startswith(_SECURE):
             raise UpdateRefused("An update comes from a file, a folder or an https address")
         whole = name.endswith("/") if "://" in name else os.path.isdir(name)
@@ -32,8 +32,11 @@ class Source:
 
     @contextlib.contextmanager
     def opened(self) -> Iterator[tuple[bytes, IO[bytes]]]:
-        """Its first bytes, which have the whole head if it has one, and the rest. Raises
-        UpdateRefused, OSError."""
+        """Yield the update's first bytes, which include the whole header if it has one, and the
+        remaining stream.
+
+        Raises UpdateRefused or OSError.
+        """
         with _opened(self._name) as stream:
             beginning = b""
             while not is_whole(beginning):
@@ -46,7 +49,10 @@ class Source:
     def copy(
         self, head: Head, product: Product, beginning: bytes, rest: IO[bytes], taking: Taking
     ) -> None:
-        """The file, which follows the head or lies beside it. Raises UpdateRefused, OSError."""
+        """Copy the artifact, which either follows the header or is a file in the same directory.
+
+        Raises UpdateRefused or OSError.
+        """
         if head.carried:
             taking.write(beginning[head.length :])
             _copy(rest, taking)
@@ -65,7 +71,7 @@ def _copy(stream: IO[bytes], taking: Taking) -> None:
 
 @contextlib.contextmanager
 def _opened(name: str) -> Iterator[IO[bytes]]:
-    """Raises UpdateRefused where there is nothing."""
+    """Open a file or URL. Raises UpdateRefused if it cannot be read."""
     with contextlib.ExitStack() as stack:
         try:
             if name.startswith(_SECURE):

@@ -1,1 +1,12 @@
-"""How requests come in: S3 today; K2V, websites, admin and console are doors of their own."""
+"""The HTTP interfaces of a node. They translate requests into calls to the core, and the core's
+errors into responses.
+
+    http/        the HTTP server shared by the services
+    s3/          the S3 API
+    k2v/         the K2V API
+    site/        static websites served from buckets
+    admin/       the Admin API
+    console/     the web console and its setup wizard
+    i18n         translated messages, loaded from locales/
+    media_types  content types by file extension
+"""

@@ -1,7 +1,8 @@
-"""What the console says, in each language: flat keys from the JSON files below locales/.
+"""Translated messages, loaded by flat key from the JSON files in locales/.
 
-A text holds `{names}` of values. One that counts something is two, `key.one` and `key.other`,
-chosen by `n`. The same files serve the pages' scripts (static/texts.js), which choose alike.
+A message contains `{name}` placeholders. A message with a count has two forms, `key.one` and
+`key.other`, selected by the value `n`. The console's scripts (static/texts.js) use the same files
+and the same selection rules.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _WANTED: Final = re.compile(r"\s*([A-Za-z]{2,3})(?:-[\w-]+)?\s*(?:;\s*q=([\d.]+)
 
 @cache
 def texts(language: str) -> Mapping[str, str]:
-    """All keys of a language."""
+    """Return all messages of a language, by key."""
     found: dict[str, str] = {}
     for path in sorted((DIRECTORY / language).glob("*.json")):
         found |= json.loads(path.read_text(encoding="utf-8"))
@@ -29,7 +30,8 @@ def texts(language: str) -> Mapping[str, str]:
 
 
 def say(language: str, key: str, **values: object) -> str:
-    """The text of a key, its values put in. KeyError if there is none."""
+    """Return the message for `key` with its placeholders filled. Raises KeyError if it is
+    unknown."""
     known = texts(language)
     if f"{key}.other" in known:
         key += ".one" if is_one(language, values["n"]) else ".other"
@@ -37,12 +39,13 @@ def say(language: str, key: str, **values: object) -> str:
 
 
 def is_one(language: str, n: object) -> bool:
-    """Whether a count takes the singular (CLDR's rules)."""
+    """Return whether a count uses the singular form, by the CLDR rules."""
     return n == 1 or (language == "fr" and n == 0)
 
 
 def preferred(accept_language: str) -> str:
-    """Of our languages the one that a browser likes best; English if none."""
+    """Return the supported language that Accept-Language ranks highest, or English if it has
+    none."""
     wanted = []
     for part in accept_language.split(",")[:20]:
         match = _WANTED.fullmatch(part)
@@ -61,7 +64,7 @@ _UNITS: Final = {
 
 
 def size_text(language: str, size: int) -> str:
-    """A size in decimal units, as disks are sold: 1.5 TB."""
+    """Format a size in decimal units, as disk vendors do: 1.5 TB."""
     value, unit = float(size), 0
     while value >= 999.5 and unit < len(_UNITS[language]) - 1:
         value, unit = value / 1000, unit + 1

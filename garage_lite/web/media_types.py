@@ -1,7 +1,7 @@
-"""What kind of content a name suggests, for objects that were stored without saying it.
+"""Guesses the media type of an object that was stored without one from its file extension.
 
-Our own table: what a machine's mime.types says differs from one to the next. Registered types
-(IANA media types; text/javascript by RFC 9239). Pure.
+The table is built in, because mime.types differs between machines. It uses the registered IANA
+media types (text/javascript follows RFC 9239). This module does no I/O.
 """
 
 from __future__ import annotations
@@ -10,8 +10,9 @@ from typing import Final
 
 UNKNOWN: Final = "application/octet-stream"
 PLACEHOLDERS: Final = frozenset(["", "binary/octet-stream"])
-"""What S3 says where a client said nothing, and some clients send back: no choice of anybody.
-application/octet-stream is one: the page is to be saved, not shown."""
+"""Values that mean "no type was given". S3 reports binary/octet-stream in that case, and some
+clients send it back. application/octet-stream is different: it is a deliberate request to download
+the page instead of displaying it."""
 
 _TABLE: Final = """
 text/html                       html htm
@@ -108,7 +109,7 @@ _PACKABLE: Final = frozenset(
 
 
 def media_type(stored: str | None, key: bytes) -> str:
-    """The Content-Type of an object: as it was stored; else by the ending of its key, text as
+    """Return the stored Content-Type, or else guess it from the key's extension, with text as
     UTF-8."""
     if stored is not None and stored.strip().lower() not in PLACEHOLDERS:
         return stored
@@ -120,6 +121,7 @@ def media_type(stored: str | None, key: bytes) -> str:
 
 
 def is_packable(content_type: str) -> bool:
-    """Whether compressing content of this type gains something, so that somebody may have."""
+    """Return whether this content type compresses well, so that a precompressed variant may
+    exist."""
     kind = content_type.partition(";")[0].strip().lower()
     return kind.startswith("text/") or kind.endswith(("+xml", "+json")) or kind in _PACKABLE

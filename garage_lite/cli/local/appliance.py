@@ -1,4 +1,4 @@
-"""`appliance`, and the commands for whoever has to get into a console without its password."""
+"""The `appliance` command, and the commands for getting into the console without its password."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DIRECTORY: Final = "/var/lib/garage-lite"
 
 
 def appliance(context: Context) -> int:
-    """Run until told to stop."""
+    """Run the appliance until it is stopped."""
     from garage_lite import logs
     from garage_lite.appliance.main import Options, run_appliance
     from garage_lite.cli.local.server import require_whole
@@ -33,7 +33,7 @@ def appliance(context: Context) -> int:
 
 
 def setup_code(context: Context) -> None:
-    """Print it. CommandFailed where there is none."""
+    """Print the setup code. Raises CommandFailed if there is none."""
     from garage_lite.web.console.auth.account import ACCOUNT_NAME, CODE_NAME
 
     directory = _directory(context)
@@ -52,7 +52,11 @@ def setup_code(context: Context) -> None:
 
 
 def reset_admin(context: Context) -> None:
-    """In force when the login page is looked at next. CommandFailed where no console was."""
+    """Print a code for setting a new console password. The reset takes effect when the login page
+    is next loaded.
+
+    Raises CommandFailed if the console has no password yet.
+    """
     from garage_lite.web.console.auth.account import ACCOUNT_NAME, RESET_NAME
     from garage_lite.web.console.auth.setup_code import new_code
 
@@ -70,7 +74,8 @@ def reset_admin(context: Context) -> None:
 
 
 def _directory(context: Context) -> str:
-    """Where the console keeps its files: an appliance's directory, or the node's metadata."""
+    """Return the directory of the console's files: the appliance's directory or the node's metadata
+    directory."""
     if context.values["directory"]:
         return os.path.abspath(str(context.values["directory"]))
     if os.path.isdir(DIRECTORY) and os.path.exists(f"{DIRECTORY}/setup.json"):

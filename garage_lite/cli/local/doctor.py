@@ -1,10 +1,8 @@
-"""`doctor`: an offline check and rescue of a node's metadata and blocks.
+"""The `doctor` command: an offline check and repair of a stopped node's key, metadata and blocks.
 
-Exit code 0: all is sound; 1: something is not; 2: it could not look.
-
-A whole node that does not run, examined and repaired: its key, its metadata, its blocks.
-
-Knows where a node keeps what; what is checked is in core. Prints nothing.
+The exit code is 0 if the node is intact, 1 if there is damage, and 2 if the check could not run.
+This module knows where a node stores its files, and the checks themselves are in `core`.
+`examine_node` prints nothing.
 """
 
 from __future__ import annotations
@@ -46,12 +44,12 @@ from garage_lite.system import SystemClock, SystemEntropy
 
 METALOG: Final = "metalog"
 _REPAIR_ROWS_MAX: Final = 200_000
-"""Written by one repair: they are held in memory."""
+"""Maximum number of rows that one repair writes. They are all held in memory."""
 
 
 @dataclass
 class Patient:
-    """A node's directories and the doors to them."""
+    """A stopped node's directories and the system interfaces used to access them."""
 
     files: Files
     clock: Clock
@@ -59,30 +57,33 @@ class Patient:
     metadata_dir: str
     data_dirs: Sequence[DataDirectory]
     verify: bool = False
-    """Read every block."""
+    """Whether to read and verify every block."""
     progress: Callable[[str], None] = lambda text: None
 
 
 @dataclass
 class Examination:
-    """What was found and done."""
+    """The findings of a check and the repairs that were made."""
 
     findings: Findings = field(default_factory=Findings)
     done: list[str] = field(default_factory=list)
-    """What a repair did, in words."""
+    """A description of each repair that was made."""
     facts: dict[str, Any] = field(default_factory=dict)
 
 
 def examine_node(patient: Patient, mend: bool) -> Examination:
-    """Look at everything; `mend`: and repair it. The caller holds the directory's lock. Raises
-    NodeError where nothing could be looked at, or the repair could not be done."""
+    """Check the whole node, and repair it if `with_repair` is set.
+
+    The caller must hold the lock on the metadata directory. Raises NodeError if the check could not
+    run or the repair failed.
+    """
     result = Examination()
     _check_secrets(patient, result.findings)
     found = _examine_metadata(patient, result.findings)
     try:
         if mend:
             done = repair(found)
-            if done:  # what is checked from here on is what is there now
+            if done:  # run the remaining checks on the repaired metadata
                 result.done += done
                 found.close()
                 found = _examine_metadata(patient, Findings())
@@ -156,7 +157,7 @@ def _mend_contents(
     look_again: Sequence[BlockHash],
     now_us: int,
 ) -> list[str]:
-    """Have the node look at blocks that are missing, corrupt or of no use; put counters right."""
+    """Queue missing, corrupt and unreferenced blocks for resync, and correct the counters."""
     try:
         done = blocks.set_aside()
     except OSError as error:
@@ -182,7 +183,8 @@ def _queued(found: Examined, block: BlockHash) -> bool:
 
 
 def _is_needed(found: Examined, block: BlockHash) -> bool:
-    """Whether a block has a use, or somebody is to look at it already. What can't be told is."""
+    """Return whether a block is referenced or already queued for resync. Return True if that is
+    unknown."""
     try:
         refs = found.with_prefix(block_refs_prefix(block))
         return live_count(refs) > 0 or found.get(entry_key(block)) is not None
@@ -208,7 +210,10 @@ def _remembered(found: Examined, findings: Findings) -> dict[bytes, Remembered]:
 
 
 def _ownership(found: Examined, findings: Findings) -> Callable[[BlockHash], bool]:
-    """Whether this node keeps a block, by the layouts in force; without any, it keeps all."""
+    """Return a predicate for whether the active layouts assign a block to this node.
+
+    Without a layout, the node owns every block.
+    """
     try:
         stored = found.get(LAYOUT_ROW)
         node = _state(found, "state/owner", findings)
@@ -226,12 +231,12 @@ SOUND: Final = 0
 TROUBLE: Final = 1
 COULD_NOT_RUN: Final = 2
 _SHOWN_MAX: Final = 100
-"""Lines of findings that are printed; the report has more."""
+"""Maximum number of findings to print. The report file contains more."""
 _NICENESS: Final = 10
 
 
 def doctor(context: Context) -> int:
-    """The exit code."""
+    """Check the node, repair it if requested, and return the exit code."""
     line = ProgressLine()
     try:
         patient = _patient(context, line)
@@ -295,7 +300,7 @@ def _print(result: Examination, mended: bool) -> None:
 
 
 def _write_report(path: str, patient: Patient, result: Examination) -> None:
-    """Nothing in it is secret, but it names buckets and objects that are hurt."""
+    """Write the JSON report. It contains no secrets, but it names damaged buckets and objects."""
     findings = result.findings
     document: dict[str, Any] = {
         "version": __version__,

@@ -1,4 +1,6 @@
-"""`node join`: a node that has never run takes up an invitation to a cluster."""
+"""The `node join` command, with which a node that has never run accepts an invitation to a
+cluster.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,8 @@ from garage_lite.system import SystemEntropy
 
 
 def join(context: Context) -> None:
-    """Durable when it returns. A GarageLiteError in plain words."""
+    """Join the cluster. The result is durable on return. Raises GarageLiteError with a user-facing
+    message."""
     invitation = decode(context.values["string"])
     with locked(context.config.metadata_dir):
         asyncio.run(join_cluster(context.config, invitation, LocalFiles(), SystemEntropy()))

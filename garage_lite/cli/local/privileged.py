@@ -1,4 +1,6 @@
-"""`caretaker`, which systemd starts as root when a node asks for what only root can do."""
+"""The `caretaker` command: the privileged service, which systemd starts as root on a node's
+request.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from garage_lite.updates.program import own_architecture
 
 
 def caretaker(context: Context) -> None:
-    """Serve the socket that was handed over, until nobody comes any more."""
+    """Serve the socket inherited from systemd until it has been idle for a while."""
     logs.set_up(context.environ)
     if len(started_by().handed_over) != 1:
         raise CommandFailed("The caretaker is started by systemd: see garage-lite-caretaker.socket")

@@ -1,4 +1,6 @@
-"""`recovery-kit create` and `restore`: a node saved in a small file, and brought back by it."""
+"""The `recovery-kit` commands, which save a node's identity to a small file and restore it from
+there.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,8 @@ PHRASE_VARIABLE: Final = "GARAGE_LITE_RECOVERY_PHRASE"
 
 
 async def create(context: Context, api: Api) -> None:
-    """Writes the file for its owner alone; the words are shown this once."""
+    """Write the kit to a file that only its owner can read, and print the phrase. It is shown only
+    once."""
     made = await api.call("CreateRecoveryKit")
     path = await asyncio.to_thread(
         _write, context.values["output"] or made["fileName"], made["kit"]
@@ -41,7 +44,8 @@ def _write(name: str, text: str) -> Path:
 
 
 def restore(context: Context) -> None:
-    """The words come from the terminal, or from GARAGE_LITE_RECOVERY_PHRASE."""
+    """Restore a node from its kit. The phrase comes from GARAGE_LITE_RECOVERY_PHRASE or the
+    terminal."""
     path = Path(context.values["file"])
     try:
         with path.open(encoding="utf-8") as file:

@@ -1,4 +1,4 @@
-"""`admin-api-schema`: the OpenAPI document of the Admin API, without a node."""
+"""The `admin-api-schema` command, which prints the Admin API's OpenAPI document without a node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`server` and `node id`: the commands that need no running node."""
+"""The `server` and `node id` commands, which need no running node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from garage_lite.system import SystemEntropy
 
 
 def server(context: Context) -> int:
-    """Run the node until it is told to stop; without any configuration, a node of its own."""
+    """Run the node until it is stopped. Without a configuration file, run a single node with
+    defaults."""
     from garage_lite import logs
 
     require_whole(__debug__)
@@ -38,8 +39,11 @@ def server(context: Context) -> int:
 
 
 def require_whole(with_assertions: bool) -> None:
-    """Refuse an installation that lacks what the safety of data rests on. Raises StartupError.
-    (That aiohttp has its C parser is seen to where a port opens.)"""
+    """Raise StartupError if assertions are disabled or libsodium is missing. Data safety depends on
+    both.
+
+    aiohttp's C parser is checked when a listener opens.
+    """
     if not with_assertions:
         raise StartupError(
             "Python runs without assertions, which guard the stored data: start garage-lite"
@@ -52,8 +56,10 @@ def require_whole(with_assertions: bool) -> None:
 
 
 def _defaults(context: Context) -> tuple[tuple[str, str] | None, str | None]:
-    """The key (id, secret) and the bucket to make at start, from the environment, as Garage's
-    --default-access-key and --default-bucket."""
+    """Return the key (id, secret) and the bucket to create at startup.
+
+    They come from the environment, as with Garage's --default-access-key and --default-bucket.
+    """
     bucket = key = None
     if context.values["default_bucket"]:
         bucket = _variable(context, "GARAGE_DEFAULT_BUCKET", "--default-bucket")
@@ -74,7 +80,7 @@ def _variable(context: Context, name: str, wanted_by: str) -> str:
 
 
 def node_id(context: Context) -> None:
-    """The id, and the address others should use, on one line of stdout; advice on stderr."""
+    """Print the node's id and public address on one line of stdout, and instructions on stderr."""
     config = context.config
     files = LocalFiles()
     key = load_or_create_node_key(files, config.metadata_dir, SystemEntropy())

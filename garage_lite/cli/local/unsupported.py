@@ -1,5 +1,4 @@
-"""Garage's commands on a stopped node's database: known here, and answered with why there is
-nothing for them to do."""
+"""Garage's offline database commands. They are accepted, and explain why they do not apply here."""
 
 from __future__ import annotations
 
@@ -7,7 +6,8 @@ from garage_lite.cli.shell.context import CommandFailed, Context
 
 
 def convert_db(context: Context) -> None:
-    """Always CommandFailed: there is one metadata store, and no other engine to convert."""
+    """Always raise CommandFailed: there is only one metadata engine, so there is nothing to
+    convert."""
     raise CommandFailed(
         "There is nothing to convert: Garage Lite has one metadata store of its own and reads"
         " neither LMDB nor SQLite. To move data from Garage, run both and copy by S3, for example"
@@ -16,7 +16,8 @@ def convert_db(context: Context) -> None:
 
 
 def offline_repair(context: Context) -> None:
-    """Says that the counters need no repair: each change is logged with what it counts."""
+    """Report that the counters need no repair, because they commit together with the rows that they
+    count."""
     if not context.values["yes"]:
         raise CommandFailed("Please add the --yes flag to launch repair operation")
     print(

@@ -1,4 +1,6 @@
-"""`update`: a new version of the one-file program, checked, tried and kept only if it runs."""
+"""The `update` command: verifies a new version of the single-file program and keeps it only if it
+runs.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +28,16 @@ from garage_lite.updates.program import (
 from garage_lite.updates.sources import Source
 
 OUTCOME_SECONDS_MAX: Final = 300.0
-"""The old version stops, the new one starts or has its time to; then the old one starts again."""
+"""Allows for the old version to stop, the new one to start or time out, and the old one to
+restart."""
 _LOOK_SECONDS: Final = 0.2
 
 
 def update(context: Context) -> None:
-    """Until the new version runs, or the old one again. Raises UpdateRefused, CommandFailed."""
+    """Install an update and wait until either the new version runs or the old one is running again.
+
+    Raises UpdateRefused or CommandFailed.
+    """
     require_one_file()
     program = program_path(context.environ)
     place, node = place_of(program), running_node(program)
@@ -62,7 +68,8 @@ def update(context: Context) -> None:
 
 
 def _taken(context: Context, place: Place, node: RunningNode | None) -> str:
-    """The version that now lies beside the program, signed and able to start here."""
+    """Download the update next to the program, check its signature and that it starts, and return
+    its version."""
     source = Source(context.values["source"])
     installed = Installed(__version__, FORMAT, own_architecture())
     with source.opened() as (beginning, rest):
@@ -86,7 +93,7 @@ def _taken(context: Context, place: Place, node: RunningNode | None) -> str:
 
 
 def _await_outcome(place: Place, version: str) -> None:
-    """Return once the program's name means the new version. Raises CommandFailed, OSError."""
+    """Wait until the new version has been promoted. Raises CommandFailed or OSError."""
     clock = SystemClock()
     until_us = clock.monotonic_us() + int(OUTCOME_SECONDS_MAX * 1e6)
     while clock.monotonic_us() < until_us:

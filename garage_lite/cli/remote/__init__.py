@@ -1,0 +1,12 @@
+"""Commands that call the Admin API of a running node over RPC.
+
+status         `status`, `health` and `stats`
+health         `events`, `troubles` and `node reachable`
+layout         the `layout` commands
+nodes          cluster membership and invitations
+bucket         the `bucket` commands
+key            the `key` commands
+admin_token    the `admin-token` commands
+blocks         the `block` commands
+maintenance    `worker`, `repair`, `meta` and `json-api`
+"""

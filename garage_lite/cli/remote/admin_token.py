@@ -1,4 +1,4 @@
-"""`admin-token ...`: tokens for the Admin API."""
+"""The `admin-token` commands, which manage Admin API tokens."""
 
 from __future__ import annotations
 
@@ -86,7 +86,8 @@ async def delete_expired(context: Context, api: Api) -> None:
 
 
 def changed_scope(scope: list[str], wanted: str) -> list[str]:
-    """`wanted` is names, or names to add (after "+") or to take away (after "-")."""
+    """Return the new scope. `wanted` lists names that replace it, or are added (after "+") or
+    removed (after "-")."""
     names = _names(wanted[1:] if wanted[:1] in ("+", "-") else wanted)
     if wanted.startswith("+"):
         return scope + [name for name in dict.fromkeys(names) if name not in scope]
@@ -100,7 +101,7 @@ def _names(text: str) -> list[str]:
 
 
 async def _find(context: Context, api: Api) -> dict[str, Any]:
-    """The token that an id, a name or a prefix means."""
+    """Look up a token by id, name or prefix."""
     token: dict[str, Any] = await api.call("GetAdminTokenInfo", {"search": context.values["token"]})
     return token
 

@@ -1,4 +1,6 @@
-"""`block`: what can't be synced, who uses a block, and the end of those that are lost."""
+"""The `block` commands, which list and retry resync errors, show references and purge lost
+blocks.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""`bucket ...`: buckets, their names, permissions, quotas and web sites.
+"""The `bucket` commands, which manage buckets and their aliases, permissions, quotas and websites.
 
-What `bucket info`, and each command that changes a bucket, prints of it.
+`print_bucket` produces the output of `bucket info` and of every command that changes a bucket.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ from garage_lite.units import parse_duration_ms, parse_size
 
 
 def print_bucket(bucket: dict[str, Any]) -> None:
-    """What is not set has no lines, so that scripts written for Garage find its own ones."""
+    """Print a bucket's details. Unset features are omitted, so scripts written for Garage see the
+    lines that they expect."""
     print("==== BUCKET INFORMATION ====")
     rows: list[Row] = [("Bucket:", bucket["id"])]
     if bucket.get("created"):
@@ -116,13 +117,13 @@ def _routing_row(rule: dict[str, Any]) -> Row:
 
 
 def _target(redirect: dict[str, Any]) -> str:
-    """As a URL, whose scheme and host are those of the request if the rule has none."""
+    """Format a redirect target as a URL. The scheme and host default to those of the request."""
     host = redirect.get("HostName")
     protocol = redirect.get("Protocol")
     start = "" if host is None and protocol is None else f"{protocol or '<scheme>'}://"
     start += host or ("<host>" if start else "")
     if "HttpRedirectCode" not in redirect:
-        return start  # of all requests: keys stay
+        return start  # a redirect of all requests leaves the key unchanged
     key = "<key>"
     if "ReplaceKeyWith" in redirect:
         key = redirect["ReplaceKeyWith"]

@@ -1,4 +1,6 @@
-"""`events` and `troubles`: what went wrong, and what can be done; `node reachable`."""
+"""The `events`, `troubles` and `node reachable` commands, which report problems and their
+remedies.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ async def events(context: Context, api: Api) -> None:
 
 
 async def troubles(context: Context, api: Api) -> int:
-    """The exit code is 1 if something is wrong."""
+    """Print the current problems and their remedies. The exit code is 1 if there are any."""
     found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
     safety = found["safety"]
     nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
@@ -61,7 +63,8 @@ def _advice(action: dict[str, Any]) -> str:
 
 
 async def reachable(context: Context, api: Api) -> int:
-    """The exit code is 1 unless other nodes reach this one."""
+    """Print the result of a reachability check. The exit code is 1 unless other nodes can reach
+    this one."""
     found = await api.call("CheckReachability")
     print(say(LANGUAGE, f"reach.{found['verdict']}", port=found["port"] or "?"))
     for each in found["tried"]:

@@ -1,4 +1,4 @@
-"""`key ...`: access keys."""
+"""The `key` commands, which manage access keys."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ async def import_key(context: Context, api: Api) -> None:
 
 
 async def export_environment(context: Context, api: Api) -> None:
-    """Lines to be sourced by a shell."""
+    """Print a key as variable assignments that a shell can source."""
     prefix = "AWS_" if context.values["prefix"] is None else context.values["prefix"]
     found = {"search": context.values["key"], "showSecretKey": True}
     key = await api.call("GetKeyInfo", found)
@@ -120,12 +120,12 @@ async def export_environment(context: Context, api: Api) -> None:
 
 
 def _quoted(text: str) -> str:
-    """A shell word."""
+    """Quote text as one shell word."""
     return "'" + text.replace("'", "'\\''") + "'"
 
 
 async def find_key(api: Api, pattern: str) -> dict[str, Any]:
-    """The key that an id, a name or a prefix means, without its secret."""
+    """Look up a key by id, name or prefix, without its secret."""
     key: dict[str, Any] = await api.call("GetKeyInfo", {"search": pattern, "showSecretKey": False})
     return key
 
@@ -136,7 +136,7 @@ async def _update(context: Context, api: Api, body: dict[str, Any]) -> None:
 
 
 def expiry(context: Context) -> dict[str, Any]:
-    """What --expires-in means, as a member of a request; nothing where it was not given."""
+    """Return the request field for --expires-in, or an empty dict if the option was not given."""
     text = context.values["expires_in"]
     if text is None:
         return {}

@@ -1,4 +1,4 @@
-"""`layout ...`: who holds what. Stage changes, look at what they mean, apply them."""
+"""The `layout` commands, which stage, preview and apply changes to the cluster layout."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
 
 
 def _waiting(found: dict[str, Any], up: set[str]) -> str:
-    """Which step the cluster is at, and the nodes that it waits for."""
+    """Describe the current step of the layout transition and the nodes that it is waiting for."""
     newest = found["currentVersion"]
     for name, step in (
         ("ack", "to acknowledge"),
@@ -205,7 +205,8 @@ def _waiting(found: dict[str, Any], up: set[str]) -> str:
 
 
 def print_drained(status: dict[str, Any]) -> None:
-    """Of nodes that the layout has let go: which may be turned off, which not yet."""
+    """Print which of the nodes removed from the layout can be turned off and which still hold
+    blocks."""
     for drained, said in (
         (False, "These nodes have no role any more and still hold blocks that others should have"),
         (True, "These nodes have given everything away and can be turned off"),
@@ -239,7 +240,7 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
 
 
 def print_staged_changes(layout: dict[str, Any]) -> bool:
-    """What is staged, if anything; whether anything is."""
+    """Print the staged changes and return whether there are any."""
     changes, parameters = layout["stagedRoleChanges"], layout.get("stagedParameters")
     if not changes and not parameters:
         return False
@@ -289,7 +290,8 @@ async def _known_nodes(api: Api, layout: dict[str, Any]) -> list[str]:
 
 
 def match_node(nodes: Iterable[str], pattern: str) -> str:
-    """The one node whose id starts like this."""
+    """Return the node whose id starts with `pattern`. Raises CommandFailed unless exactly one
+    matches."""
     found = {node for node in nodes if node.startswith(pattern.lower())}
     if len(found) != 1:
         named = ": " + ", ".join(short(node) for node in sorted(found)) if found else ""
@@ -298,7 +300,7 @@ def match_node(nodes: Iterable[str], pattern: str) -> str:
 
 
 def _role_now(layout: dict[str, Any], node: str) -> dict[str, Any] | None:
-    """The role a node has or is about to have."""
+    """Return a node's role, taking staged changes into account."""
     change: dict[str, Any]
     for change in layout["stagedRoleChanges"]:
         if change["id"] == node:

@@ -1,6 +1,6 @@
-"""`worker`, `repair`, `meta`, `json-api`: looking after a node.
+"""The maintenance commands: `worker`, `repair`, `meta` and `json-api`.
 
-`repair --follow`: how the workers that were launched get on, until all of them are done.
+`repair --follow` shows the progress of the launched workers until all of them have finished.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from garage_lite.cli.shell.terminal import printable
 
 POLL_SECONDS: Final = 1.0
 _STANDING: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
-"""Repairs that wake a worker which is always there; the others make one that ends."""
+"""Repairs that wake a permanent worker. Every other repair starts a temporary worker."""
 _WAKING_POLLS: Final = 2
-"""A standing worker that is still idle after so many had nothing to do."""
+"""A permanent worker that is still idle after this many polls had nothing to do."""
 
 Workers = dict[str, dict[int, dict[str, Any]]]
-"""What each node's workers say of themselves, by their number."""
+"""The status of each worker, by node and worker id."""
 
 
 async def workers_of(api: Api, all_nodes: bool, node: str | None) -> Workers:
@@ -38,8 +38,10 @@ async def workers_of(api: Api, all_nodes: bool, node: str | None) -> Workers:
 async def follow(
     api: Api, what: str, before: Workers, all_nodes: bool, node: str | None, launched: list[str]
 ) -> None:
-    """Until the repair has ended on the nodes where it was launched; a table then says how.
-    CommandFailed if it met errors or its node lost it."""
+    """Wait until the repair has finished on the nodes where it was launched, and print the results.
+
+    Raises CommandFailed if the repair had errors or its worker disappeared.
+    """
     line = ProgressLine()
     polls = 0
     try:
@@ -70,7 +72,7 @@ async def follow(
 def _launched(
     what: str, workers: Mapping[int, dict[str, Any]], before: Mapping[int, Any]
 ) -> dict[str, Any] | None:
-    """The worker that does the repair on one node; None: there is none."""
+    """Return the worker that runs the repair on one node, or None if there is none."""
     standing = _STANDING.get(what)
     for number in sorted(workers, reverse=True):
         worker = workers[number]
@@ -80,8 +82,11 @@ def _launched(
 
 
 def _told(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
-    """`Block scrub worker on 915ea2a3: 12.50%, 40 to do; on b90a0fe8: ...`; nodes by half their
-    short id, so that more of them find room."""
+    """Format the progress line: `Block scrub worker on 915ea2a3: 12.50%, 40 to do; on b90a0fe8:
+    ...`.
+
+    Node ids are cut to half their usual short form, so that more nodes fit.
+    """
     nodes = []
     for node, worker in running:
         parts = [worker["progress"]] if worker["progress"] is not None else []
@@ -113,7 +118,7 @@ def _print_ends(
 
 
 _C1 = re.compile("[\x7f-\x9f]")
-"""Control characters that JSON need not escape, and a terminal obeys."""
+"""Control characters that JSON leaves unescaped but that a terminal interprets."""
 _REPAIR_NAMES = {
     "mpu": "multipartUploads",
     "block-refs": "blockRefs",
@@ -121,7 +126,7 @@ _REPAIR_NAMES = {
     "clear-resync-queue": "clearResyncQueue",
 }
 SNAPSHOT_SECONDS = 1860.0
-"""More than a node waits for another's."""
+"""Longer than a node's own timeout for a snapshot on another node."""
 _WORKER_COLUMNS = "TID", "State", "Name", "Tranq", "Done", "Queue", "Errors", "Consec", "Last"
 _PROGRESS = (
     ("Progress:", "progress"),
@@ -218,13 +223,16 @@ async def worker_set(context: Context, api: Api) -> None:
 
 
 async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> Any:
-    """On the nodes that the command line names."""
+    """Call an operation on the nodes that the command line selects."""
     values = context.values
     return await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
 
 
 def _print_failures(answers: dict[str, Any]) -> None:
-    """CommandFailed if no node did it; as in Garage it is no failure that some can't be asked."""
+    """Print each node's error, and raise CommandFailed if no node succeeded.
+
+    As in Garage, the command does not fail if only some nodes are unreachable.
+    """
     sys.stdout.flush()
     for node, message in answers["error"].items():
         print(f"{short(node)}: error: {printable(message)}", file=sys.stderr)
@@ -273,7 +281,7 @@ async def snapshot(context: Context, api: Api) -> None:
 
 
 async def json_api(context: Context, api: Api) -> None:
-    """The answer as JSON on stdout."""
+    """Call an Admin API operation and print its JSON response to stdout."""
     text = context.values["json"]
     if text == "-":
         text = sys.stdin.read()

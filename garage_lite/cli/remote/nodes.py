@@ -1,4 +1,6 @@
-"""`node connect`, `invite`, `invitations`, `revoke`, `admit`, `remove`: who is in the cluster."""
+"""The membership commands: `node connect`, `invite`, `invitations`, `revoke`, `admit` and
+`remove`.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,7 @@ from garage_lite.units import parse_duration_ms
 
 
 async def connect(context: Context, api: Api) -> None:
-    """Prints Garage's `Success.`"""
+    """Connect the node to a peer and print `Success.`, as Garage does."""
     (result,) = await api.call("ConnectClusterNodes", [context.values["peer"]])
     if not result["success"]:
         raise CommandFailed(f"Failure: {result['error']}")
@@ -18,7 +20,7 @@ async def connect(context: Context, api: Api) -> None:
 
 
 async def invite(context: Context, api: Api) -> None:
-    """The join string on a line of its own; what to do with it around it."""
+    """Create an invitation and print its join string on a separate line, with instructions."""
     duration = context.values["expires_in"]
     body = {} if duration is None else {"expiresInSecs": _seconds(duration)}
     invitation = await api.call("InviteClusterNode", body)

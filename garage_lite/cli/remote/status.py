@@ -1,4 +1,4 @@
-"""`status`, `health`, `stats`: how the cluster is."""
+"""The `status`, `health` and `stats` commands, which report the state of the cluster."""
 
 from __future__ import annotations
 
@@ -55,7 +55,8 @@ async def status(context: Context, api: Api) -> None:
     for line in _warnings(cluster["nodes"]):
         print_warning(line)
     for node in up:
-        if node.get("catchingUp"):  # usual in a young cluster, whose scripts count lines with ids
+        # on stderr: common in new clusters, where scripts count the lines with ids
+        if node.get("catchingUp"):
             print(f"Node {short(node['id'])} is still getting its copies.", file=sys.stderr)
     print_drained(cluster)
     if print_staged_changes(layout):
@@ -63,7 +64,8 @@ async def status(context: Context, api: Api) -> None:
 
 
 def _warnings(nodes: list[dict[str, Any]]) -> list[str]:
-    """What somebody should look at: alarms of the node talked to, clocks that differ from its."""
+    """Return the connected node's alarms, and a warning for each node whose clock differs from its
+    own."""
     lines = [alarm for node in nodes for alarm in node.get("alarms", ())]
     for node in nodes:
         skew = node.get("clockSkewMsec") or 0
@@ -125,7 +127,7 @@ def _available(node: dict[str, Any], role: dict[str, Any]) -> str:
 
 
 async def health(context: Context, api: Api) -> None:
-    """CommandFailed when the cluster is unavailable."""
+    """Print the cluster's health. Raises CommandFailed if the cluster is unavailable."""
     found = await api.call("GetClusterHealth")
     if not context.values["quiet"]:
         print_table(

@@ -1,0 +1,13 @@
+"""The framework that all commands share: parsing, help, dispatch and output. It contains no
+commands.
+
+    command     types that define a command and its arguments
+    parse       parses a command line against the table of commands
+    usage       generates the --help text
+    run         runs a command and reports its errors
+    context     the arguments, configuration and node API that a command receives
+    connect     connects to a node
+    terminal    colours and escaping of control characters
+    tables      formatting of tables, dates and sizes
+    progress    a progress line for long-running commands
+"""

@@ -1,4 +1,4 @@
-"""What a command of the CLI is: words, arguments, options, and the function that runs it."""
+"""The definition of a CLI command: its name, arguments, options and implementing function."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ class Option:
     names: tuple[str, ...]
     about: str
     value: str | None = None
-    """What the value is called; None for a flag."""
+    """The value's placeholder in the help text. None for a flag."""
     many: bool = False
     required: bool = False
     kind: str | None = None
-    """As of a Positional."""
+    """See `Positional.kind`."""
 
     @property
     def field(self) -> str:
@@ -33,9 +33,9 @@ class Positional:
     required: bool = True
     many: bool = False
     choices: Mapping[str, str] = field(default_factory=dict)
-    """What it must be one of, if anything, with what each means."""
+    """The allowed values with their descriptions. If it is empty, any value is allowed."""
     kind: str | None = None
-    """What it names, for completion: bucket, key, node, token, file, ..."""
+    """The kind of name, for shell completion: bucket, key, node, token, file, ..."""
 
     @property
     def field(self) -> str:
@@ -50,7 +50,7 @@ class Command:
     options: tuple[Option, ...] = ()
     hidden: bool = False
     run: str = field(kw_only=True)
-    """`module:function` below the CLI package."""
+    """The implementing function, as `module:function` relative to the `cli` package."""
 
 
 Commands = Mapping[tuple[str, ...], Command]
@@ -59,12 +59,12 @@ Commands = Mapping[tuple[str, ...], Command]
 def valued(
     name: str, value: str, about: str, short: str | None = None, kind: str | None = None
 ) -> Option:
-    """An option with a value, which the help calls `value`."""
+    """Define an option that has a value. `value` is its placeholder in the help text."""
     return Option((short, name) if short else (name,), about, value, kind=kind)
 
 
 def flag(name: str, about: str, short: str | None = None) -> Option:
-    """An option without a value."""
+    """Define an option without a value."""
     return Option((short, name) if short else (name,), about)
 
 
@@ -75,7 +75,7 @@ def command(
     run: str,
     hidden: bool = False,
 ) -> Command:
-    """Arguments in the order in which the help shows them."""
+    """Define a command. The help text lists the arguments in the order given."""
     return Command(
         tuple(path.split()),
         about,

@@ -1,8 +1,9 @@
-"""Finding the node to talk to, and a connection to it.
+"""Connects the CLI to a node.
 
-With --rpc-host it is that one; otherwise the one of the configuration, whose id is in its
-metadata directory. The CLI shows the cluster's secret, and the node's own key where it may read
-it (a cluster with rpc_admission = "explicit" asks for that); else it is nobody, with a fresh key.
+The CLI connects to the node given by --rpc-host. Without that option it connects to the configured
+node, whose id it reads from the metadata directory. It authenticates with the cluster secret, and
+with the node's own key if it can read that (a cluster with rpc_admission = "explicit" requires
+this). Otherwise it connects anonymously with a new key.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from garage_lite.system import SystemEntropy
 
 
 def find_peer(context: Context) -> Peer:
-    """The node to talk to. CommandFailed or ConfigError says what is missing."""
+    """Return the node to connect to. Raises CommandFailed or ConfigError if it cannot be
+    determined."""
     if context.flags.rpc_host is not None:
         try:
             return parse_peer(context.flags.rpc_host)
@@ -42,7 +44,8 @@ def find_peer(context: Context) -> Peer:
 
 
 def find_secret(context: Context) -> bytes:
-    """The cluster's secret; the configuration is read only if nothing else gives it."""
+    """Return the cluster secret. The configuration is read only if nothing else provides the
+    secret."""
     flags = context.flags
     if flags.rpc_host is not None:
         readable = flags.allow_world_readable_secrets is True
@@ -53,7 +56,7 @@ def find_secret(context: Context) -> bytes:
 
 
 def _node_key(context: Context) -> NodeKey | None:
-    """The key of the configured node, if this user may have it."""
+    """Return the configured node's key, or None if this user cannot read it."""
     if context.flags.rpc_host is not None:
         return None
     try:
@@ -64,7 +67,7 @@ def _node_key(context: Context) -> NodeKey | None:
 
 @asynccontextmanager
 async def open_client(context: Context) -> AsyncIterator[tuple[RpcClient, str]]:
-    """A connected client, and the hex id of the node it talks to."""
+    """Yield a connected RPC client and the hex id of its node."""
     peer = find_peer(context)
     key = _node_key(context)
     async with RpcClient(peer, find_secret(context), SystemEntropy(), key) as client:

@@ -1,7 +1,4 @@
-"""From a parsed command to a running one: settings, the node to talk to, errors in one line.
-
-Imports what a command needs and nothing else: only `server` loads the node.
-"""
+"""What a command function receives: its arguments, the configuration and the node's API."""
 
 from __future__ import annotations
 
@@ -13,23 +10,23 @@ from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import Flags
 
 PAGE_ROWS: Final = 10_000
-"""In Garage's answer to who names no limit."""
+"""Number of rows that Garage returns when a request sets no limit."""
 CALL_SECONDS: Final = 60.0
-"""More than a node waits for another."""
+"""Longer than a node's own timeout for calls to other nodes."""
 
 
 class CommandFailed(Exception):
-    """The command can't be done; the message is for the person who typed it."""
+    """The command failed. The message is shown to the user."""
 
 
 class Api:
-    """The Admin API's operations on one node, by name."""
+    """A client that calls Admin API operations on one node by name."""
 
     def __init__(self, call: Callable[[str, Any, float], Awaitable[Any]], node: str) -> None:
-        """`call(operation, parameters, seconds it may take)`."""
+        """`call(operation, parameters, timeout in seconds)` sends one request."""
         self._call = call
         self.node = node
-        """Hex id of the node talked to."""
+        """The hex id of the connected node."""
 
     async def call(
         self,
@@ -39,8 +36,11 @@ class Api:
         *,
         named: bool = True,
     ) -> Any:
-        """The operation's JSON. CommandFailed with its code and message, after its name if
-        `named`."""
+        """Call an operation and return its JSON result.
+
+        Raises CommandFailed with the error's code and message, preceded by the operation's name if
+        `named`.
+        """
         from garage_lite.core.wire.mux import PeerFailed
 
         try:
@@ -51,8 +51,8 @@ class Api:
             raise CommandFailed(f"{prefix}{shown}: {error.message}") from error
 
     async def every(self, operation: str) -> list[Any]:
-        """All rows of a list that is told by pages; each begins with the last row of the one
-        before."""
+        """Return all rows of a paginated list. Each page starts with the last row of the previous
+        page."""
         rows: list[Any] = await self.call(operation)
         more = len(rows)
         while more >= PAGE_ROWS:
@@ -62,7 +62,8 @@ class Api:
         return rows
 
     async def on_node(self, operation: str, body: Any = None, *, node: str | None = None) -> Any:
-        """A per-node operation's answer from one node: as in `on_nodes`."""
+        """Call a per-node operation on one node and return its response. See `on_nodes` for
+        `node`."""
         answers = await self.on_nodes(operation, False, body, node=node)
         for message in answers["error"].values():
             raise CommandFailed(message)
@@ -79,8 +80,11 @@ class Api:
         node: str | None = None,
         seconds: float = CALL_SECONDS,
     ) -> Any:
-        """A per-node operation's {success: {node: answer}, error: {node: message}}: of all nodes,
-        of the one whose id begins with `node`, or of the one talked to."""
+        """Call a per-node operation and return {success: {node: response}, error: {node: message}}.
+
+        It runs on all nodes if `all_nodes`, on the node whose id starts with `node` if that is
+        given, and otherwise on the connected node.
+        """
         if all_nodes and node is not None:
             raise CommandFailed("Please specify only --all-nodes or --node")
         target = "*" if all_nodes else node or self.node
@@ -89,7 +93,7 @@ class Api:
 
 
 class Context:
-    """What a command has to work with."""
+    """The arguments, environment and configuration of a command."""
 
     def __init__(self, values: Values, environ: Mapping[str, str]) -> None:
         self.values = values
@@ -109,7 +113,7 @@ class Context:
 
     @property
     def config(self) -> Config:
-        """The configuration in force; read on first use. ConfigError."""
+        """The effective configuration, loaded on first use. Raises ConfigError."""
         if self._config is None:
             path = find_config_file(self.flags)
             if path is None:

@@ -1,9 +1,9 @@
-"""Command lines read against a table of commands, as clap reads Garage's.
+"""Parses a command line against a table of commands, the way clap parses Garage's.
 
-Options may follow positionals, short flags may be joined (`-be`), values may be attached
-(`--zone=dc1`, `-zdc1`), `--` ends the options. Global options stand before the command; their
-long forms are taken after it too, where the command has none of that name. `-h` is the host
-before the command and help after its first word, as in Garage.
+Options may follow positional arguments, short flags may be combined (`-be`), values may be attached
+(`--zone=dc1`, `-zdc1`), and `--` ends the options. Global options come before the command. Their
+long forms are also accepted after it, unless the command has an option of the same name. As in
+Garage, `-h` means the host before the command, and help after the command's first word.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ Values = dict[str, Any]
 
 
 class UsageError(Exception):
-    """The command line makes no sense; the message says why."""
+    """The command line is invalid. The message gives the reason."""
 
 
 class HelpWanted(Exception):
-    """`text` is the answer to --help, or (not `asked`) to half a command."""
+    """Carries the help `text` for --help, or for an incomplete command if `explicit` is false."""
 
     def __init__(self, text: str, asked: bool = True) -> None:
         super().__init__(text)
@@ -31,14 +31,17 @@ class HelpWanted(Exception):
 
 
 class VersionWanted(Exception):
-    """--version."""
+    """Raised for --version."""
 
 
 def parse(
     arguments: Sequence[str], commands: Commands, global_options: Sequence[Option]
 ) -> tuple[Command, Values]:
-    """The command and its values by field name (global ones too): flags are booleans, options
-    texts or None or lists. Raises UsageError, HelpWanted, VersionWanted."""
+    """Return the command and the values of its arguments, including global options, by field name.
+
+    Flags are booleans, and options are strings, lists or None. Raises UsageError, HelpRequested or
+    VersionRequested.
+    """
     reader = _Reader(arguments, global_options)
     path: tuple[str, ...] = ()
     while path not in commands:
@@ -55,7 +58,7 @@ def _longer(path: tuple[str, ...], word: str, commands: Commands) -> tuple[str, 
 
 
 class _Reader:
-    """The arguments, taken from the left."""
+    """Consumes the arguments from left to right."""
 
     def __init__(self, arguments: Sequence[str], global_options: Sequence[Option]) -> None:
         self._arguments = list(arguments)
@@ -69,7 +72,7 @@ class _Reader:
         return self._at >= len(self._arguments)
 
     def word(self, commands: Commands, path: tuple[str, ...]) -> str:
-        """The next word of the command's name, after the global options before it."""
+        """Return the next word of the command's name, consuming any global options before it."""
         while not self._done:
             argument = self._take()
             if argument == "help":
@@ -84,7 +87,7 @@ class _Reader:
         raise HelpWanted(overview(path, commands, self._globals), asked=False)
 
     def _help(self, path: tuple[str, ...], commands: Commands) -> str:
-        """On the command that the words after `help` name."""
+        """Return the help text for the command named by the words after `help`."""
         for word in self._arguments[self._at :]:
             if path in commands or word.startswith("-"):
                 break
@@ -130,13 +133,17 @@ class _Reader:
         return self._arguments[self._at - 1]
 
     def _more(self, option: Option) -> None:
-        """Further values of an option that takes many (`assign NODE -t a b`); before the first
-        positional it gets one only, so that it can't swallow that."""
+        """Consume further values of a multi-valued option (`assign NODE -t a b`).
+
+        Before the first positional argument such an option gets only one value, so that it does not
+        consume that argument.
+        """
         while not self._done and not self._arguments[self._at].startswith("-"):
             self.values[option.field].append(self._take())
 
     def _option(self, argument: str, known: Mapping[str, Option]) -> Option:
-        """Reads it with its value; of joined flags the last is returned."""
+        """Consume an option and its value, and return the option. For combined flags, return the
+        last one."""
         if argument.startswith("--"):
             name, equals, attached = argument.partition("=")
             option = self._find(name, known)
@@ -197,7 +204,7 @@ def _check_choice(positional: Positional, word: str | None) -> None:
 
 
 def _suggest(word: str, known: Mapping[str, Any] | Sequence[str]) -> str:
-    import difflib  # nobody but who mistypes should wait for it
+    import difflib  # imported late: only a mistyped command needs it
 
     close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
     return f" (did you mean {close[0]}?)" if close else f" (see {PROGRAM} --help)"

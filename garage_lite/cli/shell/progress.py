@@ -1,4 +1,4 @@
-"""A line that shows on a terminal how long work goes."""
+"""A progress line for long-running commands."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from garage_lite.cli.shell.terminal import is_terminal
 
 
 class ProgressLine:
-    """One line on stderr that is written over and over; on no terminal, nothing."""
+    """A line on stderr that is updated in place. It prints nothing unless stderr is a terminal."""
 
     def __init__(self) -> None:
         self._shown = is_terminal(sys.stderr)
@@ -29,7 +29,7 @@ class ProgressLine:
 
 @contextlib.asynccontextmanager
 async def elapsed(what: str) -> AsyncIterator[None]:
-    """Meanwhile a ProgressLine tells `what`, and for how long."""
+    """Show `what` and the elapsed time on a ProgressLine while the context is active."""
     line = ProgressLine()
 
     async def tick() -> None:

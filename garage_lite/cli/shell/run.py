@@ -1,4 +1,7 @@
-"""Runs the function behind a command, with a connection to the node if it needs one."""
+"""Runs a parsed command, connects to the node if it needs one, and prints errors as one line.
+
+Only the modules that a command needs are imported, so only `server` loads the node.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,10 @@ from garage_lite.core.errors import GarageLiteError
 
 
 def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
-    """Run `module:function` of this package: a plain one gets the Context, an async one the
-    node's Api as well. The exit code is what it returns, 0 for None."""
+    """Run the command `module:function` and return its exit code, or 0 if it returns None.
+
+    A synchronous function receives the Context. An async function also receives the node's Api.
+    """
     module, _, name = target.partition(":")
     function = getattr(importlib.import_module(f"garage_lite.cli.{module}"), name)
     try:
@@ -31,8 +36,10 @@ def run(target: str, values: Values, environ: Mapping[str, str]) -> int:
 
 
 async def with_node(function: Callable[[Context, Api], Awaitable[Any]], context: Context) -> Any:
-    """What `function` gives, with the node that the context names. CommandFailed,
-    GarageLiteError."""
+    """Connect to the node that the context selects, call `function` and return its result.
+
+    Raises CommandFailed or GarageLiteError.
+    """
     from garage_lite.cli.shell.connect import open_client
     from garage_lite.core.net.rpc.session import JSON_API
 

@@ -1,4 +1,4 @@
-"""How values look in the CLI's output: aligned tables, dates, ages. Scripts parse these."""
+"""Formats the CLI's output: aligned tables, dates and ages. Users' scripts parse these formats."""
 
 from __future__ import annotations
 
@@ -23,8 +23,11 @@ _AGES = (
 
 
 def print_table(rows: Sequence[Row]) -> None:
-    """Columns aligned, two spaces between them; the last one of each row is not padded. Control
-    characters are shown escaped: names come from clients, and must not command the terminal."""
+    """Print rows in aligned columns, two spaces apart. The last cell of a row is not padded.
+
+    Control characters are escaped, because names come from clients and must not control the
+    terminal.
+    """
     rows = [[printable(cell) for cell in row] for row in rows]
     columns = max((len(row) for row in rows), default=0)
     widths = [max((len(r[i]) for r in rows if i < len(r)), default=0) for i in range(columns)]
@@ -34,12 +37,12 @@ def print_table(rows: Sequence[Row]) -> None:
 
 
 def short(identifier: str) -> str:
-    """An id as tables show it."""
+    """Abbreviate an id for display in a table."""
     return identifier[:16]
 
 
 def first_of(values: Sequence[str]) -> str:
-    """The first of several names, and how many there are."""
+    """Return the first name, followed by the total count if there are several."""
     if len(values) > 1:
         return f"{values[0]}, ... ({len(values)})"
     return "".join(values)
@@ -54,12 +57,12 @@ def capacity(size: int | None) -> str:
 
 
 def local_time(text: str | None) -> datetime | None:
-    """An RFC 3339 moment, in this machine's time zone."""
+    """Parse an RFC 3339 timestamp and convert it to the local time zone."""
     return None if text is None else datetime.fromisoformat(text).astimezone()
 
 
 def moment(text: str | None, missing: str = "") -> str:
-    """`2026-11-13 10:27:41.892 +01:00`."""
+    """Format a timestamp in local time, such as `2026-11-13 10:27:41.892 +01:00`."""
     time = local_time(text)
     if time is None:
         return missing
@@ -68,7 +71,7 @@ def moment(text: str | None, missing: str = "") -> str:
 
 
 def moment_utc(text: str) -> str:
-    """`2026-11-13 09:27:41.892 UTC`."""
+    """Format a timestamp in UTC, such as `2026-11-13 09:27:41.892 UTC`."""
     time = datetime.fromisoformat(text).astimezone(UTC)
     return f"{time:%Y-%m-%d %H:%M:%S}{_fraction(time)} UTC"
 
@@ -83,7 +86,7 @@ def day(text: str | None) -> str:
 
 
 def age(seconds: float, suffix: str = " ago") -> str:
-    """`5 minutes ago`; `now` for less than a second."""
+    """Format an age, such as `5 minutes ago`. Less than a second is `now`."""
     for name, length in _AGES:
         count = int(seconds // length)
         if count:
@@ -92,7 +95,7 @@ def age(seconds: float, suffix: str = " ago") -> str:
 
 
 def flags(permissions: dict[str, Any]) -> str:
-    """Read, write and owner as `RWO`, a blank for what is missing."""
+    """Format the read, write and owner permissions as `RWO`, with a space for each missing one."""
     letters = (("read", "R"), ("write", "W"), ("owner", "O"))
     return "".join(letter if permissions.get(name) else " " for name, letter in letters)
 

@@ -1,4 +1,4 @@
-"""Colours, which a terminal gets and a pipe does not, and nothing that would command it."""
+"""Terminal output: colours for terminals but not for pipes, and escaping of control characters."""
 
 from __future__ import annotations
 
@@ -13,32 +13,34 @@ _YELLOW: Final = "33"
 
 
 def print_error(message: str) -> None:
-    """`Error: message` on stderr."""
+    """Print `Error: message` to stderr."""
     told = printable_lines(message)
     print(f"{_coloured('Error:', _RED, sys.stderr)} {told}", file=sys.stderr)
 
 
 def print_warning(message: str) -> None:
-    """`WARNING: message` on stdout, after an empty line."""
+    """Print an empty line and `WARNING: message` to stdout."""
     print(f"\n{_coloured('WARNING:', _YELLOW, sys.stdout)} {printable(message)}")
 
 
 def printable(text: str) -> str:
-    """With control characters escaped, C1's too: names come from clients and other nodes."""
+    """Escape control characters, including the C1 range. Names from clients and other nodes are
+    untrusted."""
     return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 
 
 def printable_lines(text: str) -> str:
-    """The same for a text of several lines."""
+    """Escape control characters like `printable`, but keep line breaks."""
     return "\n".join(printable(line) for line in text.split("\n"))
 
 
 def _coloured(text: str, colour: str, stream: TextIO) -> str:
-    """https://no-color.org: a variable that is there and not empty, whatever it says."""
+    """Colour text for a terminal, unless NO_COLOR has any non-empty value
+    (https://no-color.org)."""
     wanted = is_terminal(stream) and not os.environ.get("NO_COLOR")
     return f"\x1b[1;{colour}m{text}\x1b[0m" if wanted else text
 
 
 def is_terminal(stream: TextIO) -> bool:
-    """Whether control sequences mean something there."""
+    """Return whether the stream is a terminal that supports control sequences."""
     return stream.isatty() and os.environ.get("TERM") != "dumb"

@@ -1,4 +1,4 @@
-"""The texts of --help, made from the table of commands."""
+"""Generates the --help text from the table of commands."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option
 
 
 def overview(path: tuple[str, ...], commands: Commands, global_options: Sequence[Option]) -> str:
-    """The commands below a prefix, with what each does."""
+    """Return the help text that lists and describes the commands under a prefix."""
     shown = [c for p, c in commands.items() if p[: len(path)] == path and not c.hidden]
     rows = [("  " + " ".join(c.path) + _arguments(c), c.about) for c in shown]
     lines = [] if path else [f"{PROGRAM}: an S3 object store of your own, compatible with Garage"]
@@ -22,7 +22,7 @@ def overview(path: tuple[str, ...], commands: Commands, global_options: Sequence
 
 
 def usage(command: Command, global_options: Sequence[Option]) -> str:
-    """All about one command."""
+    """Return the full help text for one command."""
     lines = [command.about, "", usage_line(command)]
     if command.positionals:
         lines += ["", "Arguments:"]
@@ -36,7 +36,7 @@ def usage(command: Command, global_options: Sequence[Option]) -> str:
 
 
 def usage_line(command: Command) -> str:
-    """What the command's line looks like."""
+    """Return the "Usage:" line for a command."""
     return f"Usage: {PROGRAM} {' '.join(command.path)}{_arguments(command)}"
 
 

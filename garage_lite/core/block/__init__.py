@@ -1,5 +1,13 @@
-"""Data-block rules as arithmetic: where a block lives, how it is framed, when it goes.
+"""Formats and policies for data blocks. This package does no I/O; core/disk/block stores blocks and
+core/cluster/block transfers them.
 
-Nothing here touches a disk, a clock or a network: facts come in as arguments, verdicts go out.
-`core/disk/block_files.py` and `core/workers/` act on them.
+    chunker          splits a stream into blocks
+    format           file names, compression and verification
+    placement        assigns blocks to data directories
+    markers          identifies data directories by their marker files
+    refcount         counts the live references to a block
+    resync           rows of the resync queue, and the decision for each block
+    scrub            state and schedule of the scrub
+    pacing           tranquility, bandwidth limits and batch sizes for background work
+    replica_choice   latency estimates and Maglev hashing for choosing a replica to read
 """

@@ -1,9 +1,11 @@
-"""Cuts a stream of chunks into blocks without copying them.
+"""Splits a stream of chunks into blocks without copying them.
 
-A block is a list of parts: the chunks as they came, cut (as views) where a block ends. Small
-chunks are gathered, so that a client that drips single bytes does not cost an object a byte and
-digests see long parts (below 2 KiB they would not let other threads run). Knows nothing of what
-becomes of a block.
+A block is a list of parts. The parts are the chunks as they arrived, sliced as memory views at
+block boundaries. Small chunks are coalesced, so a client that sends single bytes does not cost one
+Python object per byte. Coalescing also gives hash functions long inputs, since they do not release
+the GIL below 2 KiB.
+
+This module knows nothing about what happens to a block.
 """
 
 from __future__ import annotations
@@ -13,11 +15,11 @@ from typing import Final
 from garage_lite.core.ports import Buffer
 
 SMALL_BYTES: Final = 64 * 1024
-"""Chunks below this are gathered into parts of at least this."""
+"""Chunks smaller than this are coalesced into parts of at least this size."""
 
 
 class Chunker:
-    """Feed it chunks; take blocks of `block_bytes`, and shorter ones when asked to cut."""
+    """A splitter that turns chunks into blocks of `block_bytes`. `cut` ends a block early."""
 
     __slots__ = ("_block_bytes", "_gathered", "_parts", "held")
 
@@ -26,10 +28,10 @@ class Chunker:
         self._parts: list[Buffer] = []
         self._gathered = bytearray()
         self.held = 0
-        """Bytes of the unfinished block; below `block_bytes` after each call."""
+        """Size of the unfinished block in bytes. It is less than `block_bytes` after each call."""
 
     def feed(self, chunk: Buffer) -> list[list[Buffer]]:
-        """Take the next bytes; returns the blocks that are full now, in order."""
+        """Add the next chunk and return the blocks that it completes, in order."""
         blocks: list[list[Buffer]] = []
         rest = chunk
         while self.held + len(rest) >= self._block_bytes:
@@ -43,7 +45,8 @@ class Chunker:
         return blocks
 
     def cut(self) -> list[Buffer]:
-        """End the block here; empty if nothing is held."""
+        """End the current block and return its parts. The list is empty if no bytes are
+        buffered."""
         self._close_gathered()
         parts, self._parts, self.held = self._parts, [], 0
         return parts

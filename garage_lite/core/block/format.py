@@ -1,12 +1,14 @@
-"""How a block looks on disk: its file names, when it is compressed, how it is verified.
+"""The on-disk format of a block: file names, compression and verification.
 
-    <directory>/<2 hex>/<2 hex>/<64 hex>              the plain content, verbatim
-    <directory>/<2 hex>/<2 hex>/<64 hex>.zst          one zstd frame that names the plain size
-    ... .corrupted                                    set aside: its content was not its name's
+    <directory>/<2 hex>/<2 hex>/<64 hex>              the uncompressed content
+    <directory>/<2 hex>/<2 hex>/<64 hex>.zst          one zstd frame that states the content size
+    ... .corrupted                                    quarantined after a hash mismatch
 
-A block is named by the BLAKE3 of its plain content, so each file can be verified by itself,
-compressed or not. Knows neither files nor threads: the caller brings one compressor a thread (a
-compressor shared by two threads crashes the process).
+A block is named by the BLAKE3 hash of its uncompressed content, so each file can be verified on its
+own, compressed or not.
+
+This module knows neither files nor threads. The caller must supply one compressor per thread,
+because sharing a compressor between threads crashes the process.
 """
 
 from __future__ import annotations
@@ -25,21 +27,22 @@ from garage_lite.core.ports import Buffer
 COMPRESSED: Final = ".zst"
 CORRUPTED: Final = ".corrupted"
 LEAVES: Final = 65_536
-"""Folders of the second level in a directory: one for each value of a hash's first two bytes."""
+"""Number of second-level folders in a data directory, one for each value of a hash's first two
+bytes."""
 LEAVES_PER_FOLDER: Final = 256
 
 SAMPLE_PIECES: Final = 4
 SAMPLE_PIECE_BYTES: Final = 16 * 1024
 WHOLE_SAMPLE_BYTES: Final = 2 * SAMPLE_PIECES * SAMPLE_PIECE_BYTES
-"""Blocks up to this size are tried whole."""
+"""Blocks up to this size are compressed without sampling first."""
 _HEAD_BYTES: Final = 18
-"""The header of a zstd frame is no longer."""
+"""Maximum size of a zstd frame header."""
 KEPT_PERCENT_MAX: Final = 90
-"""Compression must save a tenth: below that the reader's time is worth more than the space."""
+"""Compression must save at least 10%. A smaller saving is not worth the time to decompress."""
 
 
 class BlockName(NamedTuple):
-    """What a file name in a leaf folder says."""
+    """The parsed name of a block file."""
 
     block: BlockHash
     compressed: bool = False
@@ -54,7 +57,7 @@ class BlockName(NamedTuple):
 
 
 class StoredBlock(NamedTuple):
-    """A block as it is kept and sent: its plain content, or one zstd frame of it."""
+    """A block as it is stored and sent: either the uncompressed content or one zstd frame."""
 
     compressed: bool
     buffers: Sequence[Buffer]
@@ -65,7 +68,7 @@ class StoredBlock(NamedTuple):
 
 
 def parse_name(name: str) -> BlockName | None:
-    """The block a file name stands for; None if it is no block's."""
+    """Parse a block's file name. Return None for any other name."""
     stem = name.removesuffix(CORRUPTED)
     digits = stem.removesuffix(COMPRESSED)
     if len(digits) != 2 * BLOCK_HASH_BYTES:
@@ -82,7 +85,7 @@ def leaf_of(block: BlockHash) -> int:
 
 
 def folder_path(directory: str, leaf: int) -> str:
-    """The folder of the first level above a leaf."""
+    """Return the path of the first-level folder that contains `leaf`."""
     return f"{directory}/{leaf >> 8:02x}"
 
 
@@ -91,7 +94,7 @@ def leaf_path(directory: str, leaf: int) -> str:
 
 
 def matches(block: BlockHash, parts: Sequence[Buffer]) -> bool:
-    """Whether the parts, one after another, are the content a block is named by."""
+    """Return whether the concatenated parts hash to `block`."""
     hasher = blake3()
     for part in parts:
         hasher.update(part)
@@ -99,7 +102,7 @@ def matches(block: BlockHash, parts: Sequence[Buffer]) -> bool:
 
 
 def _pieces(parts: Sequence[Buffer], size: int) -> Iterator[memoryview]:
-    """A few stretches of the content, spread evenly: what compression is tried on."""
+    """Yield a few evenly spaced samples of the content, on which to test compression."""
     step = size // SAMPLE_PIECES
     start = 0
     for part in parts:
@@ -119,9 +122,9 @@ def _pays(compressed: int, plain: int) -> bool:
 def compressed(
     parts: Sequence[Buffer], size: int, compressor: zstandard.ZstdCompressor
 ) -> list[bytes] | None:
-    """The block as one zstd frame, in pieces; None when that would not save a tenth.
+    """Return the block as one zstd frame, in pieces, or None if that would save less than 10%.
 
-    A small sample decides first, so that incompressible content costs next to nothing.
+    A small sample is tested first, so incompressible content costs almost nothing.
     """
     if size > WHOLE_SAMPLE_BYTES:
         sample = b"".join(_pieces(parts, size))
@@ -136,7 +139,7 @@ def compressed(
 def content(
     name: BlockName, stored: bytes, decompressor: zstandard.ZstdDecompressor | None = None
 ) -> bytes:
-    """The plain content of a stored block, verified. Raises BlockCorrupt."""
+    """Return the verified, uncompressed content of a block file. Raises BlockCorrupt."""
     plain = _expanded(stored, decompressor) if name.compressed else stored
     if blake3(plain).digest() != name.block:
         raise BlockCorrupt(f"block {name.block.hex()} does not match its name")
@@ -146,14 +149,17 @@ def content(
 def plain_content(
     block: BlockHash, stored: StoredBlock, decompressor: zstandard.ZstdDecompressor | None = None
 ) -> bytes:
-    """The content of a block that came as it is stored, verified. Raises BlockCorrupt."""
+    """Return the verified, uncompressed content of a block received in stored form. Raises
+    BlockCorrupt."""
     name = BlockName(block, compressed=stored.compressed)
     return content(name, b"".join(stored.buffers), decompressor)
 
 
 def plain_size(stored: StoredBlock) -> int:
-    """How long the content is by what a block that came from elsewhere says of itself; read
-    before it is expanded. Raises BlockCorrupt where it does not say."""
+    """Return the uncompressed size that a received block declares, without decompressing it.
+
+    Raises BlockCorrupt if the frame header cannot be read.
+    """
     if not stored.compressed:
         return stored.size
     head = b"".join(bytes(buffer[:_HEAD_BYTES]) for buffer in stored.buffers[:_HEAD_BYTES])
@@ -164,7 +170,7 @@ def plain_size(stored: StoredBlock) -> int:
 
 
 def _expanded(stored: bytes, decompressor: zstandard.ZstdDecompressor | None) -> bytes:
-    """The content of a frame of known, bounded size and nothing after it."""
+    """Decompress a frame, which must declare a size within the limit and have no trailing data."""
     try:
         size = zstandard.frame_content_size(stored)
         if not 0 <= size <= BLOCK_BYTES_MAX:

@@ -1,16 +1,17 @@
-"""The marker file of a data directory, and what its absence or presence means.
+"""Identifies data directories by their marker files.
 
-Each data directory holds a small text file with a random id that the node remembers. So a disk
-that isn't mounted, another disk mounted in its place, another node's data and a newer format are
-told apart from an empty directory before a single block is written or declared lost.
+Each data directory contains a small text file with a random id, which the node also records. Before
+any block is written or declared lost, the node can thus distinguish an empty directory from an
+unmounted disk, a different disk, another node's data and a newer format.
 
     garage-lite data directory
     format 1
     id 6f1c...            16 random bytes, hex
-    node 9a02...          whose it is, for people
+    node 9a02...          the owning node, for human readers
 
-An empty marker file is the operator's word: take this directory as it is. A directory is
-remembered as *being made* before its marker is written, so that a crash in between is no puzzle.
+The operator creates an empty marker file to make the node accept a directory as it is. A directory
+is recorded as *being created* before its marker is written, so the state after a crash between the
+two steps is unambiguous.
 """
 
 from __future__ import annotations
@@ -35,29 +36,31 @@ class DataDirectory:
 
     path: str
     capacity: int | None = None
-    """Bytes; only the proportions matter. None only where it is the single one."""
+    """In bytes, but only the proportions matter. May be None only if there is a single
+    directory."""
     read_only: bool = False
 
 
 class Remembered(NamedTuple):
-    """What the node knows of one of its directories from before."""
+    """The node's stored record of one of its data directories."""
 
     path: str
     made: bool
-    """False between the decision to make a directory and its marker being durable."""
+    """False from the decision to create the directory until its marker is durable."""
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What is at a configured path."""
+    """The state found at a configured path."""
 
     exists: bool
     marker: str | None
-    """Content of the marker file; None where there is none."""
+    """Content of the marker file, or None if there is no such file."""
 
 
 class Decision(NamedTuple):
-    """Which directory a configured path is; `new` ones get their marker (again)."""
+    """The identity of a configured directory. If `new` is set, its marker must be written or
+    rewritten."""
 
     id: bytes
     directory: DataDirectory
@@ -65,16 +68,17 @@ class Decision(NamedTuple):
 
 
 FORGOTTEN_MAX: Final = 64
-"""How many directories no longer configured are still known by their id."""
+"""Maximum number of directories that stay known by id after their removal from the
+configuration."""
 
 
 def remember(
     decisions: Sequence[Decision], before: Mapping[bytes, Remembered]
 ) -> dict[bytes, Remembered]:
-    """What to remember before the new markers are written; `made` says when they are.
+    """Return the records to store before new markers are written. Call `mark_created` afterwards.
 
-    A directory taken out of the configuration stays known by its id, not by its path: it may
-    come back, and its path may get another disk.
+    A directory removed from the configuration stays known by its id but not by its path. The
+    directory may return, and another disk may be mounted at its path.
     """
     now = {d.id: Remembered(d.directory.path, not d.new) for d in decisions}
     gone = [id for id in before if id not in now]
@@ -82,13 +86,13 @@ def remember(
 
 
 def any_given_up(decisions: Sequence[Decision], before: Mapping[bytes, Remembered]) -> bool:
-    """Whether a directory of the last run was replaced, or taken out of the configuration."""
+    """Return whether a directory of the last run was replaced or removed from the configuration."""
     used = {id for id, entry in before.items() if entry.path and entry.made}
     return not used <= {decision.id for decision in decisions}
 
 
 def made(remembered: Mapping[bytes, Remembered]) -> dict[bytes, Remembered]:
-    """The same once every marker is durable."""
+    """Return the records to store once every marker is durable."""
     return {id: entry._replace(made=True) for id, entry in remembered.items()}
 
 
@@ -109,13 +113,14 @@ def marker_text(id: bytes, node: str) -> str:
 
 
 def marker_node(text: str) -> str:
-    """Whose directory a marker says it is; "" where it does not tell."""
+    """Return the owning node named in a marker, or "" if it names none."""
     fields = dict(line.split(" ", 1) for line in text.split("\n")[1:] if " " in line)
     return fields.get("node", "")
 
 
 def marker_id(path: str, text: str) -> bytes:
-    """The id in a marker. Raises DataDirError on a newer format or a file that is no marker."""
+    """Return the id in a marker. Raises DataDirError if the format is newer or the file is not a
+    marker."""
     marker = f"{path}/{MARKER_NAME}"
     lines = text.split("\n")
     fields = dict(line.split(" ", 1) for line in lines[1:] if " " in line)
@@ -145,10 +150,10 @@ def recognise(
     remembered: Mapping[bytes, Remembered],
     new_id: Callable[[], bytes],
 ) -> list[Decision]:
-    """Which known or new directory each configured path is.
+    """Identify each configured path as a known or a new directory.
 
-    Raises DataDirError, in words for the person who starts the node, on anything that is not
-    plainly the directory it should be.
+    Raises DataDirError, with a message for the operator, if a path is not clearly the expected
+    directory.
     """
     _check_wanted(wanted)
     decisions: list[Decision] = []
@@ -182,7 +187,7 @@ def _identity(
     remembered: Mapping[bytes, Remembered],
     new_id: Callable[[], bytes],
 ) -> tuple[bytes, bool]:
-    """The id of the directory at a path, and whether its marker is to be written."""
+    """Return the id of the directory at a path, and whether its marker must be written."""
     path = directory.path
     known = next((id for id, entry in remembered.items() if entry.path == path), None)
     was_made = known is not None and remembered[known].made

@@ -1,16 +1,19 @@
-"""How background work leaves room for what clients ask: rests, and a share of the link.
+"""Paces background block work so that it leaves disk and network capacity for clients.
 
-Garage's tranquilizer: after each step rest `tranquility` times the average of the last 30 steps,
-so that the work takes 1 / (1 + tranquility) of one lane of the disk. 0 is full speed.
+`Tranquilizer` follows Garage. After each step, a worker sleeps for `tranquility` times the average
+duration of the last 30 steps. The work thus keeps one disk operation in flight for 1 / (1 +
+tranquility) of the time. A tranquility of 0 is full speed.
 
-A home's link is scarcer than its disk, so block traffic of the background is also held to a rate,
-which may hold at some hours of the day only. Time is an argument.
+On a home connection, bandwidth is scarcer than disk time. Background block traffic therefore also
+has a rate limit, which can be restricted to certain hours of the day.
 
-How many blocks a resync worker takes on in one step.
+`BatchSizer` chooses how many blocks a resync worker handles per step. One block at a time, a link
+with a 200 ms round trip transfers five blocks per second however small they are, and a million
+photos take days. A step therefore includes as many blocks as the network and the disk can handle in
+a short time, estimated from the previous step. The batch starts at one block and at most doubles,
+like TCP slow start (RFC 5681, section 3.1).
 
-One at a time, a link of 200 ms brings five a second, however small they are: days for a million
-pictures. So a step takes as many as line and disk get done in a moment, by what the last step
-took. It begins with one and at most doubles, as TCP's slow start (RFC 5681, 3.1).
+The current time is passed as an argument.
 """
 
 from __future__ import annotations
@@ -24,9 +27,10 @@ from garage_lite.core.limits import MIB
 
 STEPS_REMEMBERED: Final = 30
 REST_US_MAX: Final = 60_000_000
-"""One step on a disk in trouble must not stop the work for the rest of the day."""
+"""Limits the sleep, so that one slow step on a failing disk does not stop the work for the rest of
+the day."""
 BURST_US: Final = 250_000
-"""What was not used of the rate may be made up for this long."""
+"""Unused bandwidth accumulates for at most this long."""
 DAY_MINUTES: Final = 24 * 60
 WINDOWS_MAX: Final = 16
 _SECOND_US: Final = 1_000_000
@@ -37,20 +41,23 @@ _UNITS: Final = {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}
 
 
 class Pace:
-    """Durations of the last steps of one worker."""
+    """The durations of one worker's recent steps, from which its sleep time is computed."""
 
     def __init__(self) -> None:
         self._steps: deque[int] = deque(maxlen=STEPS_REMEMBERED)
 
     def rest_us(self, step_us: int, tranquility: int) -> int:
-        """How long to rest after a step that took `step_us`."""
+        """Return how long to sleep after a step that took `step_us`."""
         self._steps.append(max(step_us, 0))
         return min(tranquility * (sum(self._steps) // len(self._steps)), REST_US_MAX)
 
 
 class Window(NamedTuple):
-    """Bytes per second (0: no limit) from one minute of the day up to another, over midnight if
-    need be; the whole day where both are the same."""
+    """A rate limit in bytes per second (0 for unlimited) from minute `first` of the day until
+    minute `end`.
+
+    The window may span midnight. It covers the whole day if both minutes are equal.
+    """
 
     rate: int
     first: int = 0
@@ -61,22 +68,24 @@ class Window(NamedTuple):
 
 
 class Bandwidth(NamedTuple):
-    """How fast background traffic may be, by the minute of the day."""
+    """The rate limit for background traffic, by time of day."""
 
     windows: tuple[Window, ...] = ()
 
     @classmethod
     def parse(cls, text: str) -> Bandwidth:
-        """From "2M", "2M 08:00-23:00" or several such with commas between; the first that holds
-        counts, where none does there is no limit. Units are decimal, bytes per second; "0" is no
-        limit. Raises ValueError."""
+        """Parse "2M", "2M 08:00-23:00", or a comma-separated list of such windows.
+
+        The first matching window applies, and there is no limit outside all windows. Rates are in
+        bytes per second with decimal units, and "0" means unlimited. Raises ValueError.
+        """
         parts = [part.strip() for part in text.split(",")]
         if len(parts) > WINDOWS_MAX:
             raise ValueError(f"at most {WINDOWS_MAX} windows")
         return cls(tuple(map(_window, parts)))
 
     def rate_at(self, minute: int) -> int:
-        """Bytes per second at a minute of the day; 0: no limit."""
+        """Return the limit in bytes per second at a minute of the day, or 0 for unlimited."""
         return next((window.rate for window in self.windows if window.holds_at(minute)), 0)
 
 
@@ -98,9 +107,10 @@ def _window(text: str) -> Window:
 
 
 class TokenBucket:
-    """Keeps a flow of bytes to a rate that may change at any time.
+    """A rate limiter for bytes, whose rate may change at any time.
 
-    What is sent makes a debt, which the rate pays back; nothing more is sent while there is any.
+    Sending creates a debt, which is repaid at the current rate. Nothing more may be sent until the
+    debt is repaid.
     """
 
     def __init__(self) -> None:
@@ -108,8 +118,10 @@ class TokenBucket:
         self._at_us = 0
 
     def wait_us(self, rate: int, now_us: int) -> int:
-        """How long until something may be sent (0: now) at `rate` bytes per second, 0 being no
-        limit. Asked often enough, it follows a changed rate."""
+        """Return how long to wait before sending at `rate` bytes per second, or 0 to send now.
+
+        A rate of 0 means unlimited. Call this often enough to follow changes of the rate.
+        """
         paid = rate * max(now_us - self._at_us, 0) / _SECOND_US
         self._at_us = now_us
         if not rate:
@@ -119,42 +131,46 @@ class TokenBucket:
         return max(0, int(self._debt * _SECOND_US / rate))
 
     def spend(self, amount: int) -> None:
-        """`amount` bytes go now."""
+        """Record that `amount` bytes are being sent."""
         self._debt += amount
 
 
 BLOCKS_MAX: Final = 32
-"""Leaves most of the calls that a link allows to clients."""
+"""Leaves most of a connection's RPC slots for client requests."""
 BYTES_MAX: Final = MIB
-"""Many small blocks take no more memory, and no more of a line, than one of the usual size."""
+"""A batch of small blocks uses no more memory or bandwidth than one block of the default size."""
 MOMENT_US: Final = 250_000
-"""What a client may have to wait behind a step, beside a round trip."""
+"""How long a client request may have to wait behind a step, in addition to a round trip."""
 
 
 class Cost(NamedTuple):
-    """What dealing with a block is expected to take."""
+    """The estimated cost of resyncing one block."""
 
     size: int = 0
-    """Bytes that may travel."""
+    """Bytes that may be transferred."""
     round_trip_us: int = 0
-    """To the farthest node that is asked."""
+    """Round-trip time to the farthest node involved."""
 
 
 def busy_us(costs: Sequence[Cost], took_us: int) -> int:
-    """Of a step that took so long, the time in which line or disk had something to do."""
+    """Return the part of a step's duration, `took_us`, in which the network or the disk was
+    busy."""
     idle_us = max(cost.round_trip_us for cost in costs)
     return took_us - idle_us if took_us > idle_us else took_us
 
 
 class Stride:
-    """Of the workers of one node."""
+    """The adaptive batch size that a node's resync workers share."""
 
     def __init__(self) -> None:
         self._blocks = 1
         self._bytes = 0
 
     def fitting(self, costs: Iterable[Cost], under_way: int) -> int:
-        """How many of the next blocks make a step, one at least. `under_way`: of other steps."""
+        """Return how many of the next blocks fit in one step, at least one.
+
+        `in_flight` is the number of blocks in other steps.
+        """
         count = size = 0
         for cost in costs:
             size += cost.size
@@ -164,8 +180,11 @@ class Stride:
         return max(count, 1)
 
     def learn(self, costs: Sequence[Cost], took_us: int, *, failed: bool) -> None:
-        """From a step that has ended. One that was short for want of work takes nothing away, and
-        one that moved no bytes says nothing of the line."""
+        """Adjust the batch size after a step.
+
+        A step that was small for lack of work does not shrink the batch. A step that transferred no
+        bytes does not change the byte limit.
+        """
         allowed_us = MOMENT_US + max(cost.round_trip_us for cost in costs)
         factor = min(0.5 if failed else 2.0, allowed_us / max(busy_us(costs, took_us), 1))
 

@@ -1,12 +1,15 @@
-"""Which data directory holds a block: slices by hash, in proportion to the capacities.
+"""Assigns blocks to data directories by hash, in proportion to the directories' capacities.
 
-The hashes fall into 1,024 slices (Garage's `data_layout`); each slice has one primary directory,
-where new blocks go, and remembers the former ones, where older blocks may still be. A change of
-directories or capacities moves as few slices as possible: a directory keeps its slices up to its
-new share, what is above that goes to those below theirs. Blocks follow lazily (`rebalance`).
+Hashes are divided into 1,024 slices, as in Garage's `data_layout`. Each slice has one primary
+directory, which receives new blocks, and a list of former directories, which may still contain
+older blocks.
 
-Directories are known by the random id in their marker file, never by their path: a disk may be
-mounted elsewhere tomorrow.
+A change of directories or capacities moves as few slices as possible. A directory keeps its slices
+up to its new share, and the excess goes to directories below their share. The blocks are moved
+lazily, by the `rebalance` worker.
+
+A directory is identified by the random id in its marker file and never by its path, because a disk
+may later be mounted elsewhere.
 """
 
 from __future__ import annotations
@@ -27,36 +30,36 @@ _NOWHERE: Final = 255
 
 
 def slice_of(block: BlockHash) -> int:
-    """The slice of a block: bytes 2 and 3 of its hash (0 and 1 name the folders)."""
+    """Return a block's slice, from bytes 2 and 3 of its hash. Bytes 0 and 1 select the folders."""
     return int.from_bytes(block[2:4], "big") % SLICES
 
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """A directory as placement sees it."""
+    """The id and weight of a data directory."""
 
     id: bytes
     weight: int
-    """Its capacity in any unit common to all; 0 for a directory that takes no new blocks."""
+    """The capacity, in any unit common to all directories, or 0 if it accepts no new blocks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """The slices' directories, by id."""
+    """The directory ids of each slice."""
 
     primary: tuple[bytes, ...]
-    """One id a slice."""
+    """The primary directory of each slice."""
     former: tuple[tuple[bytes, ...], ...]
-    """For each slice the ids where its older blocks may be, the latest first."""
+    """For each slice, the directories that may contain older blocks, most recent first."""
 
     def home(self, block: BlockHash) -> bytes:
-        """The id of the directory where a block belongs."""
+        """Return the id of the primary directory for a block."""
         return self.primary[slice_of(block)]
 
     def search_order(self, block: BlockHash, ids: Iterable[bytes]) -> list[bytes]:
-        """All of `ids`, the likeliest place of the block first.
+        """Return all of `ids`, sorted with the block's most likely directory first.
 
-        The last ones are where a block lies that found its home full when it was written.
+        The last directories contain the block only if its primary was full when it was written.
         """
         number = slice_of(block)
         rank = {self.primary[number]: 0}
@@ -65,18 +68,19 @@ class Placement:
         return sorted(ids, key=lambda id: rank.get(id, len(rank)))
 
     def shares(self) -> dict[bytes, int]:
-        """How many slices each directory is the primary of."""
+        """Return the number of slices for which each directory is the primary."""
         count: dict[bytes, int] = {}
         for id in self.primary:
             count[id] = count.get(id, 0) + 1
         return count
 
     def settled(self) -> Placement:
-        """After a whole rebalance: nothing is left in former places."""
+        """Return the placement after a complete rebalance, when no blocks remain in former
+        directories."""
         return replace(self, former=((),) * SLICES)
 
     def ids(self) -> set[bytes]:
-        """Every directory it names."""
+        """Return the ids of all directories in this placement."""
         return {*self.primary, *chain.from_iterable(self.former)}
 
     def encode(self) -> bytes:
@@ -99,10 +103,11 @@ class Placement:
 
 
 def quotas(shares: Sequence[Share]) -> dict[bytes, int]:
-    """How many slices each directory gets: by largest remainder, ties to the smaller id.
+    """Return the number of slices per directory, by the largest remainder method. Ties go to the
+    smaller id.
 
-    Raises ValueError if no directory takes blocks, if an id appears twice, or if there are more
-    directories than a placement can name.
+    Raises ValueError if no directory accepts blocks, if an id appears twice, or if there are more
+    directories than a placement can encode.
     """
     if len({share.id for share in shares}) != len(shares) or len(shares) > DIRECTORIES_MAX:
         raise ValueError("directories must be distinct, and at most 255")
@@ -118,10 +123,10 @@ def quotas(shares: Sequence[Share]) -> dict[bytes, int]:
 
 
 def place(shares: Sequence[Share], present: Placement | None = None) -> Placement:
-    """The placement over these directories that moves the fewest slices from the present one.
+    """Return the placement over these directories that moves the fewest slices from `present`.
 
-    Directories that are not named any more are forgotten; those with weight 0 keep what they
-    have but as former places only. Deterministic. Raises ValueError as `quotas` does.
+    Directories that are no longer listed are dropped. Those with weight 0 keep their blocks, but
+    only as former directories. The result is deterministic. Raises ValueError as `quotas` does.
     """
     quota = quotas(shares)
     if (
@@ -154,7 +159,8 @@ def place(shares: Sequence[Share], present: Placement | None = None) -> Placemen
 
 
 def _interleaved(room: dict[bytes, int]) -> Iterator[bytes]:
-    """Each id as often as it has room, evenly mixed, so that no run of slices shares a disk."""
+    """Yield each id as often as `room` allows, evenly interleaved so that consecutive slices do not
+    share a disk."""
     turns = [
         ((2 * turn + 1) / (2 * count), id)
         for id, count in room.items()

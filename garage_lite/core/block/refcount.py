@@ -1,6 +1,6 @@
-"""How many live references a block has, counted from its block_ref rows themselves.
+"""Counts the live references to a block directly from its block_ref rows.
 
-There is no second counter that could drift: the rows are the count. Knows nothing of files.
+There is no separate counter that could drift. This module knows nothing about files.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["Reference", "Row", "block_ref_row", "block_refs_prefix", "live_count
 
 
 class Reference(NamedTuple):
-    """One use of a block: which run of bytes of which bucket names it."""
+    """One reference to a block, from one data id in one bucket."""
 
     data: DataId
     bucket: BucketId
@@ -26,9 +26,9 @@ class Reference(NamedTuple):
 
 
 def references(rows: Iterable[Row]) -> list[Reference]:
-    """The references among the block_ref rows of one block, deleted ones too.
+    """Return the references in a block's block_ref rows, including deleted ones.
 
-    Raises StorageFailed on a row that can't be read: an unknown count is never taken for zero.
+    Raises StorageFailed if a row cannot be decoded, so an unknown count is never treated as zero.
     """
     found = []
     for key, value in rows:
@@ -38,5 +38,6 @@ def references(rows: Iterable[Row]) -> list[Reference]:
 
 
 def live_count(rows: Iterable[Row]) -> int:
-    """How many of the block_ref rows of one block keep it. Raises StorageFailed as above."""
+    """Return the number of live references in a block's block_ref rows. Raises StorageFailed as
+    `references` does."""
     return sum(not BlockRef.decode(value).deleted for _, value in rows)

@@ -1,15 +1,17 @@
-"""Which of several equally near replicas a block is read from: the same one each time.
+"""Chooses the replica to read a block from, by latency and consistent hashing.
 
-Then the page caches of three small boards hold three different thirds of the blocks, and a node
-that goes or comes changes the choice of few blocks but its own. Maglev hashing: Eisenbud et al.,
-"Maglev: A Fast and Reliable Software Network Load Balancer", NSDI 2016, section 3.4. Must not know
-which nodes are up or how near they are.
+`LatencyEstimates` ranks nodes by distance and decides how long to wait for each. The round-trip
+time of a small RPC measures a node's distance. Its usual time to the first byte of a block measures
+the load on its disk and its link. A node that has just failed or been late is tried last for a
+while. Times are in microseconds and are passed as arguments.
 
-What a node learns of others as sources of blocks: how near each is, how long to wait for it.
+`Maglev` picks the same one among equally near replicas every time. The page caches of three small
+machines then hold three different thirds of the blocks. When a node joins or leaves, the choice
+changes for few blocks other than its own. See Eisenbud et al., "Maglev: A Fast and Reliable
+Software Network Load Balancer", NSDI 2016, section 3.4. The table must not know which nodes are up
+or how near they are.
 
-A small call's round trip says how far a node is; how soon the first byte of a block usually comes
-says how busy its disk and its link are. A node that just let somebody wait in vain is asked last
-for a while. Must not know how blocks are asked for; time is an argument, microseconds.
+This module must not know how blocks are requested.
 """
 
 from __future__ import annotations
@@ -22,24 +24,25 @@ from blake3 import blake3
 from garage_lite.core.ids import BlockHash, NodeId
 
 SLOTS: Final = 4099
-"""A prime, a hundred times the nodes of the largest cluster expected: shares differ by 1 %."""
+"""A prime about 100 times the largest expected cluster size, so that the nodes' shares differ by
+1%."""
 _SLOT_OF: Final = slice(8, 16)
-"""Bytes of a hash that its partition and its folder do not use already."""
+"""Hash bytes that are not already used to select the partition or the folder."""
 
 
 class Maglev:
-    """The preferences of all blocks among `nodes`; the same wherever it is computed."""
+    """A Maglev table that ranks `nodes` for each block. Every node computes the same table."""
 
     def __init__(self, nodes: Iterable[NodeId], slots: int = SLOTS) -> None:
-        """`slots`: a prime, greater than the number of nodes."""
+        """`slots` must be a prime greater than the number of nodes."""
         self.nodes = tuple(sorted(set(nodes)))
         self._table = _filled(self.nodes, slots)
 
     def order(self, block: BlockHash, among: Collection[NodeId]) -> list[NodeId]:
-        """The nodes `among`, the preferred first.
+        """Return the nodes in `among` in order of preference.
 
-        The first is whom the block's slot names, the others those met in the slots after it.
-        Nodes that are not in the table come last.
+        Nodes are ranked by their first appearance in the table, starting at the block's slot. Nodes
+        that are not in the table come last.
         """
         wanted = set(among)
         found: list[NodeId] = []
@@ -55,7 +58,8 @@ class Maglev:
 
 
 def _filled(nodes: tuple[NodeId, ...], slots: int) -> list[NodeId]:
-    """The table: the nodes take turns, each claims the next free slot of its own permutation."""
+    """Build the table. The nodes take turns, and each claims the next free slot in its own
+    permutation."""
     if not nodes:
         return []
     turns = [_permutation(node, slots) for node in nodes]
@@ -74,50 +78,52 @@ def _filled(nodes: tuple[NodeId, ...], slots: int) -> list[NodeId]:
 
 
 def _permutation(node: NodeId, slots: int) -> tuple[int, int]:
-    """Where a node begins, and how far apart its choices are: all slots in turn, for a prime."""
+    """Return the offset and skip of a node's permutation, which covers all slots because `slots` is
+    prime."""
     digest = blake3(node).digest()
     offset = int.from_bytes(digest[:8], "big") % slots
     return offset, int.from_bytes(digest[8:16], "big") % (slots - 1) + 1
 
 
 PATIENCE_US_MIN: Final = 30_000
-"""A disk that must seek is not late yet."""
+"""Long enough for a disk seek."""
 PATIENCE_US_MAX: Final = 3_000_000
 UNKNOWN_US: Final = 50_000
-"""How long a block is taken to need on top of a round trip before one was ever read."""
+"""Assumed time to first byte, beyond the round trip, for a node that has not served a block yet."""
 AVOID_US: Final = 10_000_000
-"""How long a node that failed is asked last."""
+"""How long a node is tried last after a failure."""
 _NEAR_US: Final = 2000
-"""Round trips up to here are one home network."""
+"""Nodes with a round-trip time below this count as being on the same LAN."""
 _SHARE_OF_NEWS: Final = 0.2
 _LAST_BAND: Final = 1000
 
 
 class Nearness:
-    """Memory of the answers of other nodes; one number and one time a node."""
+    """Each peer's average time to first byte, and the time until which the peer is avoided."""
 
     def __init__(self) -> None:
         self._usual_us: dict[NodeId, float] = {}
         self._avoided_until_us: dict[NodeId, int] = {}
 
     def answered(self, node: NodeId, took_us: int) -> None:
-        """The first byte of a block came after `took_us`."""
+        """Record that the first byte of a block arrived after `took_us`."""
         usual = self._usual_us.get(node, float(took_us))
         self._usual_us[node] = usual + (took_us - usual) * _SHARE_OF_NEWS
         self._avoided_until_us.pop(node, None)
 
     def failed(self, node: NodeId, now_us: int) -> None:
-        """It had no good copy, or was too late."""
+        """Record that the node had no valid copy or responded too late."""
         self._avoided_until_us[node] = now_us + AVOID_US
 
     def patience_us(self, node: NodeId, round_trip_us: float) -> int:
-        """How long to wait for the first byte before another node is asked too: about twice
-        what is usual."""
+        """Return how long to wait for the first byte before also trying another node. This is about
+        twice the node's average."""
         usual = self._usual_us.get(node, round_trip_us + UNKNOWN_US)
         return int(min(max(2 * usual, PATIENCE_US_MIN), PATIENCE_US_MAX))
 
     def band(self, node: NodeId, round_trip_us: float, now_us: int) -> int:
-        """How far a node is; those of one band are equally near. Each is twice the one before."""
+        """Return the node's distance band. Nodes in one band are equally near, and each band is
+        twice as far as the previous one."""
         if now_us < self._avoided_until_us.get(node, 0):
             return _LAST_BAND
         far = min(round_trip_us, 3_600_000_000.0) / _NEAR_US

@@ -1,16 +1,17 @@
-"""The queue of blocks to look at again, and what to do with each.
+"""The rows of the resync queue, and the rules that decide what to do with each queued block.
 
-    RESYNC_DUE   due time, us | block hash   -> 01          what comes next, in order of time
-    RESYNC       block hash                  -> [1, due, errors, dead since]
+    RESYNC_DUE   due time, us | block hash   -> 01          index in order of due time
+    RESYNC       block hash                  -> [1, due, errors, unreferenced since]
 
-Anybody may queue a block without reading anything first: both rows are simply written, in the
-record of the change that makes the look necessary. So an index row may be stale. It counts only
-while the block's own row exists and is due at the same time or later: an earlier look is never
-lost to a later one, and a later one is replaced by an earlier one, which starts the deletion
-delay anew where the block turns out to be unreferenced.
+A block is queued without reading anything first. Both rows are written in the same WAL record as
+the change that requires the check. An index row may therefore be stale. It is valid only while the
+block's RESYNC row exists and is due at the same time or later.
 
-The verdict is a pure function of the entry, the facts and the time; backoff as Garage's
-(60 s doubling up to 64 min).
+As a result, an earlier check is never lost to a later one. A later check is replaced by an earlier
+one, which restarts the deletion delay if the block turns out to be unreferenced.
+
+The decision is a pure function of the queue entry, the block's state and the time. Retries back off
+as in Garage, from 60 s doubling up to 64 min.
 """
 
 from __future__ import annotations
@@ -33,25 +34,26 @@ RETRY_FIRST_US: Final = 60_000_000
 RETRY_DOUBLINGS_MAX: Final = 6
 DELETE_DELAY_US: Final = BLOCK_DELETE_DELAY_MS * 1000
 LEASE_CHECK_US: Final = DELETE_DELAY_US // 2
-"""When to ask again for a block that a long read still needs."""
+"""Delay before rechecking a block that a long read still needs."""
 
 ARRIVAL_US: Final = 10_000_000
-"""When to look at a block whose reference came alone: it may be right behind."""
+"""Delay before checking a block whose reference arrived without it. The block may follow
+shortly."""
 
 _QUEUED: Final = b"\x01"
 _DROP: Final = b""
-"""An empty value removes a row of a local table."""
+"""An empty value deletes a row from a local table."""
 _OWN_KEY = 2
 
 
 class ResyncEntry(NamedTuple):
-    """What the queue knows of one block."""
+    """The resync queue's entry for one block."""
 
     due_us: int
     errors: int = 0
-    """Failed attempts in a row."""
+    """Number of consecutive failed attempts."""
     dead_us: int = 0
-    """Since when the block is known to be without a live reference; 0: not known."""
+    """The time since which the block is known to have no live reference, or 0 if unknown."""
 
     def encode(self) -> bytes:
         return encode(TAG, self)
@@ -63,12 +65,12 @@ class ResyncEntry(NamedTuple):
 
     @property
     def last_error_us(self) -> int | None:
-        """When the last attempt failed; None while none has."""
+        """The time of the last failed attempt, or None if none has failed."""
         return self.due_us - backoff_us(self.errors) if self.errors else None
 
 
 def backoff_us(errors: int) -> int:
-    """How long to wait after the `errors`-th failure in a row."""
+    """Return the delay after `errors` consecutive failures."""
     return RETRY_FIRST_US << min(max(errors, 1) - 1, RETRY_DOUBLINGS_MAX)
 
 
@@ -81,37 +83,40 @@ def due_key(due_us: int, block: BlockHash) -> bytes:
 
 
 def due_of(key: bytes) -> tuple[int, BlockHash]:
-    """The due time and the block of a RESYNC_DUE row's key."""
+    """Return the due time and the block in a RESYNC_DUE row's key."""
     own = key[_OWN_KEY:]
     return int.from_bytes(own[:8], "big"), BlockHash(own[8:])
 
 
 def block_of(key: bytes) -> BlockHash:
-    """The block of a RESYNC row's key."""
+    """Return the block in a RESYNC row's key."""
     return BlockHash(key[_OWN_KEY:])
 
 
 def resync_rows(block: BlockHash, due_us: int, errors: int = 0, dead_us: int = 0) -> list[Row]:
-    """Queue one look at a block. Put these (key, value) rows in the record that causes it.
+    """Return the (key, value) rows that queue a block. Write them in the same record as their
+    cause.
 
-    Now, for a block that must be fetched or checked: `resync_rows(block, now_us)`. For a block
-    whose last live reference just went: `deletion_rows`.
+    To fetch or check a block now, use `resync_rows(block, now_us)`. For a block that just lost its
+    last live reference, use `deletion_rows`.
     """
     entry = ResyncEntry(due_us, errors, dead_us)
     return [(due_key(due_us, block), _QUEUED), (entry_key(block), entry.encode())]
 
 
 def deletion_rows(block: BlockHash, now_us: int) -> list[Row]:
-    """Queue the deletion of a block that has no live reference any more, after the delay."""
+    """Return the rows that queue an unreferenced block for deletion after the deletion delay."""
     return resync_rows(block, now_us + DELETE_DELAY_US, 0, now_us)
 
 
 def looks_for(
     references: Iterable[Row], get: Callable[[bytes], bytes | None], now_us: int
 ) -> list[Row]:
-    """Queue a look at each block of block_ref rows that come to this node without their blocks,
-    and are news to it. `get`: its present rows. Put these rows in place before the references,
-    so that none is ever here without its block, or somebody who fetches it."""
+    """Return the rows that queue the blocks of new block_ref rows that arrive without their blocks.
+
+    `get` reads this node's current rows. Write the result before the references, so that every
+    stored reference has either its block or a queued fetch.
+    """
     blocks = {
         BlockHash(key[2:34])
         for key, value in references
@@ -121,82 +126,85 @@ def looks_for(
 
 
 def stale_rows(block: BlockHash, due_us: int) -> list[Row]:
-    """Forget one index row; the block's own row stays."""
+    """Return the rows that delete one index row and keep the block's entry."""
     return [(due_key(due_us, block), _DROP)]
 
 
 def settled_rows(block: BlockHash, due_us: int) -> list[Row]:
-    """The block needs nothing more: forget its entry, met at `due_us`."""
+    """Return the rows that dequeue a block that needs no more work. Its index row is at
+    `due_us`."""
     return [(due_key(due_us, block), _DROP), (entry_key(block), _DROP)]
 
 
 def requeued_rows(block: BlockHash, met_due_us: int, entry: ResyncEntry) -> list[Row]:
-    """Replace the entry met at `met_due_us` by another."""
+    """Return the rows that replace the entry indexed at `old_due_us` with `entry`."""
     rows = stale_rows(block, met_due_us) if entry.due_us != met_due_us else []
     return rows + resync_rows(block, *entry)
 
 
 def counts(due_us: int, entry: ResyncEntry | None) -> bool:
-    """Whether an index row at `due_us` is a look still wanted."""
+    """Return whether an index row at `due_us` is still valid for `entry`."""
     return entry is not None and due_us <= entry.due_us
 
 
 class Action(Enum):
     DROP = "drop"
-    """All is as it should be: forget the entry."""
+    """Nothing needs to be done. Remove the entry."""
     FETCH = "fetch"
-    """Referenced here and absent: get it from a peer, then decide again."""
+    """The block is referenced here but missing. Fetch it from a peer, then decide again."""
     DELETE = "delete"
-    """Without a live reference for long enough: remove the file, forget the entry."""
+    """The block has been unreferenced for long enough. Delete the file and remove the entry."""
     WAIT = "wait"
-    """Look again at `entry.due_us`."""
+    """Check again at `entry.due_us`."""
     OFFLOAD = "offload"
-    """Here, and others own it now: ask them, then decide by `after_asking`."""
+    """The file is here, but other nodes now own the block. Query them, then call
+    `decide_handoff`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What is so on this node, read under the block's lock."""
+    """The state of a block on this node, read under the block's lock."""
 
     live: int
-    """Live references, the higher of what is durable and what was last written."""
+    """Number of live references: the higher of the durable count and the latest written count."""
     present: bool
     leased: bool = False
-    """A long read still needs it."""
+    """A long read still needs the block."""
     owner: bool = True
-    """This node is one of those that keep the block, so the references here are what counts."""
+    """This node is a replica of the block, so its local references are authoritative."""
     complete: bool = True
-    """This node has met all references to the block that were acknowledged (it did not lose its
-    rows lately); else it deletes nothing."""
+    """This node has every acknowledged reference to the block, meaning it has not recently lost
+    rows. Otherwise it deletes nothing."""
 
 
 class Standing(IntEnum):
-    """What a node says of a block when it is asked."""
+    """The status of a block that a node reports to its peers."""
 
     HELD = 0
-    """It owns it, refers to it and has the file."""
+    """The node owns the block and has a reference and the file."""
     NEEDED = 1
-    """It owns it, refers to it and has no file."""
+    """The node owns the block and has a reference, but no file."""
     SPARE = 2
-    """It owns it and has a file that nothing refers to."""
+    """The node owns the block and has the file, but no reference."""
     UNWANTED = 3
-    """It owns it, and has neither reference nor file."""
+    """The node owns the block and has neither a reference nor the file."""
     STRANGER = 4
-    """By what it knows it does not own it, or can't say yet."""
+    """The node does not own the block according to its layout, or cannot determine the status
+    yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
     action: Action
     entry: ResyncEntry | None = None
-    """The entry that replaces the present one (WAIT only)."""
+    """The entry that replaces the current one. Set only for WAIT."""
 
 
 def decide(entry: ResyncEntry, facts: Facts, now_us: int) -> Verdict:
-    """What to do with a block whose turn has come.
+    """Decide what to do with a block that is due.
 
-    A file goes only when it was found, or said to be, without a live reference a whole deletion
-    delay ago, still is, and nobody reads it.
+    A file is deleted only if it was found or reported to be unreferenced a full deletion delay ago,
+    is still unreferenced, and is not being read.
     """
     if not facts.owner:
         return Verdict(Action.OFFLOAD if facts.present else Action.DROP)
@@ -207,7 +215,7 @@ def decide(entry: ResyncEntry, facts: Facts, now_us: int) -> Verdict:
     if not facts.complete:
         return Verdict(Action.WAIT, ResyncEntry(now_us + DELETE_DELAY_US))
     if not entry.dead_us or entry.dead_us > now_us:
-        # Not known to be dead until now (or noted by a clock that has since gone back).
+        # The block was not known to be unreferenced until now, or the clock has gone back since.
         return Verdict(Action.WAIT, ResyncEntry(now_us + DELETE_DELAY_US, 0, now_us))
     if now_us < entry.dead_us + DELETE_DELAY_US:
         return Verdict(Action.WAIT, entry._replace(due_us=entry.dead_us + DELETE_DELAY_US))
@@ -225,15 +233,16 @@ def after_asking(
     leased: bool,
     now_us: int,
 ) -> Verdict | None:
-    """What to do with the file of a block that others own, by what its owners `said`.
+    """Decide what to do with the file of a block that other nodes own, given their `statuses`.
 
-    It goes once a write quorum of them holds it: then there are as many copies as an
-    acknowledgement takes. Or once a read quorum says that nothing refers to it, as any
-    acknowledged reference would be known to one of them, and that since a deletion delay. None:
-    neither is so yet, it stays and they are asked again.
+    The file is deleted once a write quorum of owners has it, which is as many copies as an
+    acknowledged write requires. It is also deleted once a read quorum has reported no references
+    for a full deletion delay, since one of them would know any acknowledged reference. If neither
+    holds yet, return None. The file then stays and the owners are queried again.
 
-    It waits for an owner that answers and has not heard of the block yet: a layout settles before
-    a new node has its rows, and a planned move should cost no copy. Sync ends that wait.
+    Deletion waits for an owner that responds but does not know the block yet. A layout change can
+    complete before a new node has its rows, and a planned move should not lose a copy. Anti-entropy
+    ends this wait.
     """
     if sum(one is Standing.HELD for one in said) >= write_quorum:
         if Standing.UNWANTED in said:
@@ -249,6 +258,6 @@ def after_asking(
 
 
 def after_failure(entry: ResyncEntry, now_us: int) -> ResyncEntry:
-    """The entry after an attempt that failed at `now_us`."""
+    """Return the entry after an attempt that failed at `now_us`."""
     errors = entry.errors + 1
     return entry._replace(due_us=now_us + backoff_us(errors), errors=errors)

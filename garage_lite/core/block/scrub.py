@@ -1,8 +1,8 @@
-"""The plan of scrub: where it stands, when it runs next, what an operator may tell it.
+"""The state of the scrub: its position, its schedule, and the operator's commands.
 
-All files are read and verified once in 25 to 35 days (Garage's figures; the random part keeps
-nodes from scrubbing in step). The state is one small row, written every minute, so that a
-restart goes on from there. Commands are one table (`NEXT`).
+All block files are read and verified every 25 to 35 days, as in Garage. The random part keeps nodes
+from scrubbing at the same time. The state is one small row, saved every minute so that the scrub
+resumes after a restart. `TRANSITIONS` defines the commands.
 """
 
 from __future__ import annotations
@@ -37,31 +37,34 @@ NEXT: Final[dict[tuple[Phase, str], Phase]] = {
     (Phase.PAUSED, "resume"): Phase.RUNNING,
     (Phase.RUNNING, "cancel"): Phase.WAITING,
     (Phase.PAUSED, "cancel"): Phase.WAITING,
-    # As it is already: who pauses the scrub every morning need not know whether there is one.
+    # These do nothing, so a script that pauses the scrub every morning need not check whether one
+    # is running.
     (Phase.WAITING, "pause"): Phase.WAITING,
     (Phase.WAITING, "resume"): Phase.WAITING,
     (Phase.WAITING, "cancel"): Phase.WAITING,
     (Phase.RUNNING, "start"): Phase.RUNNING,
     (Phase.RUNNING, "resume"): Phase.RUNNING,
 }
-"""What is not named here is refused."""
+"""Commands not listed here are rejected."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScrubState:
-    """All that a restart must not forget."""
+    """The scrub state that persists across restarts."""
 
     phase: Phase
     due_us: int
-    """WAITING: when the next run starts. PAUSED: when it goes on by itself."""
+    """In WAITING, the start of the next run. In PAUSED, the time at which the run resumes
+    automatically."""
     directory: bytes = b""
-    """RUNNING, PAUSED: id of the directory it is in; those with smaller ids are done."""
+    """In RUNNING and PAUSED, the id of the current directory. Directories with smaller ids are
+    done."""
     leaf: int = 0
-    """The first folder of that directory that is not done."""
+    """The first folder in that directory that is not done."""
     completed_us: int = 0
-    """When the last whole run ended; 0: never."""
+    """The end of the last complete run, or 0 if there was none."""
     corruptions: int = 0
-    """Found since the node was made."""
+    """Number of corrupt blocks found since the node was created."""
 
     def encode(self) -> bytes:
         fields = (self.directory, self.leaf, self.completed_us, self.corruptions)
@@ -73,7 +76,8 @@ class ScrubState:
         return cls(Phase(phase), due_us, directory, leaf, completed_us, corruptions)
 
     def after(self, command: str, now_us: int, random: bytes) -> ScrubState | None:
-        """The state after an operator's command, or None where it makes no sense."""
+        """Return the state after an operator's command, or None if the command is invalid in this
+        phase."""
         phase = NEXT.get((self.phase, command))
         if phase is None:
             return None
@@ -89,7 +93,7 @@ class ScrubState:
         return replace(self, phase=phase, due_us=0)
 
     def on_time(self, now_us: int) -> ScrubState:
-        """The state once due: a run that starts, or a pause that ends."""
+        """Return the state at `now_us`, starting a run or ending a pause if that is due."""
         if self.phase is Phase.RUNNING or now_us < self.due_us:
             return self
         return (
@@ -107,7 +111,8 @@ class ScrubState:
         return replace(self, phase=Phase.WAITING, due_us=due_us, directory=b"", leaf=0)
 
     def progress(self, ids: Sequence[bytes]) -> float:
-        """The part of the run that is done, 0 to 1, given the ids of all directories."""
+        """Return the completed fraction of the run, from 0 to 1, given the ids of all
+        directories."""
         if self.phase is Phase.WAITING or not ids:
             return 0.0
         done = sum(id < self.directory for id in ids)
@@ -116,11 +121,11 @@ class ScrubState:
 
 
 def first_state(now_us: int, random: bytes) -> ScrubState:
-    """A new node: its first run comes after a whole interval."""
+    """Return the state of a new node, whose first run starts after a full interval."""
     return ScrubState(Phase.WAITING, next_run_us(now_us, random))
 
 
 def next_run_us(now_us: int, random: bytes) -> int:
-    """25 to 35 days from now, by RANDOM_BYTES of randomness."""
+    """Return a time 25 to 35 days from now, chosen with RANDOM_BYTES bytes of `random`."""
     spread = int.from_bytes(random, "big") * INTERVAL_SPREAD_US >> (8 * RANDOM_BYTES)
     return now_us + INTERVAL_US + spread

@@ -1,1 +1,10 @@
-"""Other nodes: connections, calls, and who this node is among them. Only importer of sockets."""
+"""Replication across nodes: the layout, quorum reads and writes of rows and blocks, and
+anti-entropy. The package must not know about HTTP or S3 requests.
+
+    quorum_calls  sends a request to several nodes and waits for quorums, with hedged reads
+    throttle      rate limit for background traffic
+    layout/       this node's copy of the layout, its election and its gossip
+    table/        coordinator and replica service for rows, including Paxos
+    sync/         anti-entropy, tombstone collection and recovery
+    block/        coordinator and replica service for blocks
+"""

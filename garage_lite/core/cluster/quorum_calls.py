@@ -1,9 +1,10 @@
-"""One question to several nodes at once, until enough of each quorum have answered.
+"""Sends one request to several nodes and waits for a quorum of each node set.
 
-Writes go to everybody, reads to as few as can answer, nearest first, and to one more whenever an
-answer is late (hedging). Nobody waits for a slow or dead node once the quorums are there; what a
-write has not yet told such a node stays under way for a while, within a bound. Knows nodes and
-answers; must not know rows.
+A write goes to all nodes. A read goes to as few as needed, nearest first, and to one more whenever
+a response is late (hedging). The caller never waits for a slow or dead node once the quorums are
+reached. Writes to such a node continue in the background, bounded in time and size.
+
+This module deals with nodes and responses, and must not know about rows.
 """
 
 from __future__ import annotations
@@ -30,25 +31,27 @@ from garage_lite.core.quorum import Verdict, verdict
 from garage_lite.core.wire.mux import PeerFailed
 
 DEADLINE_SECONDS: Final = 10.0
-"""Of every phase: after it what has not answered has failed."""
+"""Deadline of each phase. A node that has not responded by then counts as failed."""
 HEDGE_SECONDS_MIN: Final = 0.02
-"""A garbage collection or a sync of the disk is no reason to ask another node."""
+"""Minimum hedging delay. A garbage collection pause or a disk sync should not trigger a hedge."""
 HEDGE_SECONDS_MAX: Final = 1.0
 HEDGE_ROUND_TRIPS: Final = 2.0
 OTHER_WAY_SECONDS_MIN: Final = 0.1
-"""A write has another way when a quorum has answered and not all as it should: that costs two
-phases, so a slow sync of the disk of who is still silent is no reason for it."""
+"""Minimum wait for the remaining nodes when a quorum has responded to a write but some responses do
+not count. The caller's fallback costs two more phases, so one slow disk sync should not trigger it.
+"""
 SUSPECT_SECONDS: Final = 10.0
-"""A node that was late is asked last, unless it answers something: one read in so long tries it."""
+"""How long a node that was late is tried last, unless it responds to some request. One read per
+period probes it."""
 
 Send = Callable[[NodeId], Coroutine[Any, Any, Any]]
 
 
 class Round:
-    """The answers to one question, and whether they are enough."""
+    """The responses to one request, and whether they form a quorum."""
 
     def __init__(self, sets: Sequence[NodeSet], counts: Callable[[Any], bool]) -> None:
-        """`counts(answer)`: whether it counts for a quorum; else it counts as a failure."""
+        """`counts(response)` returns whether a response counts toward a quorum or as a failure."""
         self.sets = sets
         self.answers: dict[NodeId, Any] = {}
         self.failures: dict[NodeId, Exception] = {}
@@ -65,7 +68,8 @@ class Round:
         self._bad.add(node)
 
     def verdict(self) -> Verdict:
-        """DONE when each set has its quorum, IMPOSSIBLE when one can't have it any more."""
+        """Return DONE if every set has its quorum, IMPOSSIBLE if one cannot reach it, and else
+        WAIT."""
         if self.failed_with(GivenUp):
             return Verdict.IMPOSSIBLE
         worst = Verdict.DONE
@@ -80,25 +84,30 @@ class Round:
         return worst
 
     def heard(self) -> bool:
-        """Whether a quorum of each set has answered, if not all as it should."""
+        """Return whether a quorum of each set has responded, including responses that do not
+        count."""
         return all(
             sum([node in self.answers for node in one.nodes]) >= one.needed for one in self.sets
         )
 
     def failed_with(self, kind: type[GarageLiteError]) -> list[NodeId]:
-        """The nodes that failed with this error, here or there."""
+        """Return the nodes that failed with this error, whether it was raised locally or
+        remotely."""
         return [node for node, error in self.failures.items() if _code(error) == kind.__name__]
 
     def error(self) -> Exception:
-        """Why there is no quorum. What replicas refused it for only where there can't be one
-        whatever the others say: else it is unknown."""
+        """Return the error that explains why there is no quorum.
+
+        A replica's rejection is returned only if the rejections alone rule out a quorum. Otherwise
+        the outcome is unknown.
+        """
         refusals = {
             node: refusal
             for node, error in self.failures.items()
             if (refusal := _refusal(error)) is not None
         }
         for refusal in refusals.values():
-            if isinstance(refusal, GivenUp):  # by one that speaks for a quorum
+            if isinstance(refusal, GivenUp):  # One such rejection represents a quorum.
                 return refusal
         for one in self.sets:
             refused = [node for node in one.nodes if node in refusals]
@@ -122,7 +131,7 @@ def _code(error: Exception) -> str:
 
 
 def _refusal(error: Exception) -> CallerError | None:
-    """The error of the caller that a replica has answered, here or by its name from a peer."""
+    """Return the CallerError that a replica raised, or None. A peer's is rebuilt from its name."""
     if isinstance(error, CallerError):
         return error
     if isinstance(error, PeerFailed):
@@ -133,17 +142,17 @@ def _refusal(error: Exception) -> CallerError | None:
 
 
 class QuorumCalls:
-    """Asks nodes for one node."""
+    """Makes quorum reads and writes on behalf of this node."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._suspects: dict[NodeId, float] = {}
-        """Node that was late -> until when it is asked last (time of the loop)."""
+        """For each node that was late, the event loop time until which it is tried last."""
         self._recovering: dict[NodeId, float] = {}
-        """The same of peers that get their rows back: that they take writes says nothing."""
+        """The same for recovering peers. A successful write does not show that they serve reads."""
         self._running: set[asyncio.Task[Any]] = set()
         self._lingering: Counter[NodeId] = Counter()
-        """Bytes of writes that were not told to a node when their quorums were there."""
+        """Bytes of writes per node that are still in flight after reaching their quorums."""
 
     async def write(
         self,
@@ -153,12 +162,14 @@ class QuorumCalls:
         counts: Callable[[Any], bool] = lambda answer: True,
         known: Mapping[NodeId, Any] | None = None,
     ) -> Round:
-        """Send to every node of the sets, to this one last; returns once each has its quorum or
-        can't have it. Where answers that don't count are among those of a quorum, a silent node is
-        not waited for long: the caller has another way.
+        """Send a request to every node of the sets, to the local node last.
 
-        `size`: bytes of a message. `known`: answers that are there already, whose nodes are not
-        asked. The caller looks at `verdict()`.
+        Return once every set has its quorum or one cannot reach it; the caller checks `verdict()`.
+        If a quorum has responded but some responses do not count, wait only briefly for the other
+        nodes, because the caller has a fallback.
+
+        `size` is the message size in bytes. `known` holds responses that the caller already has;
+        those nodes are not contacted.
         """
         asked = Round(sets, counts)
         for node, answer in (known or {}).items():
@@ -182,9 +193,11 @@ class QuorumCalls:
         return asked
 
     async def read(self, asked: NodeSet, send: Send) -> Round:
-        """Ask as many as are needed, and others for those that fail or are late; returns once
-        there is a quorum or can't be one. The caller looks at `verdict()`. Unlike a write's, the
-        round does not change afterwards."""
+        """Send a request to as many nodes as needed, and to another for each that fails or is late.
+
+        Return once there is a quorum or it cannot be reached; the caller checks `verdict()`. Unlike
+        the round of a write, the returned round does not change afterwards.
+        """
         answers = Round((asked,), lambda answer: True)
         waiting = _Waiting(answers)
         order = self._by_promise(asked.nodes)
@@ -206,18 +219,19 @@ class QuorumCalls:
                     tasks[rest[0]] = self._start(rest[0], send(rest[0]), waiting)
                     rest = rest[1:]
         finally:
-            waiting.over = True  # a task that has just ended can't be cancelled, and still reports
+            # A task that has just finished cannot be cancelled, and its callback still runs.
+            waiting.over = True
             for task in tasks.values():
                 task.cancel()
         return answers
 
     async def close(self) -> None:
-        """Give up what still is under way."""
+        """Cancel all requests in flight."""
         for task in self._running:
             task.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
 
-    # --- one node
+    # --- requests to one node
 
     def _start(
         self, node: NodeId, call: Coroutine[Any, Any, Any], waiting: _Waiting
@@ -243,8 +257,10 @@ class QuorumCalls:
             raise error
 
     def _linger(self, node: NodeId, task: asyncio.Task[Any], size: int) -> None:
-        """Let a write go on to a node that is late, unless too much waits for it already: what
-        it misses it gets by anti-entropy."""
+        """Let a write to a slow node continue, unless too many bytes are already in flight to it.
+
+        Anti-entropy repairs the writes that the node misses.
+        """
         if self._lingering[node] + size > LINGERING_BYTES_MAX:
             task.cancel()
             return
@@ -259,7 +275,7 @@ class QuorumCalls:
 
         task.add_done_callback(done)
 
-    # --- who first, and how long
+    # --- node order and hedging delay
 
     def _by_promise(self, nodes: Sequence[NodeId]) -> list[NodeId]:
         now = asyncio.get_running_loop().time()
@@ -285,7 +301,7 @@ class QuorumCalls:
 
 
 class _Waiting:
-    """Who waits for a round, woken by its answers."""
+    """Waits on a round, and is woken as its responses arrive."""
 
     def __init__(self, asked: Round) -> None:
         self.over = False
@@ -316,8 +332,12 @@ class _Waiting:
     async def decided(
         self, seconds: float, failures: int | None = None, *, heard: bool = False
     ) -> bool:
-        """Until the round is decided, or (with `failures`) more than so many nodes have failed,
-        or (with `heard`) a quorum has answered whatever it may be; whether that came in time."""
+        """Wait up to `seconds` for the round to be decided, and return whether the wait ended in
+        time.
+
+        If `failures` is given, also stop when more than that many nodes have failed. If `heard` is
+        set, also stop when a quorum has sent any response.
+        """
         self._failures, self._heard = failures, heard
         if self._ready():
             return True

@@ -1,4 +1,4 @@
-"""Holds block traffic of the background to the rate that is set, both ways of the link."""
+"""Limits background block traffic, in both directions, to the configured rate."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.ports import Clock
 
 _ASK_SECONDS: Final = 1.0
-"""How soon a changed rate is noticed."""
+"""Maximum delay before a rate change takes effect."""
 
 
 class Throttle:
-    """One for the node."""
+    """The rate limiter shared by all background traffic of a node."""
 
     def __init__(self, clock: Clock) -> None:
         self.rate: Callable[[], int] = lambda: 0
-        """Bytes per second that may go now; 0: no limit."""
+        """Returns the current limit in bytes per second, or 0 for no limit."""
         self._clock = clock
         self._bucket = TokenBucket()
         self._turn = asyncio.Lock()
 
     async def spend(self, amount: int) -> None:
-        """Return when `amount` bytes may go; first come, first served."""
+        """Wait until `amount` bytes may be transferred. Callers are served in order of arrival."""
         async with self._turn:
             wait_us = self._wait_us()
             while wait_us:

@@ -1,1 +1,8 @@
-"""This node's own files: the only package of the core that touches a file system."""
+"""Local persistent storage of one node: the metadata store and the block files. It knows nothing of
+peers or clients.
+
+    replica    applies table changes to the metadata store as durable records
+    fs         file system primitives and Linux system information
+    lsm        the metadata store: file I/O and background work of the LSM tree
+    block      block files in the data directories
+"""

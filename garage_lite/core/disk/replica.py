@@ -1,8 +1,8 @@
-"""This node's replica of the tables: updates in, one durable record out.
+"""This node's replica of the tables: applies each set of changes as one durable record.
 
-Knows the metadata store and the rules of core/table; knows no peer. Between reading the rows a
-change depends on and entering the result in the writers' view nothing else runs, so a guard that
-has looked at the writers' view decides for good.
+The module uses the metadata store and the merge rules of core/table, and knows nothing of peers. No
+other task runs between reading the rows that a change depends on and adding the result to the
+writers' view. A decision that a guard makes on the writers' view is therefore final.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ Listener = Callable[[bytes, bytes | None], None]
 
 _OBJECT: Final = int(Table.OBJECT)
 _TOLD: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
-"""The other tables of whose changes somebody is told."""
+"""Tables other than the object table whose changes trigger a notification."""
 
 
 def _ignored(key: bytes) -> None:
-    """Nobody wants to know."""
+    """Do nothing; this is the default change callback."""
 
 
 class LatestView:
-    """Rows as the next writer must see them, durable or not yet."""
+    """The writers' view of the rows, including writes that are not yet durable."""
 
     def __init__(self, store: MetadataStore) -> None:
         self._store = store
@@ -48,23 +48,24 @@ class LatestView:
 
 
 class Replica:
-    """Applies changes to this node's rows and tells who listens to the tables on every node."""
+    """The local replica: applies changes to this node's rows and notifies listeners of them."""
 
     def __init__(self, store: MetadataStore) -> None:
         self.latest: View = LatestView(store)
         self.durable: View = store
         self.cascades = asyncio.Event()
-        """Set whenever a commit may have left work for the cascade worker."""
+        """Set whenever a commit may have queued work for the cascade worker."""
         self.counts = TableCounts()
         self._store = store
         self._listeners: list[Listener] = []
         self.item_written: Callable[[bytes], None] = _ignored
-        """Told the key of each K2V item that has durably changed."""
+        """Callback that receives the key of each K2V item after its change is durable."""
         self.object_written: Callable[[bytes], None] = _ignored
-        """The same of each object row, before anybody can read what it says now."""
+        """Callback that receives the key of each object row after its change is durable and before
+        any reader sees the new value."""
 
     def listen(self, listener: Listener) -> None:
-        """`listener(key, value)` runs after each durable change of a row that every node holds."""
+        """Register `listener(key, value)` to run after each durable change of a catalog row."""
         self._listeners.append(listener)
 
     async def apply(
@@ -77,11 +78,14 @@ class Replica:
         alone: bool = False,
         decided: bool = False,
     ) -> None:
-        """Durable on return. `alone`: no other node holds any of these rows. `decided`: they are
-        known to be at a quorum, or chosen, so no fence stands against them.
+        """Apply the changes and return once they are durable.
 
-        Raises what `guard` raises, DiskFull, StorageFailed, Unavailable; then nothing has changed,
-        except after StorageFailed (unknown).
+        `single_node` means that no other node stores any of these rows. `decided` means that the
+        changes are known to have reached a quorum or to have been chosen by Paxos, so fences do not
+        reject them.
+
+        Raises DiskFull, StorageFailed, Unavailable, and any error that `guard` raises. After
+        StorageFailed the outcome is unknown; after any other error nothing has changed.
         """
         await self._store.room()
         if guard is not None:
@@ -95,16 +99,19 @@ class Replica:
         rows = plan_changes(changes, self.latest, now_ms, alone=alone, decided=decided)
         if not rows:
             if any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes):
-                # Somebody else has written the same, and it is still on its way to the disk.
+                # Another caller has made the same change, but it is not durable yet.
                 await self.barrier()
             return
-        # What is on its way to the log can't be called back: whoever listens hears of it even when
-        # the caller goes away meanwhile.
+        # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
+        # caller is cancelled in the meantime.
         await self._store.commit(rows, reserve=deletes_only, then=partial(self._tell, rows))
 
     async def barrier(self) -> None:
-        """All that `latest` shows now is durable on return: for who answers by what he saw there
-        and writes nothing himself. Raises as `apply`."""
+        """Wait until everything that `latest` shows now is durable.
+
+        This is for callers that base a response on `latest` without writing anything themselves.
+        Raises the same errors as `apply`.
+        """
         if self._store.busy:
             await self._store.commit((), reserve=True)
 

@@ -1,1 +1,7 @@
-"""What is wrong with a cluster, who is told of it, and what can be done. Pure."""
+"""Health monitoring logic, which turns a node's observations into conditions, events and remedies.
+It does no I/O.
+
+    conditions  derives the current conditions from observations
+    events      records the start and end of each condition once
+    remedies    the actions that are offered for each condition
+"""

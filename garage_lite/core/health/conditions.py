@@ -1,8 +1,9 @@
-"""What is wrong now, as far as one node can tell: facts in, conditions out. Pure.
+"""Derives the current health conditions from one node's observations. No I/O.
 
-Each node judges its disks and its clock itself. What a node can't write down is said by the
-*reporter*, the living node of the layout with the least id: so that it is said, and once. That is
-what is wrong with the dead, and with those that hold their writes because their clock is wrong.
+Each node evaluates its own disks and clock. Conditions that a node cannot record itself are
+recorded by the *reporter*, the live node of the layout with the lowest id, so that each is reported
+exactly once. This applies to nodes that are down and to nodes that suspend writes because their
+clock is wrong.
 """
 
 from __future__ import annotations
@@ -13,14 +14,14 @@ from enum import Enum
 from typing import Any, Final
 
 AWAY_SECONDS: Final = 300
-"""A restart, or a router's, is over by then."""
+"""Time after which a node counts as down. A node or a router restarts faster than this."""
 LOW_PERCENT: Final = 10
 FULL_PERCENT: Final = 5
-"""Free space of a disk; from here on it is about to take nothing more."""
+"""Percentage of free space at which a disk is about to stop accepting data."""
 BACK_PERCENT: Final = 2
-"""So much more must be free before it counts as over."""
+"""Additional percentage that must be free before a disk space condition clears."""
 SKEW_SECONDS: Final = 60
-"""S3 refuses requests at 15 minutes; long before that somebody should look."""
+"""Clock skew that raises a condition, well below the 15 minutes at which S3 rejects requests."""
 
 
 class Kind(Enum):
@@ -33,24 +34,24 @@ class Kind(Enum):
     CLOCK_WRONG = "clock_wrong"
     LAYOUT_STUCK = "layout_stuck"
     BLOCKS_DAMAGED = "blocks_damaged"
-    """Found by a scrub, and healed from other copies as far as there are any."""
+    """A scrub found corrupt blocks. They are repaired from other replicas where possible."""
     BLOCKS_MISSING = "blocks_missing"
-    """Nobody has what this node should hold."""
+    """No node has some blocks that this node should store."""
 
 
 MOMENTARY: Final = frozenset({Kind.BLOCKS_DAMAGED})
-"""Kinds that are noticed, but don't last."""
+"""Kinds that are reported as single events and have no duration."""
 OF_OTHERS: Final = frozenset({Kind.NODE_OFF, Kind.LAYOUT_STUCK})
-"""Kinds that the reporter tells."""
+"""Kinds that the reporter records on behalf of other nodes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
     kind: Kind
     node: str
-    """Hex id of the node that it is about."""
+    """Hex id of the affected node."""
     detail: dict[str, Any] = field(default_factory=dict)
-    """Numbers and names for the text that people read."""
+    """Values to insert into the human-readable message."""
 
     @property
     def key(self) -> str:
@@ -59,15 +60,16 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class NodeSeen:
-    """One node of the layout, as this node sees it."""
+    """One node of the layout, as seen by this node."""
 
     id: str
     name: str
     is_up: bool
     away_seconds: float | None = None
-    """Since it was last heard; None: not since this node started."""
+    """Time since the last contact, or None if there was none since this node started."""
     clock_ahead_seconds: float | None = None
-    """Of a peer that holds its writes because it doubts its clock, against this node's."""
+    """Clock offset from this node, for a peer that suspends writes because it distrusts its
+    clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,17 +78,17 @@ class Disk:
     free: int
     total: int
     failed: str | None = None
-    """Why it takes nothing any more."""
+    """Reason why the disk no longer accepts data."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that a node needs to know to judge."""
+    """All the observations from which a node derives its conditions."""
 
     me: str
     uptime_seconds: float
     nodes: tuple[NodeSeen, ...]
-    """Those of the layout, this one among them."""
+    """The nodes of the layout, including this one."""
     disks: tuple[Disk, ...] = ()
     metadata_failed: str | None = None
     metadata_damaged: str | None = None
@@ -94,21 +96,21 @@ class Observed:
     """How far this node's clock is ahead of the others'."""
     clock_holds_writes: bool = False
     damaged_blocks: int = 0
-    """Found since this node exists."""
+    """Total found over the lifetime of this node."""
     missing_blocks: int = 0
-    """Needed here, and not to be had from any node."""
+    """Blocks that this node needs and cannot fetch from any node."""
     waited_for: tuple[str, ...] = ()
-    """Nodes that are off and hold up a change of the layout."""
+    """Nodes that are down and block a layout change."""
     layout_version: int = 0
     patience_seconds: float = AWAY_SECONDS
-    """How long a node may be away before that is worth telling."""
+    """How long a node may be unreachable before it is reported."""
 
     def name_of(self, node: str) -> str:
         return next((seen.name for seen in self.nodes if seen.id == node), "") or node[:16]
 
     @property
     def left_to_others(self) -> Collection[Kind]:
-        """What this node can't write down, and others see."""
+        """The kinds that this node cannot record itself and that its peers can observe."""
         others = any(seen.is_up and seen.id != self.me for seen in self.nodes)
         return {Kind.CLOCK_WRONG} if self.clock_holds_writes and others else set()
 
@@ -120,8 +122,11 @@ class Observed:
 def conditions(
     observed: Observed, open_keys: Collection[str] = (), *, to_show: bool = False
 ) -> list[Condition]:
-    """All that is wrong now. `open_keys`: keys of what was wrong before, which must get a little
-    better than good before it is over. `to_show`: also what is the reporter's to tell."""
+    """Return all current conditions.
+
+    `open_keys` are the keys of the conditions that are already active; these clear with hysteresis.
+    `to_show` includes the conditions that only the reporter records.
+    """
     found = [*_of_this_node(observed, open_keys)]
     if to_show or observed.is_reporter:
         found += _of_others(observed, open_keys)
@@ -132,9 +137,11 @@ def _of_others(observed: Observed, open_keys: Collection[str]) -> Iterator[Condi
     for seen in observed.nodes:
         away = observed.uptime_seconds
         if seen.away_seconds is not None:
-            away = min(away, seen.away_seconds)  # all may have been off, and start together
+            # all nodes may be starting together after an outage
+            away = min(away, seen.away_seconds)
         off = Condition(Kind.NODE_OFF, seen.id, {"name": observed.name_of(seen.id)})
-        # Once told, it is over when the node answers, whoever tells it after a restart.
+        # An active condition lasts until the node responds, even if the reporter restarts or
+        # changes.
         if not seen.is_up and (away >= observed.patience_seconds or off.key in open_keys):
             yield off
         if seen.is_up and seen.clock_ahead_seconds is not None:
@@ -162,7 +169,7 @@ def _of_this_node(observed: Observed, open_keys: Collection[str]) -> Iterator[Co
     if observed.damaged_blocks:
         yield Condition(Kind.BLOCKS_DAMAGED, me, {**name, "count": observed.damaged_blocks})
     missing = Condition(Kind.BLOCKS_MISSING, me, {**name, "count": observed.missing_blocks})
-    # While a node is off, that is the trouble: it may have them.
+    # A node that is down may have the blocks, so report only that node while it is down.
     everybody = all(seen.is_up for seen in observed.nodes)
     if observed.missing_blocks and (everybody or missing.key in open_keys):
         yield missing
@@ -171,7 +178,7 @@ def _of_this_node(observed: Observed, open_keys: Collection[str]) -> Iterator[Co
 def _of_space(
     observed: Observed, name: dict[str, str], open_keys: Collection[str]
 ) -> Iterator[Condition]:
-    """Of the fullest disk, the worst that can be said."""
+    """Yield the most severe space condition of the fullest disk."""
     living = [disk for disk in observed.disks if disk.failed is None and disk.total > 0]
     if not living:
         return

@@ -1,7 +1,8 @@
-"""What has happened: conditions as they begin and end, each told once. Pure.
+"""Health events, which record the start and end of each condition exactly once. No I/O.
 
-Each node keeps a log of its own, which all nodes read. What is open is what began in any log and
-ended in none: so a node that takes over from a dead reporter repeats nothing.
+Each node keeps its own event log, and all nodes read all logs. A condition is active if it began in
+some log and has ended in none. A node that takes over from a failed reporter therefore repeats no
+events.
 """
 
 from __future__ import annotations
@@ -14,9 +15,9 @@ from typing import Any, Final
 from garage_lite.core.health.conditions import MOMENTARY, OF_OTHERS, Condition, Kind, Observed
 
 EVENTS_MAX: Final = 100
-"""Kept by each node."""
+"""Maximum events in each node's log."""
 MOMENTS_MS: Final = 24 * 3_600_000
-"""What is noticed again and again is told once a day."""
+"""A recurring momentary condition is reported at most once a day."""
 
 
 class Turn(Enum):
@@ -32,13 +33,13 @@ class Event:
     about: Condition
 
     def told(self) -> list[Any]:
-        """As it is stored."""
+        """Return the event in its stored form."""
         about = self.about
         return [self.at_ms, self.turn.value, about.kind.value, about.node, about.detail]
 
 
 def read_events(stored: Any) -> list[Event]:
-    """What `told` gave; what a newer version may have added is passed over."""
+    """Decode a list of `HealthEvent.pack` results, skipping entries that a newer version added."""
     events = []
     for each in stored if isinstance(stored, list) else []:
         match each:
@@ -52,7 +53,7 @@ def read_events(stored: Any) -> list[Event]:
 
 
 def still_open(events: Iterable[Event]) -> dict[str, Event]:
-    """By key, what began and has not ended, over the logs of all nodes."""
+    """Return the start event of each active condition, by key, given the logs of all nodes."""
     last: dict[str, Event] = {}
     for event in sorted(events, key=lambda event: (event.at_ms, event.turn.value)):
         last[event.about.key] = event
@@ -62,8 +63,10 @@ def still_open(events: Iterable[Event]) -> dict[str, Event]:
 def news(
     now: Sequence[Condition], events: Sequence[Event], now_ms: int, seen: Observed
 ) -> list[Event]:
-    """What this node has to tell. `now`: what is wrong by its own judgement; `events`: the logs of
-    all nodes."""
+    """Return the events that this node must append to its log.
+
+    `now` are the conditions that this node currently detects. `events` are the logs of all nodes.
+    """
     opened = still_open(events)
     present = {condition.key for condition in now}
     found = []
@@ -82,7 +85,7 @@ def news(
 
 
 def _is_worth_telling(condition: Condition, events: Sequence[Event], now_ms: int) -> bool:
-    """Whether there are more than were told, and the last ones were told a day ago."""
+    """Return whether the condition is new, or has grown and was last reported a day ago or more."""
     before = [event for event in events if event.about.key == condition.key]
     if not before:
         return True
@@ -92,7 +95,8 @@ def _is_worth_telling(condition: Condition, events: Sequence[Event], now_ms: int
 
 
 def kept(events: Sequence[Event]) -> list[Event]:
-    """A node's own log within its bound: the oldest go first, but for what is still open."""
+    """Trim a node's log to its limit, dropping the oldest events except those of active
+    conditions."""
     if len(events) <= EVENTS_MAX:
         return list(events)
     opened = {id(event) for event in still_open(events).values()}

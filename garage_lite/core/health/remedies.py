@@ -1,9 +1,9 @@
-"""What can be done when something broke: for each kind of trouble what happened, what is safe, and
-the actions, as data that a page or a command line shows and carries out. Pure.
+"""Remedies for health problems, as data that the console or the CLI shows and executes. No I/O.
 
-An action names the operations of the Admin API that do it, in their order, with their parameters;
-`"$name"` in them is for the person to fill in. One that can't be done now says why not. Removing
-anything is always an action of its own, never a step of another.
+Each problem states what happened, how safe the data is, and which actions are available. An action
+lists the Admin API operations that perform it, in order, with their parameters. `"$name"` in a
+parameter is a placeholder that the user fills in. An action that is currently unavailable gives the
+reason. Removing anything is always a separate action, never a step of another.
 """
 
 from __future__ import annotations
@@ -17,48 +17,48 @@ from garage_lite.core.health.conditions import Condition, Kind
 
 
 class Call(NamedTuple):
-    """An operation of the Admin API."""
+    """A call of an Admin API operation."""
 
     operation: str
     parameters: dict[str, Any]
 
 
 class Refusal(Enum):
-    """Why an action can't be done now."""
+    """The reason why an action is currently unavailable."""
 
     TOO_FEW_NODES = "too_few_nodes"
-    """Fewer than there are copies would be left."""
+    """Fewer storage nodes than the replication factor would remain."""
     NO_OTHER_NODE = "no_other_node"
-    """No node without a role is connected that could take the place."""
+    """No connected node without a role is available as a replacement."""
     CHANGE_RUNNING = "change_running"
-    """The last change of the layout is not finished."""
+    """The previous layout change has not finished."""
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
     name: str
     calls: tuple[Call, ...] = ()
-    """None: something to do by hand, which its text explains."""
+    """Empty for a manual action, which is explained by its text."""
     asks_for: tuple[str, ...] = ()
-    """What a person fills in."""
+    """Names of the placeholders that the user fills in."""
     refusal: Refusal | None = None
     is_final: bool = False
-    """Whether it can't be taken back."""
+    """Whether the action is irreversible."""
 
 
 class Safety(NamedTuple):
-    """How all that is stored stands, now."""
+    """The current redundancy and availability of the stored data."""
 
     copies: int
-    """That there should be."""
+    """Required number of replicas."""
     least: int
-    """Living copies of what has the fewest."""
+    """Lowest number of live replicas of any data."""
     writable: bool
     readable: bool
 
 
 class RoleOf(NamedTuple):
-    """A node's place in the layout."""
+    """A node's role in the layout."""
 
     node: str
     name: str
@@ -70,7 +70,7 @@ class RoleOf(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What advice depends on."""
+    """The cluster state that determines which actions are offered."""
 
     safety: Safety
     roles: tuple[RoleOf, ...]
@@ -90,7 +90,7 @@ class Trouble:
 
 
 def troubles(open_now: Sequence[tuple[Condition, int]], situation: Situation) -> list[Trouble]:
-    """Advice on each condition that lasts, given with the time at which it began."""
+    """Return a problem with its remedies for each active condition, given with its start time."""
     return [
         Trouble(condition, since_ms, situation.safety, tuple(_actions(condition, situation)))
         for condition, since_ms in open_now
@@ -130,8 +130,11 @@ def _actions(condition: Condition, situation: Situation) -> Iterator[Action]:
 
 
 def _unhindered(situation: Situation) -> Situation:
-    """For a node that is off: no change of the layout that it has a part in ends before it is out
-    of the layout, so to wait for that end would be to wait for ever."""
+    """Return the situation with any running layout change ignored, for a node that is down.
+
+    A layout change that involves this node cannot finish until the node is removed from the layout,
+    so waiting for the change would block forever.
+    """
     return replace(situation, change_running=False)
 
 
@@ -149,7 +152,7 @@ def _node_off(node: str, situation: Situation) -> Iterator[Action]:
 
 
 def _removal(node: str, situation: Situation) -> Iterator[Action]:
-    """None for a node that has no role any more."""
+    """Yield the action that removes the node from the layout, unless it has no role."""
     if all(role.node != node for role in situation.roles):
         return
     storing = [role for role in situation.roles if role.capacity is not None]
@@ -161,7 +164,7 @@ def _removal(node: str, situation: Situation) -> Iterator[Action]:
 
 
 def _replacements(node: str, situation: Situation) -> Iterator[Action]:
-    """Another node takes the place, the zone and the size of this one."""
+    """Yield the actions that give this node's role, zone and capacity to another node."""
     old = next((role for role in situation.roles if role.node == node), None)
     if old is None:
         return
@@ -182,7 +185,7 @@ def _changing(
     refusal: Refusal | None,
     by: str = "",
 ) -> Action:
-    """A change of the layout: staged, shown, and applied once a person has seen what it moves."""
+    """Return an action that stages a layout change, previews it for the user, and applies it."""
     if refusal is None and situation.change_running:
         refusal = Refusal.CHANGE_RUNNING
     calls = (
@@ -194,7 +197,10 @@ def _changing(
 
 
 def _layout_stuck(node: str, situation: Situation) -> Iterator[Action]:
-    """To speak for a node helps only once it has no part in the newest layout."""
+    """Yield the remedies for a node that blocks a layout change.
+
+    Skipping a dead node helps only once it has no role in the newest layout.
+    """
     yield Action("wait")
     removal = tuple(_removal(node, situation))
     yield from removal

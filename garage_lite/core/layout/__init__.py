@@ -1,5 +1,13 @@
-"""Who holds what: roles, the optimal assignment, versions of the layout and the way between them.
+"""The cluster layout, which is the versioned assignment of partitions to nodes. This package does
+no I/O and must not know connections or which nodes are up.
 
-Pure arithmetic on node ids. Knows nothing of connections, tables or files: the impure packages
-feed it roles and trackers and ask which nodes hold a partition.
+    roles        node roles, parameters and staged changes
+    version      one immutable layout version
+    assign       the optimal assignment of partitions to nodes
+    flow         minimum-cost maximum flow, used by assign
+    history      active and retired versions, as a CRDT
+    trackers     each node's progress through a layout change
+    election     Paxos state for choosing each version
+    lookup       replicas and quorum sizes for reads and writes
+    statistics   capacity and data movement of a computed version
 """

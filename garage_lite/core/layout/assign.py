@@ -1,21 +1,23 @@
-"""The optimal assignment of partitions to storage nodes.
+"""Computes the optimal assignment of partitions to storage nodes.
 
-All partitions have one size s. Each is held by `copies` different nodes in at least `spread`
-zones, and a node of capacity c holds at most c // s of them. Wanted: the largest s; among the
-assignments of that size one with the fewest copies that `previous` did not have. The problem and
-its flow graph are Garage's (Charbit-Azerad, "Optimal partition assignment in Garage", 2022):
+All partitions have the same size s. Each is stored on `copies` different nodes in at least `spread`
+zones, and a node of capacity c stores at most c // s partitions. The goal is the largest s and,
+among assignments of that size, the fewest copies that `previous` did not have. The problem and its
+flow graph are Garage's (Charbit-Azerad, "Optimal partition assignment in Garage", 2022):
 
-    source -> p+    spread          first copies: one a zone at most
-    source -> p-    copies - spread the others: anywhere
+    source -> p+    spread           the first copies, at most one per zone
+    source -> p-    copies - spread  the remaining copies, in any zone
     p+ -> (p, z)    1
     p- -> (p, z)    copies - spread
-    (p, z) -> n     1               for each node n of zone z; cost 0 if `previous` has it, else 1
+    (p, z) -> n     1                for each node n in zone z; cost 0 if in `previous`, else 1
     n -> sink       c // s
 
-The largest s needs no flow: with K(z) = sum over the nodes of z of min(P, c // s), a size is
-possible if and only if all K together reach P * copies and, for r in 1 .. spread - 1, all K but
-the r largest reach P * (spread - r) (max-flow min-cut; the tests hold it against the flow).
-One flow of least cost then gives the assignment. Must not know versions or roles.
+Finding the largest s needs no flow computation. Let K(z) be the sum of min(P, c // s) over the
+nodes of zone z. By the max-flow min-cut theorem, a size is feasible if and only if the sum of all K
+is at least P * copies and, for each r in 1 .. spread - 1, the sum without the r largest is at least
+P * (spread - r). The tests check this against the flow.
+
+One minimum-cost flow then gives the assignment. This module must not know versions or roles.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ _FIRST: Final = 2
 
 
 class StorageNode(NamedTuple):
-    """A node that can hold partitions. `name` is its id: it only decides ties."""
+    """A node that can store partitions. `name` is its id and is used only to break ties."""
 
     name: bytes
     zone: str
@@ -44,17 +46,17 @@ class StorageNode(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """Which nodes hold each partition: indices into the list of nodes, ascending."""
+    """The replicas of each partition, as ascending indices into the list of nodes."""
 
     partition_size: int
-    """Bytes; the same for all partitions."""
+    """In bytes. All partitions have the same size."""
     holders: tuple[tuple[int, ...], ...]
 
 
 def largest_partition_size(
     nodes: Sequence[StorageNode], copies: int, spread: int, partitions: int = PARTITIONS
 ) -> int:
-    """The largest partition size the nodes can hold, bytes; 0 if not even one byte fits."""
+    """Return the largest feasible partition size in bytes, or 0 if not even one byte fits."""
     low, high = 0, sum(node.capacity for node in nodes) + 1
     while low + 1 < high:
         size = (low + high) // 2
@@ -68,7 +70,7 @@ def largest_partition_size(
 def size_fits(
     nodes: Sequence[StorageNode], copies: int, spread: int, size: int, partitions: int
 ) -> bool:
-    """Whether partitions of `size` bytes can be placed: the closed form above."""
+    """Return whether partitions of `size` bytes fit, by the closed form in the module docstring."""
     places: dict[str, int] = {}
     for node in nodes:
         places[node.zone] = places.get(node.zone, 0) + min(partitions, node.capacity // size)
@@ -90,10 +92,10 @@ def assign(
     previous: Sequence[frozenset[int]] | None = None,
     partitions: int = PARTITIONS,
 ) -> Assignment:
-    """The optimal assignment; equal arguments give the same one on every machine.
+    """Return the optimal assignment. Equal arguments give the same result on every machine.
 
-    `previous`: for each partition the indices of those of `nodes` that hold it now. Raises
-    NotAllowedHere in plain words where there is no assignment.
+    For each partition, `previous` holds the indices into `nodes` of its current replicas. Raises
+    NotAllowedHere, with a message for the user, if no assignment exists.
     """
     zones = {node.zone for node in nodes}
     if len(nodes) < copies:
@@ -129,7 +131,7 @@ def _graph(
     previous: Sequence[frozenset[int]] | None,
     partitions: int,
 ) -> tuple[FlowGraph, list[dict[int, int]]]:
-    """The flow graph, and for each partition the arc that gives it to each node."""
+    """Return the flow graph and, for each partition, the arc that assigns it to each node."""
     zones = sorted({node.zone for node in nodes})
     by_zone = {zone: [i for i, node in enumerate(nodes) if node.zone == zone] for zone in zones}
     width = 2 + len(zones)
@@ -158,10 +160,10 @@ def _graph(
 
 
 def _order(nodes: Sequence[StorageNode], partition: int) -> Mapping[int, bytes]:
-    """A different order of the nodes for each partition, by rendezvous hashing.
+    """Return sort keys that order the nodes differently for each partition (rendezvous hashing).
 
-    Without it the first nodes would share all their partitions with each other, and one lost
-    node would be rebuilt from a few others instead of from all.
+    With a fixed order, the first nodes would share all their partitions with each other. A lost
+    node would then be rebuilt from a few peers instead of from all of them.
     """
     salt = partition.to_bytes(4, "big")
     return {

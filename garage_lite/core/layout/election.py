@@ -1,12 +1,16 @@
-"""Which layout becomes version n: decided once, though two people apply at the same time.
+"""Chooses a single layout for each version number, even if two operators apply changes at once.
 
-Single-decree Paxos (Lamport, "Paxos Made Simple", 2001) for each version number among the nodes
-that are to stay: those of the current version that the staged changes keep, or for the first
-layout all that it names. Two proposals that keep different nodes may have no voter in common, so
-most nodes of the current version must agree too, wherever so many answer. They need not, for the
-usual reason to remove a node is that it is dead: two halves of a cluster that each remove the
-other can still make two different versions with one number. That is met when they meet again, and
-refused. Must not know connections or time.
+Each number is decided by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). The voters are
+the nodes of the current version that the staged changes keep or, for the first layout, all of its
+nodes.
+
+Two proposals that keep different nodes may have no voter in common. A majority of the current
+version's nodes must therefore also agree, provided that so many respond. This majority is not
+required otherwise, because nodes are usually removed when they are dead. As a result, two halves of
+a cluster that remove each other can still create different versions with the same number. The
+conflict is detected and rejected when they reconnect.
+
+This module must not know connections or time.
 
     vote = [1, number, promised ballot, accepted ballot | nil, accepted version | nil]
 """
@@ -24,13 +28,14 @@ from garage_lite.core.layout.version import LayoutVersion
 TAG: Final = 1
 
 Ballot = tuple[int, bytes]
-"""(round, proposer's node id): ordered, and never the same for two proposers."""
+"""A pair of round and proposer's node id. Ballots are ordered, and two proposers never share
+one."""
 NONE: Final[Ballot] = (0, b"")
 
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """What one node has promised and accepted for version `number`."""
+    """One node's Paxos acceptor state for layout version `number`."""
 
     number: int
     promised: Ballot = NONE
@@ -38,16 +43,19 @@ class Vote:
     version: LayoutVersion | None = None
 
     def about(self, number: int) -> Vote:
-        """The vote on `number`: this one, or a fresh one for a newer number. What was said of
-        an older number no longer matters: its version is known, or nobody needs it."""
+        """Return the state for `number`: this one, or a fresh one if `number` is newer.
+
+        Votes on an older number no longer matter, because that version is either known or not
+        needed.
+        """
         return self if number <= self.number else Vote(number)
 
     def promise(self, ballot: Ballot) -> Vote | None:
-        """After a promise to `ballot`; None refuses."""
+        """Return the state after promising `ballot`, or None to reject it."""
         return replace(self, promised=ballot) if ballot > self.promised else None
 
     def accept(self, ballot: Ballot, version: LayoutVersion) -> Vote | None:
-        """After accepting `version` in `ballot`; None refuses."""
+        """Return the state after accepting `version` in `ballot`, or None to reject it."""
         if ballot < self.promised:
             return None
         return Vote(self.number, ballot, ballot, version)
@@ -59,14 +67,15 @@ class Vote:
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> Vote:
-        """Raises StorageFailed."""
+        """Decode the state. Raises StorageFailed."""
         number, promised, accepted, packed = decode(data, TAG)
         version = None if packed is None else LayoutVersion.unpack(packed)
         return cls(number, (promised[0], promised[1]), (accepted[0], accepted[1]), version)
 
 
 def electorate(current: LayoutVersion, planned: LayoutVersion) -> tuple[NodeId, ...]:
-    """Who decides about `planned`, sorted; all of its nodes where none of `current` stays."""
+    """Return the voters for `planned`, sorted. If it keeps no node of `current`, all of its nodes
+    vote."""
     staying = current.roles.keys() & planned.roles.keys()
     return tuple(sorted(staying or planned.roles))
 
@@ -76,13 +85,15 @@ def majority(voters: Sequence[NodeId]) -> int:
 
 
 def is_majority(voters: Sequence[NodeId], nodes: Collection[NodeId]) -> bool:
-    """Whether most of `voters` are among `nodes`."""
+    """Return whether `nodes` includes a majority of `voters`."""
     return sum(voter in nodes for voter in voters) >= majority(voters)
 
 
 def to_propose(answers: Iterable[Vote], own: LayoutVersion) -> LayoutVersion:
-    """What a proposer must propose after a majority of promises: what may have been chosen
-    already, or else its own."""
+    """Return the version to propose after a majority of promises.
+
+    This is the version that may already have been chosen, if there is one, and otherwise `own`.
+    """
     newest = max(answers, key=lambda vote: vote.accepted, default=None)
     if newest is None or newest.version is None:
         return own

@@ -1,9 +1,10 @@
-"""Maximum flow of least cost on small integer graphs, deterministic.
+"""Deterministic minimum-cost maximum flow on small integer graphs.
 
-Primal-dual (Ford and Fulkerson's, as in Ahuja, Magnanti and Orlin, "Network Flows", chapter 9):
-shortest distances by reduced cost, then a blocking flow (Dinic) on the arcs of reduced cost 0,
-until the sink is out of reach. Costs are 0 or 1, so distances are found with buckets and the
-number of rounds is at most the dearest path's cost. Knows nothing of nodes and partitions.
+This is Ford and Fulkerson's primal-dual algorithm (Ahuja, Magnanti and Orlin, "Network Flows",
+chapter 9). Each round computes shortest distances by reduced cost, then a blocking flow (Dinic) on
+the arcs of reduced cost 0, until the sink is unreachable. Costs are 0 or 1, so distances are found
+with a bucket queue, and the number of rounds is at most the cost of the most expensive path. This
+module knows nothing about nodes or partitions.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ _FAR: Final = 1 << 60
 
 
 class FlowGraph:
-    """Arcs in pairs: arc `a` and its reverse `a ^ 1`. Costs are not negative."""
+    """A flow network that stores each arc `a` with its reverse `a ^ 1`. Costs must not be
+    negative."""
 
     __slots__ = ("arcs_of", "capacity", "cost", "heads", "potential")
 
@@ -27,7 +29,8 @@ class FlowGraph:
         self.potential = [0] * vertices
 
     def add(self, tail: int, head: int, capacity: int, cost: int = 0) -> int:
-        """A new arc; returns its number. Vertices visit their arcs in order of addition."""
+        """Add an arc and return its number. A vertex's arcs are visited in the order they were
+        added."""
         arc = len(self.heads)
         self.heads += (head, tail)
         self.capacity += (capacity, 0)
@@ -37,11 +40,11 @@ class FlowGraph:
         return arc
 
     def used(self, arc: int) -> bool:
-        """Whether flow goes through `arc`."""
+        """Return whether any flow passes through `arc`."""
         return self.capacity[arc ^ 1] > 0
 
     def fill(self, source: int, sink: int) -> int:
-        """Send as much flow as there can be, at least cost; returns how much was added."""
+        """Send the maximum flow at minimum cost. Return the amount of flow added."""
         total = 0
         while self._raise_potentials(source, sink):
             while (level := self._levels(source, sink)) is not None:
@@ -49,7 +52,8 @@ class FlowGraph:
         return total
 
     def _raise_potentials(self, source: int, sink: int) -> bool:
-        """Shortest distances from `source` by reduced cost; whether `sink` can be reached."""
+        """Add the shortest distances from `source`, by reduced cost, to the potentials. Return
+        whether `sink` is reachable."""
         heads, capacity, cost, potential = self.heads, self.capacity, self.cost, self.potential
         distance = [_FAR] * len(potential)
         distance[source] = 0
@@ -80,7 +84,8 @@ class FlowGraph:
         return True
 
     def _levels(self, source: int, sink: int) -> list[int] | None:
-        """Steps from `source` over arcs of reduced cost 0, or None where `sink` is out of reach."""
+        """Return each vertex's depth from `source` over arcs of reduced cost 0, or None if `sink`
+        is unreachable."""
         heads, capacity, cost, potential = self.heads, self.capacity, self.cost, self.potential
         level = [-1] * len(potential)
         level[source] = 0
@@ -96,9 +101,9 @@ class FlowGraph:
         return None if level[sink] < 0 else level
 
     def _blocking_flow(self, source: int, sink: int, level: list[int]) -> int:
-        """Saturate every shortest path of the levelled graph, depth first."""
+        """Saturate every shortest path in the level graph, depth first."""
         heads, capacity, cost, potential = self.heads, self.capacity, self.cost, self.potential
-        following = [0] * len(potential)  # of each vertex, the first arc not yet found useless
+        following = [0] * len(potential)  # per vertex, the first arc not yet ruled out
         path: list[int] = []
         vertex, total = source, 0
         while True:

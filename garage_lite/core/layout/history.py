@@ -1,19 +1,24 @@
-"""The versions of the layout that still matter, how far each node is, and what is staged.
+"""The layout history: the versions still in use, each node's progress, and the staged changes.
 
-While more than one version is *active*, writes go to the holders of every active version and
-reads to those of one, so that no read misses an acknowledged write while data moves:
+While more than one version is *active*, writes go to the replicas of every active version and reads
+go to those of one version. No read therefore misses an acknowledged write while data moves. A
+layout change has four steps:
 
-    apply       version n+1 becomes active beside n
-    ack         every node's running writes name n+1: nobody writes to n's holders alone
-    sync        n's holders, a write quorum of each partition, have pushed their rows: reads move
-    sync_ack    all nodes of the newest version read from n+1: n is retired
+    apply       version n+1 becomes active alongside n
+    ack         all writes in flight include n+1, so no write goes only to the replicas of n
+    sync        a write quorum of each partition in n has pushed its rows; reads move to n+1
+    sync_ack    all nodes of the newest version read from n+1; n is retired
 
-The history is a CRDT: versions by union above the highest floor, trackers by maximum, staging by
-its own rule. Two versions with one number and different content are a *fork*: the election of
-core/layout/election.py makes them rare, `forks` tells, and who merges must ask first, because
-between them acknowledged writes may be missed; the merge itself keeps the same one everywhere.
-Design: Garage 1.0, "Preserving read-after-write consistency", 2023. Must not know time, tables or
-connections.
+The history is a CRDT. Versions merge by union above the higher floor, trackers merge by maximum,
+and the staged changes have their own merge rule.
+
+Two versions with the same number and different content are a *fork*. The election in
+core/layout/election.py makes forks rare. Callers must check `forks` before they merge, because
+reads may miss acknowledged writes across a fork. The merge itself keeps the same one of the two
+versions on every node.
+
+The design follows Garage 1.0, "Preserving read-after-write consistency", 2023. This module must not
+know time, tables or connections.
 
     history = [1, [version, ...], [retired version, ...], trackers, staging]
 """
@@ -35,25 +40,26 @@ from garage_lite.core.quorum import Consistency, quorums
 
 TAG: Final = 1
 RETIRED_MAX: Final = 5
-"""Retired versions kept, only to find blocks that have not moved yet (Garage's number)."""
+"""Number of retired versions to keep, as in Garage. They serve only to find blocks that have not
+moved yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class LayoutHistory:
     active: tuple[LayoutVersion, ...]
-    """Ascending by number; never empty."""
+    """Sorted by number and never empty."""
     staging: Staging
     retired: tuple[LayoutVersion, ...] = ()
-    """Ascending by number."""
+    """Sorted by number."""
     trackers: Trackers = Trackers()
 
     @classmethod
     def fresh(cls, parameters: Parameters) -> LayoutHistory:
-        """Version 0: nobody holds anything yet."""
+        """Return a history that has only version 0, in which no partition is assigned."""
         staging = Staging(Lww(0, parameters.checked().pack()))
         return cls((LayoutVersion(0, parameters),), staging)
 
-    # --- what holds
+    # --- queries
 
     @property
     def current(self) -> LayoutVersion:
@@ -66,21 +72,21 @@ class LayoutHistory:
         return self.active[0].number
 
     def nodes(self) -> tuple[NodeId, ...]:
-        """Every node with a role in an active version, sorted."""
+        """Return every node that has a role in an active version, sorted."""
         return tuple(sorted({node for version in self.active for node in version.roles}))
 
     def storage_nodes(self) -> tuple[NodeId, ...]:
         return tuple(sorted({node for version in self.active for node in version.storage_nodes}))
 
     def ack_floor(self) -> int:
-        """No write that began under an older version than this one still runs anywhere."""
+        """Return the oldest version under which a write may still be in flight on any node."""
         return self.trackers.least(Tracker.ACK, self.nodes(), self.floor)
 
     def read_version(self) -> int:
-        """The newest version whose holders together have met every acknowledged write.
+        """Return the newest version whose replicas together have received every acknowledged write.
 
-        For each partition and each version but the newest, a write quorum of its holders must
-        have pushed what they have; those of the newest have nothing to push.
+        For each partition of each version except the newest, a write quorum of replicas must have
+        pushed its rows. The replicas of the newest version have nothing to push.
         """
         if len(self.active) == 1:
             return self.current.number
@@ -99,14 +105,14 @@ class LayoutHistory:
         return max(safe, self.floor)
 
     def _pushed(self, nodes: Collection[NodeId], needed: int) -> int:
-        """The newest version that `needed` of `nodes` have synced to."""
+        """Return the newest version to which at least `needed` of `nodes` have synced."""
         reached = sorted(self.trackers.get(Tracker.SYNC, node, self.floor) for node in nodes)
         return reached[len(reached) - needed]
 
-    # --- what people do
+    # --- operator actions
 
     def with_role(self, node: NodeId, role: Role | None, now_us: int) -> LayoutHistory:
-        """Stage a role, or with None a removal. Raises InvalidArgument."""
+        """Stage a role, or the node's removal if `role` is None. Raises InvalidArgument."""
         return replace(self, staging=self.staging.with_role(node, role, now_us))
 
     def with_parameters(self, parameters: Parameters, now_us: int) -> LayoutHistory:
@@ -114,20 +120,21 @@ class LayoutHistory:
         return replace(self, staging=self.staging.with_parameters(parameters, now_us))
 
     def staged_roles(self) -> dict[NodeId, Role | None]:
-        """Staged changes that would change something."""
+        """Return the staged roles that differ from the current ones."""
         roles = self.current.roles
         return {n: r for n, r in self.staging.staged_roles().items() if roles.get(n) != r}
 
     def staged_parameters(self) -> Parameters | None:
-        """Staged parameters, where they differ from the current ones."""
+        """Return the staged parameters, or None if they equal the current ones."""
         staged = self.staging.staged_parameters
         return None if staged == self.current.parameters else staged
 
     def applied(self, number: int, now_us: int) -> LayoutHistory:
-        """With the staged changes made into version `number`, which must be the next.
+        """Return the history with the staged changes applied as version `number`, which must be the
+        next.
 
-        Deterministic but for the new staging ground. Raises InvalidArgument for a wrong number,
-        NotAllowedHere where the changes make no layout.
+        The result is deterministic except for the new staging epoch. Raises InvalidArgument if the
+        number is wrong, and NotAllowedHere if the changes yield no valid layout.
         """
         if number != self.current.number + 1:
             raise InvalidArgument(
@@ -138,20 +145,22 @@ class LayoutHistory:
         return self.with_version(version, self.staging.emptied(version.parameters, now_us))
 
     def with_version(self, version: LayoutVersion, staging: Staging) -> LayoutHistory:
-        """With `version`, the next, as the newest, and `staging` as what is staged now."""
+        """Return the history with the next `version` appended and `staging` as the staged
+        changes."""
         return replace(self, active=(*self.active, version), staging=staging)
 
     def reverted(self, now_us: int) -> LayoutHistory:
-        """With nothing staged."""
+        """Return the history with all staged changes discarded."""
         return replace(self, staging=self.staging.emptied(self.current.parameters, now_us))
 
     def skipping_dead(
         self, number: int, alive: Collection[NodeId], allow_missing_data: bool
     ) -> LayoutHistory:
-        """As if the nodes that are not `alive` had acknowledged version `number`.
+        """Return the history as if the nodes that are not `alive` had acknowledged version
+        `number`.
 
-        With `allow_missing_data` as if all nodes had synced to it, too: what only dead nodes hold
-        is given up. Raises InvalidArgument.
+        With `allow_missing_data`, all nodes also count as synced to it, which abandons data that
+        only dead nodes store. Raises InvalidArgument.
         """
         if len(self.active) == 1:
             raise InvalidArgument(
@@ -170,10 +179,10 @@ class LayoutHistory:
                 trackers = trackers.raised(Tracker.SYNC, node, number)
         return replace(self, trackers=trackers)
 
-    # --- what nodes do
+    # --- node updates
 
     def merge(self, other: LayoutHistory) -> LayoutHistory:
-        """Everything both know."""
+        """Return the merge of both histories."""
         known: dict[int, LayoutVersion] = {}
         for version in (*self.retired, *self.active, *other.retired, *other.active):
             mine = known.get(version.number)
@@ -189,14 +198,16 @@ class LayoutHistory:
         )
 
     def forks(self, other: LayoutHistory) -> tuple[int, ...]:
-        """The numbers of active versions that the two know with different content."""
+        """Return the numbers of the active versions whose content differs between the two
+        histories."""
         mine = {version.number: version for version in self.active}
         return tuple(v.number for v in other.active if mine.get(v.number, v) != v)
 
     def advanced(self, node: NodeId, oldest_write: int | None) -> LayoutHistory:
-        """After `node` did what it can: its trackers raised, versions nobody reads retired.
+        """Raise the trackers of `node` as far as possible and retire the versions that no node
+        reads.
 
-        `oldest_write`: the oldest version under which one of its running writes began.
+        `oldest_write` is the oldest version under which one of the node's in-flight writes began.
         """
         history = self.settled()
         reached = history.current.number
@@ -208,11 +219,12 @@ class LayoutHistory:
         return replace(history, trackers=trackers).settled()
 
     def synced(self, node: NodeId, number: int) -> LayoutHistory:
-        """After `node` pushed all its rows in a round begun when `ack_floor` was `number`."""
+        """Record that `node` pushed all its rows in a round that began when `ack_floor` was
+        `number`."""
         return replace(self, trackers=self.trackers.raised(Tracker.SYNC, node, number))
 
     def settled(self) -> LayoutHistory:
-        """Without the versions that need no longer be active."""
+        """Return the history with the versions retired that no longer need to be active."""
         floor = self.trackers.least(Tracker.SYNC_ACK, self.current.roles, self.floor)
         if self.current.ready:
             ready = (version.number for version in self.active if version.ready)
@@ -226,7 +238,7 @@ class LayoutHistory:
         )
         return replace(kept, trackers=self.trackers.among(kept.nodes(), kept.floor))
 
-    # --- as bytes
+    # --- serialization
 
     def encode(self) -> bytes:
         versions = [[v.pack() for v in group] for group in (self.active, self.retired)]
@@ -234,7 +246,7 @@ class LayoutHistory:
 
     @classmethod
     def decode(cls, data: bytes) -> LayoutHistory:
-        """Raises StorageFailed on bytes that are no valid history."""
+        """Decode a history. Raises StorageFailed if the data is invalid."""
         try:
             active, retired, trackers, staging = decode(data, TAG)
             history = cls(
@@ -254,7 +266,7 @@ class LayoutHistory:
 def _write_quorums(
     version: LayoutVersion,
 ) -> list[tuple[tuple[tuple[int, ...], ...], int]]:
-    """The holders of each assignment of `version`, and how many of them make a write quorum."""
+    """Return the replicas and the write quorum size of each assignment in `version`."""
     found = []
     for assignment, copies in (
         (version.metadata, version.copies),
@@ -267,7 +279,7 @@ def _write_quorums(
 
 
 def _one_of(first: LayoutVersion, second: LayoutVersion) -> LayoutVersion:
-    """Of two versions with one number, the same whatever the order."""
+    """Choose between two versions with the same number, independently of argument order."""
     if first == second:
         return first
     return max(first, second, key=LayoutVersion.encode)

@@ -1,7 +1,7 @@
-"""Which nodes to ask: a history as the questions that every read and write has.
+"""Finds the replicas and quorum sizes for reads and writes in a layout history.
 
-Made once per change of the layout, asked often. Must not know which nodes are up; where an order
-matters the caller brings a measure of distance.
+A lookup is built once per layout change and queried often. It must not know which nodes are up.
+Where order matters, the caller supplies a distance function.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from garage_lite.core.quorum import Consistency, quorums
 
 
 class NodeSet(NamedTuple):
-    """Nodes of one version, and how many of them must answer."""
+    """A replica set in one layout version, and the number of responses that make a quorum."""
 
     version: int
     nodes: tuple[NodeId, ...]
@@ -25,7 +25,7 @@ class NodeSet(NamedTuple):
 
 
 class _Holders(NamedTuple):
-    """One version, unpacked: the nodes of each partition."""
+    """The metadata and data replicas of each partition in one version, as node ids."""
 
     version: LayoutVersion
     metadata: tuple[tuple[NodeId, ...], ...]
@@ -33,7 +33,7 @@ class _Holders(NamedTuple):
 
 
 class Lookup:
-    """Answers for one history and one consistency mode."""
+    """Replica lookups for one layout history and one consistency mode."""
 
     def __init__(self, history: LayoutHistory, mode: Consistency) -> None:
         self._mode = mode
@@ -43,21 +43,22 @@ class Lookup:
         read = history.read_version()
         self._read = next((h for h in self._active if h.version.number == read), None)
         self.ready = bool(self._active)
-        """False until the first layout is applied: there is nobody to ask."""
+        """False until the first layout is applied, because no replicas exist before then."""
         self.versions = tuple(version.number for version in ready)
-        """What a quorum message names."""
+        """The numbers of the active versions, which quorum requests carry."""
         self.ack_floor = history.ack_floor()
-        """A replica refuses messages of writes that began under an older version."""
+        """A replica rejects writes that began under a version older than this."""
         self.nodes = history.nodes()
         self._sets: dict[tuple[int, bool], list[NodeSet]] = {}
-        """Write sets that were asked for: every small request does."""
+        """Cache for `write_sets`, which every small request calls."""
         self._partitions: dict[tuple[NodeId, bool], Sequence[int]] = {}
-        """What the nodes hold that were asked for: sync does, time and again, for its own."""
+        """Cache for `partitions_of`, which anti-entropy calls repeatedly for the local node."""
 
     def write_sets(self, partition: int, *, data: bool = False) -> Sequence[NodeSet]:
-        """A write succeeds with `needed` answers from each of these.
+        """Return the replica sets for a write, which needs `needed` responses from each set.
 
-        `data`: by the assignment of blocks and block references, not that of the other rows.
+        `data` selects the assignment for blocks and block references instead of the one for other
+        rows.
         """
         known = self._sets.get((partition, data))
         if known is None:
@@ -66,12 +67,13 @@ class Lookup:
         return known
 
     def read_set(self, partition: int, *, data: bool = False) -> NodeSet | None:
-        """A read succeeds with `needed` answers of this one; None until there is a layout."""
+        """Return the replica set for a read, which needs `needed` responses, or None if there is no
+        layout yet."""
         holders = self._read or (self._active[-1] if self._active else None)
         return None if holders is None else self._set(holders, partition, data, write=False)
 
     def everywhere_sets(self) -> list[NodeSet]:
-        """The write sets of rows that every node holds."""
+        """Return the write sets for catalog rows, which every node stores."""
         return [
             NodeSet(held.version.number, nodes, quorums(len(nodes), self._mode).write)
             for held in self._active
@@ -79,20 +81,21 @@ class Lookup:
         ]
 
     def everywhere_readers(self) -> list[NodeSet]:
-        """What a quorum of each of these has of the rows that every node holds is all there is."""
+        """Return the read sets for catalog rows. A quorum of each set together has all of these
+        rows."""
         return [
             held._replace(needed=quorums(len(held.nodes), self._mode).read)
             for held in self.everywhere_sets()
         ]
 
     def holds(self, node: NodeId, partition: int, *, data: bool = False) -> bool:
-        """Whether `node` holds the partition in an active version."""
+        """Return whether `node` is a replica of the partition in any active version."""
         return any(
             node in (held.data if data else held.metadata)[partition] for held in self._active
         )
 
     def partitions_of(self, node: NodeId, *, data: bool = False) -> Sequence[int]:
-        """The partitions that `node` holds in an active version."""
+        """Return the partitions that `node` stores in any active version."""
         known = self._partitions.get((node, data))
         if known is None:
             count = len(self._active[0].metadata) if self._active else 0
@@ -101,14 +104,18 @@ class Lookup:
         return known
 
     def block_writers(self, partition: int) -> tuple[NodeId, ...]:
-        """Who stores a new block: the holders of the newest version. Blocks are not tracked."""
+        """Return the nodes that store new blocks, which are the replicas in the newest version.
+
+        The layout trackers do not cover blocks.
+        """
         return self._active[-1].data[partition] if self._active else ()
 
     def block_readers(self, partition: int, distance: Callable[[NodeId], float]) -> list[NodeId]:
-        """Who may have a block, most promising first.
+        """Return the nodes that may have a block, best candidate first.
 
-        The nearest holder of each active version, oldest version first, then the second nearest
-        of each, and so on; then the holders of retired versions, newest first (Garage's order).
+        The order is Garage's. It starts with the nearest replica of each active version, oldest
+        version first, then the second nearest of each, and so on. The replicas of retired versions
+        follow, newest version first.
         """
         ranked = [sorted(held.data[partition], key=distance) for held in self._active]
         deepest = max((len(nodes) for nodes in ranked), default=0)

@@ -1,8 +1,9 @@
-"""What a person says of the nodes: roles, parameters, and changes staged for the next version.
+"""The operator's input to the layout: node roles, parameters, and changes staged for the next
+version.
 
-Staged edits merge key by key as long as they were made on the same ground; applying or reverting
-raises the ground (`Staging.stamp_us`), which discards on every node what was staged before.
-Must not know how partitions are assigned.
+Staged changes merge key by key if they were made in the same epoch. Applying or reverting starts a
+new epoch (`Staging.epoch_us`), which discards earlier staged changes on every node. This module
+must not know how partitions are assigned.
 """
 
 from __future__ import annotations
@@ -16,20 +17,20 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 
 CAPACITY_BYTES_MIN: Final = 1024
-"""Garage's: a smaller number is a capacity given in the wrong unit."""
+"""Garage's minimum. A smaller capacity was given in the wrong unit."""
 CAPACITY_BYTES_MAX: Final = 1 << 60
-"""So that sums over all nodes stay within what msgpack and JSON readers hold."""
+"""Keeps the sum over all nodes within the range of msgpack and JSON readers."""
 NAME_CHARS_MAX: Final = 128
-"""Of a zone or a tag."""
+"""Maximum length of a zone name or a tag."""
 TAGS_MAX: Final = 64
 STORAGE_NODES_MAX: Final = 256
-"""A node is one byte in the partition table, as in Garage."""
+"""The partition table uses one byte per node, as in Garage."""
 REPLICATION_FACTOR_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """What a node is for. `capacity` in bytes; None: a gateway, which stores no data."""
+    """The role of a node. `capacity` is in bytes, or None for a gateway, which stores no data."""
 
     zone: str
     capacity: int | None
@@ -44,7 +45,7 @@ class Role:
         return cls(zone, capacity, tuple(tags))
 
     def checked(self) -> Role:
-        """This role; raises InvalidArgument in words fit for the person who typed it."""
+        """Validate and return this role. Raises InvalidArgument with a message for the user."""
         if self.capacity is not None and self.capacity < CAPACITY_BYTES_MIN:
             raise InvalidArgument("Capacity should be at least 1K (1024)")
         if self.capacity is not None and self.capacity > CAPACITY_BYTES_MAX:
@@ -68,14 +69,14 @@ def _check_name(what: str, name: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Parameters:
-    """How a version of the layout is computed."""
+    """The parameters from which a layout version is computed."""
 
     replication_factor: int
-    """Copies of each metadata row, and of each block unless said otherwise."""
+    """Number of copies of each metadata row and, by default, of each block."""
     data_replication_factor: int | None = None
-    """Copies of each block, where it differs."""
+    """Number of copies of each block, if different."""
     zone_redundancy: int | None = None
-    """At least this many zones hold each partition; None: as many as possible."""
+    """Minimum number of zones that store each partition. None means as many as possible."""
 
     def pack(self) -> list[Any]:
         return [self.replication_factor, self.data_replication_factor, self.zone_redundancy]
@@ -86,7 +87,7 @@ class Parameters:
         return cls(factor, data_factor, redundancy)
 
     def checked(self) -> Parameters:
-        """These parameters; raises InvalidArgument."""
+        """Validate and return these parameters. Raises InvalidArgument."""
         for factor in (self.replication_factor, self.data_replication_factor):
             if factor is not None and not 1 <= factor <= REPLICATION_FACTOR_MAX:
                 raise InvalidArgument(
@@ -109,14 +110,15 @@ class Parameters:
 
 @dataclass(frozen=True, slots=True)
 class Staging:
-    """Changes that wait for the next version; a CRDT."""
+    """The changes staged for the next layout version, as a CRDT."""
 
     parameters: Lww[list[Any]]
-    """Packed Parameters."""
+    """The packed form of `Parameters`."""
     stamp_us: int = 0
-    """The ground: of two stagings with different grounds the lower one is discarded."""
+    """The staging epoch. If two epochs differ, a merge discards the changes of the earlier one."""
     roles: LwwMap[list[Any]] = field(default_factory=LwwMap)
-    """Node id in hex -> packed Role; a register without value is a staged removal."""
+    """Maps a node id in hex to a packed `NodeRole`. An entry without a value is a staged
+    removal."""
 
     def merge(self, other: Staging) -> Staging:
         if self.stamp_us != other.stamp_us:
@@ -126,19 +128,19 @@ class Staging:
         )
 
     def with_role(self, node: NodeId, role: Role | None, now_us: int) -> Staging:
-        """Stage a role, or with None the node's removal. Raises InvalidArgument."""
+        """Stage a role, or the node's removal if `role` is None. Raises InvalidArgument."""
         if len(node) != NODE_ID_BYTES:
             raise InvalidArgument("Invalid node identifier")
         packed = None if role is None else role.checked().pack()
         return replace(self, roles=self.roles.set(node.hex(), packed, now_us))
 
     def with_parameters(self, parameters: Parameters, now_us: int) -> Staging:
-        """Raises InvalidArgument."""
+        """Stage parameters. Raises InvalidArgument."""
         packed = parameters.checked().pack()
         return replace(self, parameters=self.parameters.set(packed, now_us))
 
     def emptied(self, parameters: Parameters, now_us: int) -> Staging:
-        """Fresh ground, after an apply or a revert."""
+        """Return an empty set of changes in a new epoch, for use after an apply or a revert."""
         ground = max(now_us, self.stamp_us + 1)
         return Staging(Lww(ground, parameters.pack()), ground)
 
@@ -147,7 +149,7 @@ class Staging:
         return Parameters.unpack(self.parameters.value)
 
     def staged_roles(self) -> dict[NodeId, Role | None]:
-        """Sorted by node id; None: the node is to be removed."""
+        """Return the staged roles, sorted by node id. None means that the node is to be removed."""
         return {
             NodeId(bytes.fromhex(node)): None if packed is None else Role.unpack(packed)
             for node, packed in (
@@ -156,7 +158,7 @@ class Staging:
         }
 
     def applied_to(self, roles: Mapping[NodeId, Role]) -> dict[NodeId, Role]:
-        """The roles after the staged changes, sorted by node id."""
+        """Return `roles` with the staged changes applied, sorted by node id."""
         changed = {**roles, **self.staged_roles()}
         return {node: role for node, role in sorted(changed.items()) if role is not None}
 

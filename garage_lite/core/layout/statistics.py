@@ -1,6 +1,6 @@
-"""What a computed version means in numbers: for the person who is about to apply it.
+"""Statistics of a computed layout version, shown to the operator before it is applied.
 
-The fields are those of Garage's Admin API (`statistics` of PreviewClusterLayoutChanges).
+The fields match Garage's Admin API (`statistics` in PreviewClusterLayoutChanges).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from garage_lite.core.layout.assign import Assignment
 from garage_lite.core.layout.version import LayoutVersion
 
 LOW_PARTITION_BYTES: Final = 100
-"""Below it, rounding matters and the capacities were probably given in a wrong unit."""
+"""Below this size, rounding matters and the capacities were probably given in the wrong unit."""
 LOW_USABLE_SHARE: Final = 0.8
 
 
@@ -40,7 +40,7 @@ class ZoneStatistics:
 
 @dataclass(frozen=True, slots=True)
 class Statistics:
-    """Of the data assignment. All sizes in bytes."""
+    """Statistics of the data assignment. All sizes are in bytes."""
 
     replication_factor: int
     effective_zone_redundancy: int
@@ -52,12 +52,12 @@ class Statistics:
     effective_capacity: int
     low_usable_capacity: bool
     total_moved_partitions: int | None
-    """Copies that must be transferred; None for the first layout."""
+    """Number of partition copies that must be transferred, or None for the first layout."""
     zones: tuple[ZoneStatistics, ...]
 
 
 def statistics(version: LayoutVersion, previous: LayoutVersion | None) -> Statistics:
-    """Of `version`, which follows `previous`."""
+    """Return the statistics of `version`, which follows `previous`."""
     assignment = version.data
     if assignment is None:
         raise InvariantBroken("statistics of a version that holds nothing")
@@ -86,7 +86,7 @@ def statistics(version: LayoutVersion, previous: LayoutVersion | None) -> Statis
 
 
 def _holders(version: LayoutVersion, assignment: Assignment) -> dict[NodeId, set[int]]:
-    """The partitions of each storage node."""
+    """Return the partitions of each storage node."""
     names = version.storage_nodes
     held: dict[NodeId, set[int]] = {node: set() for node in names}
     for partition, holders in enumerate(assignment.holders):

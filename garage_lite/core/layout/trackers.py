@@ -1,13 +1,13 @@
-"""How far each node has come on the way from one layout version to the next.
+"""Tracks each node's progress from one layout version to the next.
 
-Three numbers a node, each the number of a layout version; a node raises only its own, and two
-copies merge by maximum:
+Each node has three trackers, and each tracker is a layout version number. A node raises only its
+own trackers, and copies merge by maximum.
 
-    ack        none of its running writes began under an older version
-    sync       its rows of older versions are with their new holders
-    sync_ack   it reads from this version or a newer one
+    ack        none of the node's in-flight writes began under an older version
+    sync       the node has pushed its rows of older versions to their new replicas
+    sync_ack   the node reads from this version or a newer one
 
-Must not know connections; who may set what is the caller's matter.
+This module must not know connections. The caller decides which node may set which tracker.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Tracker(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Trackers:
-    """A node that is not named stands at the oldest active version."""
+    """The trackers of all nodes. A node that is not listed is at the oldest active version."""
 
     ack: Mapping[NodeId, int] = field(default_factory=dict)
     sync: Mapping[NodeId, int] = field(default_factory=dict)
@@ -43,18 +43,18 @@ class Trackers:
         return max(self.of(tracker).get(node, floor), floor)
 
     def least(self, tracker: Tracker, nodes: Iterable[NodeId], floor: int) -> int:
-        """The least of `nodes`; `floor` where there are none."""
+        """Return the minimum of a tracker over `nodes`, or `floor` if there are no nodes."""
         return min((self.get(tracker, node, floor) for node in nodes), default=floor)
 
     def raised(self, tracker: Tracker, node: NodeId, version: int) -> Trackers:
-        """With the node's number at `version` at least."""
+        """Return the trackers with the node's value raised to at least `version`."""
         values = self.of(tracker)
         if values.get(node, -1) >= version:
             return self
         return replace(self, **{tracker.value: {**values, node: version}})
 
     def among(self, nodes: Iterable[NodeId], floor: int) -> Trackers:
-        """Of `nodes` only, none below `floor`: what is worth keeping."""
+        """Return the trackers of `nodes` only, with every value raised to at least `floor`."""
         kept = tuple(nodes)
         return Trackers(
             *({node: self.get(tracker, node, floor) for node in kept} for tracker in Tracker)

@@ -1,11 +1,11 @@
-"""One version of the layout: roles, parameters, and who holds each partition because of them.
+"""One layout version: roles, parameters, and the resulting replicas of each partition.
 
-A version never changes once computed. Nodes are numbered with the storage nodes first, each
-group by id, so that a holder fits in one byte. Metadata and data may have different replication
-factors, then there are two assignments over the same nodes. Must not know other versions.
+A version is immutable once computed. Storage nodes are numbered first, and each group is sorted by
+id, so a replica index fits in one byte. If metadata and data have different replication factors,
+the version has two assignments over the same nodes. This module must not know other versions.
 
     version = [1, number, parameters, [[node, role], ...], metadata, data | nil]
-    metadata, data = [partition size, holders: copies bytes for each partition]
+    metadata, data = [partition size, replicas: `copies` bytes per partition]
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ TAG: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class LayoutVersion:
-    """Version `number` of the layout. Number 0 has no roles and holds nothing."""
+    """One version of the layout. Version 0 has no roles and assigns no partitions."""
 
     number: int
     parameters: Parameters
     roles: Mapping[NodeId, Role] = field(default_factory=dict)
     metadata: Assignment | None = None
     data_only: Assignment | None = None
-    """The assignment of blocks, where it differs from that of metadata."""
+    """The assignment for blocks, if it differs from the one for metadata."""
 
     @property
     def ready(self) -> bool:
-        """Whether it says where things are."""
+        """Whether this version assigns partitions to nodes."""
         return self.metadata is not None
 
     @property
@@ -52,7 +52,7 @@ class LayoutVersion:
 
     @property
     def storage_nodes(self) -> tuple[NodeId, ...]:
-        """Sorted; holders are indices into this."""
+        """The storage nodes, sorted. An assignment's replicas are indices into this tuple."""
         return tuple(sorted(n for n, role in self.roles.items() if role.capacity is not None))
 
     @property
@@ -61,7 +61,7 @@ class LayoutVersion:
 
     @property
     def copies(self) -> int:
-        """Of metadata."""
+        """The replication factor of metadata."""
         return self.parameters.replication_factor
 
     @property
@@ -69,13 +69,13 @@ class LayoutVersion:
         return self.parameters.data_replication_factor or self.copies
 
     def spread(self, copies: int) -> int:
-        """The number of zones that each partition is spread over, at least."""
+        """Return the minimum number of zones that each partition is spread over."""
         asked = self.parameters.zone_redundancy
         zones = {role.zone for role in self.roles.values() if role.capacity is not None}
         return min(len(zones), copies) if asked is None else min(asked, copies)
 
     def partitions_on(self, node: NodeId) -> int:
-        """How many data partitions `node` holds."""
+        """Return the number of data partitions that `node` stores."""
         nodes = self.storage_nodes
         if self.data is None or node not in nodes:
             return 0
@@ -83,9 +83,9 @@ class LayoutVersion:
         return sum(index in held for held in self.data.holders)
 
     def next(self, staging: Staging) -> LayoutVersion:
-        """The version that the staged changes make of this one.
+        """Return the version that results from applying the staged changes to this one.
 
-        Raises NotAllowedHere in plain words where they make none.
+        Raises NotAllowedHere, with a message for the user, if they yield no valid layout.
         """
         return compute(
             self.number + 1, staging.staged_parameters, staging.applied_to(self.roles), self
@@ -102,7 +102,7 @@ class LayoutVersion:
 
     @classmethod
     def unpack(cls, data: list[Any]) -> LayoutVersion:
-        """Raises StorageFailed where the fields contradict each other."""
+        """Unpack a version. Raises StorageFailed if its fields are inconsistent."""
         try:
             number, parameters, roles, metadata, data_only = data
             version = cls(
@@ -128,7 +128,8 @@ class LayoutVersion:
         return cls.unpack(decode(data, TAG))
 
     def checked(self) -> LayoutVersion:
-        """This version; raises StorageFailed if its assignment breaks one of the rules."""
+        """Validate and return this version. Raises StorageFailed if an assignment violates a
+        constraint."""
         if any(len(node) != NODE_ID_BYTES for node in self.roles):
             raise StorageFailed(f"layout version {self.number}: a node id has a wrong length")
         for assignment, copies in (
@@ -146,7 +147,8 @@ def compute(
     roles: Mapping[NodeId, Role],
     previous: LayoutVersion | None,
 ) -> LayoutVersion:
-    """Version `number` with its assignments, as near to `previous` as the best size allows.
+    """Compute version `number`, moving as little from `previous` as the optimal partition size
+    allows.
 
     Raises NotAllowedHere or InvalidArgument.
     """
@@ -175,7 +177,8 @@ def _nodes(version: LayoutVersion) -> list[StorageNode]:
 def _held(
     plan: LayoutVersion, previous: LayoutVersion | None, data: bool
 ) -> list[frozenset[int]] | None:
-    """What `previous` holds, in the numbering of `plan`; nodes that have left are dropped."""
+    """Return the replicas of `previous` in the node numbering of `plan`, without nodes that have
+    left."""
     if previous is None:
         return None
     assignment = previous.data if data else previous.metadata
@@ -190,7 +193,7 @@ def _held(
 
 
 def _fault(version: LayoutVersion, assignment: Assignment, copies: int) -> str | None:
-    """The rule that an assignment breaks, if any."""
+    """Describe the constraint that an assignment violates, or return None if it is valid."""
     nodes = _nodes(version)
     spread = version.spread(copies)
     held_by = [0] * len(nodes)

@@ -1,9 +1,10 @@
-"""A bloom filter by 64-bit words: one look into memory answers "surely not here".
+"""A blocked Bloom filter that rules out a key with one 64-bit memory access.
 
-A key's crc32, spread by an odd multiplier, chooses one word and one of 4096 masks of five bits;
-at 16 bits a key about 1 % of foreign keys pass. (Putze, Sanders, Singler, "Cache-, Hash- and
-Space-Efficient Bloom Filters", 2007: blocks of one word.) What is hashed is the key without its
-table's suffix, so that one filter answers for all versions of an object.
+A key's crc32, mixed by an odd multiplier, selects one word and one of 4096 five-bit masks. At 16
+bits per key, the false positive rate is about 1%. See Putze, Sanders, Singler, "Cache-, Hash- and
+Space-Efficient Bloom Filters", 2007; the block size here is one word.
+
+A key is hashed without its table's suffix, so one lookup covers all versions of an object.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ BITS_PER_KEY: Final = 16
 _MASKS: Final = 4096
 _BITS_PER_MASK: Final = 5
 _STEP: Final = 512
-"""Keys entered between two pauses."""
+"""Number of keys inserted between two yields."""
 _SPREAD: Final = 0x9E3779B97F4A7C15
 _WORD: Final = (1 << 64) - 1
 
 
 def _mask(seed: int) -> int:
-    """Five different bits, the same on every machine."""
+    """Return a mask of five distinct bits, which is the same on every machine."""
     mask = 0
     state = seed
     while mask.bit_count() < _BITS_PER_MASK:
@@ -36,14 +37,17 @@ MASKS: Final = tuple(_mask(seed) for seed in range(_MASKS))
 
 
 def key_hash(key: bytes, suffix_bytes: Mapping[int, int]) -> int:
-    """What is kept of a key while a filter is built: the crc32 of its part before the suffix."""
+    """Return the crc32 of the key without its suffix. Only this hash is kept while a filter is
+    built."""
     suffix = suffix_bytes.get(key[0], 0) if key else 0
     return crc32(key[:-suffix]) if suffix else crc32(key)
 
 
 def probe(hashed: int) -> tuple[int, int]:
-    """(position, mask) of a hash: word `position * words >> 32` holds all bits of `mask` when
-    the key may be there."""
+    """Return the (position, mask) of a hash.
+
+    The key may be present only if word `position * words >> 32` has all bits of `mask` set.
+    """
     spread = hashed * _SPREAD & _WORD
     return spread >> 32, MASKS[spread >> 20 & _MASKS - 1]
 
@@ -53,7 +57,8 @@ def word_count(keys: int) -> int:
 
 
 def fill(words: array[int], hashes: Sequence[int]) -> Iterator[None]:
-    """Enter the hashes into zeroed words; yields now and then so that the caller may pause."""
+    """Insert the hashes into the zeroed `words`. Yields periodically so that the caller can
+    pause."""
     count = len(words)
     masks = MASKS
     for start in range(0, len(hashes), _STEP):

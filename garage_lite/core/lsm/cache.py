@@ -1,4 +1,4 @@
-"""A cache bounded in bytes; what was not asked for longest goes first."""
+"""A least-recently-used (LRU) cache with a size limit in bytes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ V = TypeVar("V")
 
 
 class ByteCache(Generic[V]):
-    """Values by number or name, each with the size its maker says it has."""
+    """An LRU cache with int or bytes keys. The caller supplies the size of each value."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -24,7 +24,8 @@ class ByteCache(Generic[V]):
         return entry[0]
 
     def put(self, key: int | bytes, value: V, size: int) -> None:
-        """Keep a value not there yet; one larger than the whole cache is not kept."""
+        """Insert a value whose key is not cached yet. A value larger than the whole cache is not
+        stored."""
         if size > self._bytes_max:
             return
         self._entries[key] = (value, size)
@@ -33,7 +34,7 @@ class ByteCache(Generic[V]):
             self.bytes -= self._entries.popitem(last=False)[1][1]
 
     def drop(self, key: int | bytes) -> None:
-        """Forget a value, if it is here."""
+        """Remove a value, if it is cached."""
         entry = self._entries.pop(key, None)
         if entry is not None:
             self.bytes -= entry[1]

@@ -1,11 +1,13 @@
-"""Which runs to merge, and what the list of segments becomes while that goes on.
+"""Chooses the sorted runs to compact and updates the list of SSTables as compaction proceeds.
 
-Size-tiered: a flush makes a run of tier 0; when a tier has FAN_IN runs they are merged into one
-run of the next, so a row is rewritten about log4(store / memtable) times. Runs of a tier are
-neighbours in age and older tiers follow, so a merge never passes over a run between. A run larger
-than a segment may be is a row of segments with disjoint ranges, and a merge replaces its inputs
-range by range as its segments become ready (`low` in the manifest): it needs room for one segment
-more, not for the store twice.
+Compaction is size-tiered. A flush creates a run in tier 0. When a tier has FAN_IN runs, they are
+merged into one run of the next tier, so each row is rewritten about log4(store / memtable) times.
+The runs of a tier are adjacent in age and older tiers follow them, so a compaction never skips a
+run between its inputs.
+
+A run that exceeds the SSTable size limit consists of several SSTables with disjoint ranges.
+Compaction replaces its inputs range by range as each output is finished (`low` in the manifest). It
+therefore needs free space for one more SSTable, not for a second copy of the store.
 """
 
 from __future__ import annotations
@@ -20,25 +22,26 @@ from garage_lite.core.lsm.manifest import Range, SegmentEntry
 
 FAN_IN: Final = 4
 FAN_IN_MAX: Final = 8
-"""Runs merged at once when flushes outran compaction."""
+"""Maximum number of runs merged at once when flushes have outpaced compaction."""
 SEGMENT_ROWS_MAX: Final = 1_000_000
-"""While it is written, 4 bytes a row are held for its bloom filter."""
+"""Writing an SSTable holds 4 bytes per row in memory for its Bloom filter."""
 SEGMENT_BYTES_MAX: Final = 256 * MIB
 
 Run = tuple[SegmentEntry, ...]
 
 
 def runs_of(segments: Sequence[SegmentEntry]) -> list[Run]:
-    """Segments (newest first) by run."""
+    """Group SSTables, given newest first, by sorted run."""
     return [tuple(group) for _, group in groupby(segments, key=lambda s: s.run)]
 
 
 def choose(
     segments: Sequence[SegmentEntry], damaged: Collection[int], fan_in: int = FAN_IN
 ) -> list[Run]:
-    """The runs to merge next, newest first; none if there is nothing to do.
+    """Return the runs to compact next, newest first, or an empty list if there is nothing to do.
 
-    Runs with a segment number in `damaged` are left alone: what they hold can't be told.
+    Runs that have an SSTable number in `damaged` are skipped, because their full contents are
+    unknown.
     """
 
     def kind(run: Run) -> tuple[int, bool]:
@@ -58,13 +61,15 @@ def after_merge_step(
     run: int,
     low: bytes | None,
 ) -> tuple[SegmentEntry, ...]:
-    """The list once `made` (None: no row was left) is ready and covers all below `low`.
+    """Return the list of SSTables after the output `made`, which covers all keys below `low`, is
+    finished.
 
-    `inputs`: numbers of the segments being merged into `run`; those wholly below `low` go, the
-    others hide their rows below it; None: all go.
+    `made` is None if no rows remained. `inputs` holds the numbers of the SSTables being merged into
+    `run`. Inputs entirely below `low` are removed, and the others hide their rows below it. If
+    `low` is None, all inputs are removed.
     """
     place = max([i + 1 for i, s in enumerate(segments) if s.number in inputs], default=0)
-    if not place:  # the last step made all of them go, and no row was left for this one
+    if not place:  # The previous step removed all inputs and left no rows for this one.
         return tuple(segments)
     kept: list[SegmentEntry] = []
     for segment in segments[:place]:
@@ -81,15 +86,18 @@ def after_merge_step(
 def drops_since(
     planned: Sequence[SegmentEntry], segments: Sequence[SegmentEntry]
 ) -> tuple[Range, ...]:
-    """The drops that segments have learnt since they were `planned` to be merged: what is made of
-    them still holds those rows and must hide them too."""
+    """Return the range drops recorded since the SSTables were `planned` for compaction.
+
+    The compaction's output still contains those rows and must hide them too.
+    """
     before = {s.number: len(s.drops) for s in planned}
     learnt = [d for s in segments if s.number in before for d in s.drops[before[s.number] :]]
     return tuple(dict.fromkeys(learnt))
 
 
 def with_drop(segments: Sequence[SegmentEntry], dropped: Range) -> tuple[SegmentEntry, ...]:
-    """The list after a range drop: the rows go when a merge passes, from now on they are hidden."""
+    """Return the list of SSTables after a range drop. The rows are hidden immediately and deleted
+    by a later compaction."""
     start, end = dropped
     return tuple(
         replace(s, drops=(*s.drops, dropped)) if s.first < end and s.last >= start else s

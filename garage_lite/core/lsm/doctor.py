@@ -1,7 +1,7 @@
-"""What an offline check finds in the bytes of the metadata: segments and log files.
+"""Offline integrity checks for the contents of SSTables and WAL files.
 
-Everything here is arithmetic on bytes that may hold anything: nothing raises for what it reads,
-and what is sound is found wherever it stands. Must not know where the bytes come from.
+The input may contain arbitrary bytes. No function raises because of what it reads, and intact data
+is found at any offset. This module must not know where the bytes come from.
 """
 
 from __future__ import annotations
@@ -22,31 +22,34 @@ from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import Buffer
 
 _BLOCK_MARK: Final = re.compile(rb"\x01\x28\xb5\x2f\xfd|\x00\x93")
-"""How what follows a block's checksum begins: with a zstd frame, or with an array of three."""
+"""Matches what follows a block's checksum: the start of a zstd frame or of a three-element
+array."""
 _MARK_BYTES: Final = 5
 _WINDOW_BYTES: Final = 1 << 20
-"""Searched at once where blocks can't be read."""
+"""Number of bytes searched at a time in a corrupt region."""
 _CRC_BYTES: Final = 4
 _PIECE_BYTES: Final = 32 * 1024
 _BLOCK_BYTES_MAX: Final = 4 << 20
-"""No block is longer: one row of a whole transaction, and some."""
+"""Upper bound on a block's size: one row as large as a whole transaction, plus a margin."""
 
 
-# --- segments
+# --- SSTables
 
 
 class FoundBlock(NamedTuple):
     offset: int
     end: int
     keys: list[bytes]
-    """The keys of rows, or of an index its strings."""
+    """The row keys of a data block, or the separators of an index."""
     values: Any
-    """Of rows a tuple, of an index the bytes of its places."""
+    """A tuple of values for a data block, or the packed block handles for an index."""
 
 
 def block_at(view: memoryview, offset: int) -> FoundBlock | None:
-    """The block that begins at `offset` of a segment; None: no sound one does. How long it is,
-    only what is in it says."""
+    """Return the intact block that begins at `offset` in an SSTable, or None.
+
+    The block's length is determined by parsing its content.
+    """
     begin = offset + _CRC_BYTES + 1
     if begin >= len(view):
         return None
@@ -97,7 +100,7 @@ def _unpacked_plain(view: memoryview, begin: int) -> tuple[Any, int] | None:
 
 
 def _next_block(view: memoryview, after: int) -> FoundBlock | None:
-    """The first sound block that begins beyond `after`."""
+    """Return the first intact block that begins past offset `after`."""
     for start in range(after + 1, len(view), _WINDOW_BYTES):
         window = bytes(view[start : start + _WINDOW_BYTES + _CRC_BYTES + _MARK_BYTES])
         for mark in _BLOCK_MARK.finditer(window, _CRC_BYTES):
@@ -108,22 +111,22 @@ def _next_block(view: memoryview, after: int) -> FoundBlock | None:
 
 
 class Gap(NamedTuple):
-    """Rows with after < key < before can't be told; None: no bound."""
+    """A range after < key < before whose rows may be lost. None means unbounded."""
 
     after: bytes | None
     before: bytes | None
 
 
 class SegmentCheck:
-    """Everything that can be said of a segment's bytes: run through `rows`, then read the rest."""
+    """A full check of one SSTable. Exhaust `rows` first, then read the attributes."""
 
     def __init__(self, data: Buffer, number: int, suffix_bytes: Mapping[int, int]) -> None:
         self._view = memoryview(data)
         self._suffix_bytes = suffix_bytes
         self.problems: list[str] = []
-        """What is wrong, in words."""
+        """Descriptions of the problems found."""
         self.gaps: list[Gap] = []
-        """Where rows may be missing."""
+        """Key ranges in which rows may be missing."""
         self.rows_found = 0
         self.first: bytes | None = None
         self.last: bytes | None = None
@@ -132,7 +135,7 @@ class SegmentCheck:
         self._hidden = 0
         self._indexes: list[FoundBlock] = []
         self._waiting: list[FoundBlock] = []
-        """Blocks whose index has not come yet."""
+        """Data blocks whose index has not been reached yet."""
 
     def _read_footer(self, number: int) -> Footer | None:
         view = self._view
@@ -155,7 +158,7 @@ class SegmentCheck:
         return raw.cast("Q"), footer.bloom_words
 
     def rows(self) -> Iterator[Batch]:
-        """The rows of every sound block, ascending."""
+        """Yield the rows of every intact block, in key order."""
         end = len(self._view) if self.footer is None else self.footer.bloom_offset
         view = self._view[:end]
         offset, lost = 0, False
@@ -202,7 +205,8 @@ class SegmentCheck:
         return keys, list(values)
 
     def _met_index(self, found: FoundBlock) -> None:
-        """An index names the blocks since the one before it, and parts their keys."""
+        """Check that an index lists the blocks since the previous index and separates their
+        keys."""
         blocks, self._waiting = self._waiting, []
         self._indexes.append(found)
         places = b"".join(PLACE.pack(b.offset, b.end - b.offset) for b in blocks)
@@ -223,7 +227,7 @@ class SegmentCheck:
         if footer is None:
             return
         if self.rows_found == footer.rows:
-            self.gaps.clear()  # what could not be read were no rows
+            self.gaps.clear()  # The unreadable bytes held no rows.
         elif not self.gaps:
             self.problems.append(f"it holds {self.rows_found} rows, and should {footer.rows}")
             self.gaps.append(Gap(None, None))
@@ -237,12 +241,15 @@ class SegmentCheck:
         return not self.problems
 
 
-# --- the log
+# --- WAL
 
 
 def torn_at(data: Buffer, end: int, use: int) -> bool:
-    """Whether a record of this use was begun at `end`, where the last sound one ends, or on the
-    page after it: the torn tail that a power cut leaves."""
+    """Return whether the WAL has a torn tail, as a power failure leaves it.
+
+    This is the case if a record of this generation starts at `end`, where the last valid record
+    ends, or on the next page.
+    """
     view = memoryview(data)
     for offset in {end, end + -end % PAGE_BYTES}:
         if view[offset + 8 : offset + 16] == use.to_bytes(8, "little"):

@@ -1,17 +1,21 @@
-"""The manifest: the one small file that says which segments live and where the log begins.
+"""The manifest, a small file that lists the live SSTables and records where WAL replay begins.
 
     offset  bytes
-     0      32    magic, plain text, so that whoever opens the file knows what it is
+     0      32    magic, in plain text so that a person can identify the file
     32       4    crc32 of the rest
     36       -    msgpack array [format, store id, sequence, next number, damage,
                   [[number, run, tier, rows, size, first, last, low, drops], ...]]
 
-It is replaced whole (written beside, synced, renamed, directory synced), so it is either the old
-or the new one. `sequence` is the newest record whose rows are in segments: recovery replays the
-log above it. Segments are listed newest first; those of one run (one sorted file cut into
-several) stand side by side with disjoint ranges. `low` hides the rows of a segment below it: a
-merge replaces its inputs range by range, so that it never needs a second copy of the whole.
-`drops` hides ranges that were dropped after the segment was written.
+The file is replaced atomically: the new one is written under another name, synced and renamed, and
+then the directory is synced.
+
+`sequence` is the newest WAL record whose rows are in SSTables. Recovery replays the records after
+it. SSTables are listed newest first. Those of one sorted run are adjacent and have disjoint key
+ranges.
+
+`low` hides an SSTable's rows below that key. Compaction uses it to replace its inputs range by
+range, so it never needs a second copy of all the data. `drops` hides the ranges that were dropped
+after the SSTable was written.
 """
 
 from __future__ import annotations
@@ -26,25 +30,32 @@ import msgpack
 from garage_lite.core.errors import DataDirError, StorageFailed
 
 FORMAT: Final = 1
-"""Of all that a node stores: it grows with any change that an older program can't read, since
-that program reads this file first and then goes no further."""
+"""The format version of everything that a node stores.
+
+Increment it for any change that an older release cannot read. That release reads the manifest first
+and then stops.
+"""
 FORMAT_MIN: Final = 1
-"""The oldest that this version reads."""
+"""The oldest format that this release can read."""
 _MAGIC: Final = b"garage-lite metadata manifest\n".ljust(32, b"\n")
 _CRC: Final = struct.Struct("<I")
 _CRC_POLYNOMIAL: Final = 0xEDB88320
 _MENDED_BYTES_MAX: Final = 11_000
-"""Up to so many bytes each flip of one bit changes a CRC-32 in a way that no two or three other
-flips imitate (P. Koopman, "32-Bit Cyclic Redundancy Codes for Internet Applications", 2002:
-Hamming distance 4 up to 91,607 bits)."""
+"""Maximum manifest size for single-bit error correction.
+
+Up to this size, a single bit flip changes a CRC-32 in a way that no two or three other flips
+imitate (P. Koopman, "32-Bit Cyclic Redundancy Codes for Internet Applications", 2002: Hamming
+distance 4 up to 91,607 bits).
+"""
 
 Range = tuple[bytes, bytes]
-"""start <= key < end."""
+"""The key range start <= key < end."""
 
 
 @dataclass(frozen=True, slots=True)
 class SegmentEntry:
-    """A live segment. `first` and `last` are its outermost keys as written, `size` its bytes."""
+    """A live SSTable. `first` and `last` are its smallest and largest keys as written. `size` is in
+    bytes."""
 
     number: int
     run: int
@@ -62,8 +73,8 @@ class Manifest:
     store_id: bytes
     sequence: int = 0
     next_number: int = 1
-    """Greater than the number of every log file, spare, segment and run made before this was
-    written; those made since are found by their names."""
+    """Greater than the number of every WAL file, spare file, SSTable and run that was created
+    before this manifest. Files created later are found by their names."""
     damage: tuple[str, ...] = ()
     segments: tuple[SegmentEntry, ...] = ()
 
@@ -87,8 +98,10 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def decode_manifest(data: bytes) -> Manifest:
-    """Raises StorageFailed on damage, DataDirError when a program wrote it that is newer, or too
-    old."""
+    """Decode a manifest.
+
+    Raises StorageFailed if it is corrupt, and DataDirError if its format is too new or too old.
+    """
     body = data[len(_MAGIC) + _CRC.size :]
     if data[: len(_MAGIC)] != _MAGIC or _CRC.pack(crc32(body)) != data[len(_MAGIC) :][: _CRC.size]:
         raise StorageFailed("the metadata manifest is damaged")
@@ -114,15 +127,18 @@ def decode_manifest(data: bytes) -> Manifest:
 
 
 def with_right_bit(data: bytes) -> bytes | None:
-    """A damaged manifest with the one bit put right whose flip explains the damage; None: none
-    does. A CRC is linear: what a flip changes in it depends on the place alone, so the place is
-    found by stepping that difference through the bits, last to first."""
+    """Repair a manifest that has one flipped bit. Return None if no single flip explains the
+    damage.
+
+    A CRC is linear, so the change that a flip causes depends only on its position. The position is
+    found by stepping that difference through the bits, from last to first.
+    """
     body = data[len(_MAGIC) + _CRC.size :]
     if not body or len(body) > _MENDED_BYTES_MAX:
         return None
     found = crc32(body)
     wrong = found ^ int.from_bytes(data[len(_MAGIC) :][: _CRC.size], "little")
-    if wrong.bit_count() < 2:  # it was in the checksum, or before it
+    if wrong.bit_count() < 2:  # The flip is in the checksum or the magic.
         return _MAGIC + _CRC.pack(found) + body
     difference = _CRC_POLYNOMIAL
     for place in range(8 * len(body)):

@@ -1,9 +1,9 @@
-"""The newest rows, in memory: a dict, and its keys in order when somebody asks for order.
+"""The memtable, which holds the newest rows in a dict and sorts their keys on demand.
 
-Keys are only ever added (a deletion is a row whose value is None), so the fresh ones are the
-last of the dict. They are kept in order beside the others, for every write of an object looks for
-its key, and are sorted in when all are asked for, or every SETTLE_EVERY so that no single sort
-takes long. Timsort of a long sorted run and a short tail is close to linear.
+Keys are only ever added (a deletion is a row whose value is None), so new keys are the last in the
+dict. New keys are kept in a separate sorted list, because every object write looks up its key. That
+list is merged into the main one when all keys are requested, or after SORT_EVERY keys so that no
+single sort takes long. Timsort is close to linear on a long sorted run with a short tail.
 """
 
 from __future__ import annotations
@@ -16,53 +16,55 @@ from typing import Final
 Batch = tuple[list[bytes], list[bytes | None]]
 
 ROW_OVERHEAD_BYTES: Final = 180
-"""Two bytes objects, a dict entry, a list slot."""
+"""Memory per row for two bytes objects, a dict entry and a list slot."""
 SETTLE_EVERY: Final = 512
 _INSORT_MAX: Final = 12
 SCAN_ROWS: Final = 64
 
 
 class Memtable:
-    """Rows by key; `bytes` estimates what they cost."""
+    """Rows by key. `bytes` estimates their memory use."""
 
     def __init__(self) -> None:
         self.rows: dict[bytes, bytes | None] = {}
         self.bytes = 0
         self._sorted: list[bytes] = []
         self._young: list[bytes] = []
-        """Keys that are not yet among the sorted ones, ascending."""
+        """Keys that are not yet in `_sorted`, in ascending order."""
 
     def __len__(self) -> int:
         return len(self.rows)
 
     def update(self, rows: Mapping[bytes, bytes | None], size: int) -> None:
-        """Take `rows`, newer than all that is here; `size` is their bytes with overhead."""
+        """Add `rows`, which are newer than all existing rows. `size` is their size in bytes, with
+        overhead."""
         self.rows.update(rows)
         self.bytes += size
         if len(self.rows) - len(self._sorted) >= SETTLE_EVERY:
             self.keys()
 
     def drop(self, start: bytes, end: bytes) -> None:
-        """Forget the rows of start <= key < end."""
+        """Remove the rows with start <= key < end."""
         if any(start <= key < end for key in self.rows):
             self.rows = {k: v for k, v in self.rows.items() if not start <= k < end}
             self._sorted, self._young = sorted(self.rows), []
 
     def keys(self) -> list[bytes]:
-        """All keys, ascending. The list is the table's own: read it before the next update."""
+        """Return all keys in ascending order. The list is not a copy and is valid only until the
+        next update."""
         if young := self._fresh():
             _sort_in(self._sorted, young)
             self._young = []
         return self._sorted
 
     def _fresh(self) -> list[bytes]:
-        """The keys that are not among the sorted ones, ascending."""
+        """Return the keys that are not yet in `_sorted`, in ascending order."""
         if new := len(self.rows) - len(self._sorted) - len(self._young):
             _sort_in(self._young, list(islice(reversed(self.rows), new)))
         return self._young
 
     def with_prefix(self, prefix: bytes, most: int | None = None) -> list[bytes]:
-        """Keys that start with `prefix`, ascending, at most the first `most`."""
+        """Return the keys that start with `prefix` in ascending order, up to `limit` of them."""
         found: list[bytes] = []
         for keys in (self._sorted, self._fresh()):
             first = place = bisect_left(keys, prefix)
@@ -72,7 +74,7 @@ class Memtable:
         return sorted(found)[:most] if len(found) > 1 else found
 
     def any_within(self, start: bytes, end: bytes) -> bool:
-        """Whether a key is there with start <= key < end."""
+        """Return whether any key satisfies start <= key < end."""
         for keys in (self._sorted, self._fresh()):
             first = bisect_left(keys, start)
             if first < len(keys) and keys[first] < end:
@@ -80,8 +82,11 @@ class Memtable:
         return False
 
     def blocks(self, start: bytes, end: bytes | None) -> Iterator[Batch]:
-        """Rows of start <= key < end (None: to the last) in small batches; the table may grow
-        meanwhile, rows added ahead of the reader are met."""
+        """Yield the rows with start <= key < end in small batches. An `end` of None means no upper
+        bound.
+
+        The memtable may grow during the scan. Rows added ahead of the scan position are included.
+        """
         while True:
             keys = self.keys()
             first = bisect_left(keys, start)

@@ -1,8 +1,9 @@
-"""Merging sorted sources by whole blocks: why a scan in Python is fast enough.
+"""Merges sorted sources a batch at a time, which makes scans fast enough in Python.
 
-Instead of comparing rows one by one, take of every source what is not above the smallest last
-key in sight, lay the pieces over one another in a dict, oldest first, and sort its keys: all of
-it runs at C speed. A window touched by one source only passes through as it is.
+Rows are not compared one by one. Each step finds the smallest last key among the current batches
+and takes the rows up to that key from every source. It inserts them into a dict, oldest source
+first, and sorts the keys. All of this runs at C speed. A key range that only one source covers
+passes through unchanged.
 """
 
 from __future__ import annotations
@@ -15,11 +16,11 @@ from garage_lite.core.lsm.manifest import Range
 from garage_lite.core.lsm.memtable import Batch
 
 _SKIPPED_MAX: Final = 1024
-"""Deletions passed before `live_rows` hands control back with an empty batch."""
+"""Number of deletions that `live_rows` skips before it yields an empty batch."""
 
 
 class _Head:
-    """The next rows of one source."""
+    """A cursor that holds the next rows of one source."""
 
     __slots__ = ("keys", "source", "values")
 
@@ -36,9 +37,11 @@ class _Head:
 
 
 def merge(sources: Sequence[Iterator[Batch]]) -> Iterator[Batch]:
-    """The rows of all sources (newest first) in key order; of equal keys the newest source's.
+    """Yield the rows of all sources in key order. `sources` is sorted newest first, and the newest
+    wins for equal keys.
 
-    Each source yields non-empty ascending batches; so does the result. Deletions (None) stay.
+    Each source must yield non-empty ascending batches, and so does the result. Deletions (None) are
+    kept.
     """
     heads = [_Head(batch, s) for s in sources if (batch := next(s, None)) is not None]
     while len(heads) > 1:
@@ -66,8 +69,11 @@ def merge(sources: Sequence[Iterator[Batch]]) -> Iterator[Batch]:
 
 
 def live_rows(sources: Sequence[Iterator[Batch]]) -> Iterator[tuple[list[bytes], list[bytes]]]:
-    """The merged rows less the deletions; after many of those an empty batch, so that the caller
-    may let others run."""
+    """Yield the merged rows without deletions.
+
+    After many consecutive deletions, yield an empty batch so that the caller can let other tasks
+    run.
+    """
     skipped = 0
     for keys, values in merge(sources):
         if None in values:
@@ -94,7 +100,7 @@ def in_ranges(key: bytes, ranges: Sequence[Range]) -> bool:
 
 
 def without_ranges(batches: Iterator[Batch], ranges: Sequence[Range]) -> Iterator[Batch]:
-    """The batches less the rows in any of the ranges."""
+    """Yield the batches without the rows in any of `ranges`."""
     for keys, values in batches:
         for start, end in ranges:
             low, high = bisect_left(keys, start), bisect_left(keys, end)
@@ -108,7 +114,7 @@ def without_ranges(batches: Iterator[Batch], ranges: Sequence[Range]) -> Iterato
 def without_deletions(
     batches: Iterator[Batch], may_hold: Callable[[bytes], bool]
 ) -> Iterator[Batch]:
-    """The batches less the deletions of keys that nothing older can hold."""
+    """Yield the batches without the deletions of keys that no older SSTable can contain."""
     for keys, values in batches:
         if None in values:
             kept = [
@@ -122,7 +128,8 @@ def without_deletions(
 
 
 def reblock(batches: Iterator[Batch], rows_max: int, bytes_max: int) -> Iterator[Batch]:
-    """The same rows in batches of `rows_max` or about `bytes_max`, whichever comes first."""
+    """Regroup the rows into batches of `rows_max` rows or about `bytes_max` bytes, whichever comes
+    first."""
     keys: list[bytes] = []
     values: list[bytes | None] = []
     size = 0

@@ -1,4 +1,6 @@
-"""Rows on their way to the log, over those that are durable: found by key and by prefix."""
+"""Overlays the rows that are waiting for the WAL on the durable rows, for lookup by key or
+prefix.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,11 @@ from garage_lite.core.lsm.merge import in_ranges, without_ranges
 
 
 class Overlay:
-    """`rows` (None: deleted) lie over everything older; `drops` are ranges deleted beneath them."""
+    """Writes that are not yet durable.
+
+    `rows` override all older rows, and a value of None is a deletion. `drops` are ranges of older
+    rows that are deleted.
+    """
 
     __slots__ = ("_by_prefix", "_suffix_bytes", "drops", "rows")
 
@@ -18,7 +24,8 @@ class Overlay:
         self.drops: list[tuple[bytes, bytes]] = []
         self._suffix_bytes = suffix_bytes
         self._by_prefix: dict[bytes, list[bytes]] = {}
-        """Of the tables whose keys have a suffix. May name keys that a drop took away."""
+        """Keys by prefix, for tables whose keys have a suffix. May include keys that a range drop
+        removed."""
 
     def add(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         suffixes, by_prefix = self._suffix_bytes, self._by_prefix
@@ -28,16 +35,16 @@ class Overlay:
         self.rows.update(rows)
 
     def drop(self, start: bytes, end: bytes) -> None:
-        """Delete start <= key < end here and beneath."""
+        """Delete the range start <= key < end, in this overlay and in all older rows."""
         self.rows = {k: v for k, v in self.rows.items() if not start <= k < end}
         self.drops.append((start, end))
 
     def touches(self, prefix: bytes) -> bool:
-        """Whether `lay_over` may change anything."""
+        """Return whether `lay_over` may change the rows with this prefix."""
         return prefix in self._by_prefix or prefix in self.rows or bool(self.drops)
 
     def lay_over(self, prefix: bytes, rows: dict[bytes, bytes | None]) -> dict[bytes, bytes | None]:
-        """`rows`, the older ones of a prefix, with this overlay's laid over them."""
+        """Return `rows`, the older rows with this prefix, with this overlay's changes applied."""
         own = self._by_prefix.get(prefix) or ([prefix] if prefix in self.rows else [])
         if not (own or self.drops):
             return rows
@@ -53,7 +60,8 @@ class Overlay:
     def before(
         self, sources: list[Iterator[Batch]], start: bytes, end: bytes
     ) -> list[Iterator[Batch]]:
-        """`sources` of older rows of start <= key < end, and before them this overlay's."""
+        """Prepend this overlay's rows with start <= key < end to `sources`, which yield the older
+        rows in that range."""
         if self.drops:
             drops = tuple(self.drops)
             sources = [without_ranges(source, drops) for source in sources]

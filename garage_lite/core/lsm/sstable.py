@@ -1,23 +1,23 @@
-"""A segment: sorted rows in a file that is never changed once closed.
+"""The format of an SSTable, an immutable file of sorted rows.
 
     +-------+-------+---     ---+-------+-------+---     +-------+--------+---------+
-    | block | block |  64 of    | index | block |   ...  | index | bloom  | footer  |
+    | block | block | 64 blocks | index | block |   ...  | index | bloom  | footer  |
     +-------+-------+---     ---+-------+-------+---     +-------+--------+---------+
 
-    block    crc32 (4, seeded with the block's place in the file, so that a block written to the
-             wrong place is noticed) | 0 plain or 1 zstd (1) | msgpack [prefix, [suffix, ...],
-             [value or nil, ...]]: about 32 rows in key order; nil is a deletion, kept until
-             nothing older can hold the key
-    index    as a block: [prefix, [suffix, ...], places]; the i-th string is the shortest that is
-             above all keys before block i and not above its first; places: per block its offset
-             (8) and length (4), little endian
-    bloom    64-bit words, at a multiple of 8; see bloom.py
+    block    crc32 (4, seeded with the block's file offset, to detect misdirected writes)
+             | 0 uncompressed or 1 zstd (1) | msgpack [prefix, [suffix, ...], [value or nil, ...]]
+             About 32 rows in key order. Nil is a deletion, which is kept until no older SSTable
+             can contain the key.
+    index    encoded like a block: [prefix, [suffix, ...], handles]. The i-th separator is the
+             shortest string greater than all keys before block i and not greater than its first
+             key. A handle is a block's offset (8) and length (4).
+    bloom    64-bit words, aligned to 8 bytes; see bloom.py
     footer   msgpack [format, number, rows, first key, last key, bloom offset, bloom words,
-             bloom crc, [index string, ...], places of the indexes]
+             bloom crc, [first separator of each index, ...], handles of the indexes]
     trailer  footer length (4) | crc32 of the footer (4) | magic (8)
 
-All is little endian. Everything but the bloom filter is checked whenever it is read; the filter
-when the segment is opened (a lost bit would hide a row).
+All integers are little endian. Everything except the Bloom filter is verified on every read. The
+filter is verified when the SSTable is opened, because a lost bit would hide a row.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ from garage_lite.core.lsm.bloom import fill, key_hash, word_count
 FORMAT: Final = 1
 BLOCK_ROWS: Final = 32
 BLOCK_BYTES: Final = 12 * 1024
-"""A block closes at either; one larger row has a block of its own."""
+"""A block ends at BLOCK_ROWS or BLOCK_BYTES, whichever comes first. A larger row gets its own
+block."""
 INDEX_BLOCKS: Final = 64
 _MAGIC: Final = b"GLseg\r\n\x1a"
 _TRAILER: Final = struct.Struct("<II8s")
@@ -51,13 +52,14 @@ _ZSTD: Final = b"\x01"
 _BLOOM_CHUNK: Final = 65536
 
 Block = tuple[bytes, tuple[bytes, ...], Any]
-"""prefix, suffixes, and the values of a data block or the places of an index."""
+"""A decoded block: prefix, suffixes, and either the values of a data block or the handles of an
+index."""
 
 _packer: Final = msgpack.Packer(use_bin_type=True, autoreset=True)
 
 
 def common_prefix(low: bytes, high: bytes) -> int:
-    """How many first bytes two keys share."""
+    """Return the length of the common prefix of two keys."""
     shorter = min(len(low), len(high))
     if low[:shorter] == high[:shorter]:
         return shorter
@@ -66,14 +68,14 @@ def common_prefix(low: bytes, high: bytes) -> int:
 
 
 def separator(before: bytes, first: bytes) -> bytes:
-    """The shortest string above `before` and not above `first`; before < first."""
+    """Return the shortest string s with before < s <= first. Requires before < first."""
     return first[: common_prefix(before, first) + 1]
 
 
 def encode_block(
     keys: Sequence[bytes], values: Any, offset: int, compressor: zstandard.ZstdCompressor
 ) -> bytes:
-    """The bytes of a block that will stand at `offset`."""
+    """Encode a block that will be written at `offset`."""
     shared = common_prefix(keys[0], keys[-1])
     plain = _packer.pack([keys[0][:shared], [key[shared:] for key in keys], values])
     packed = compressor.compress(plain)
@@ -82,7 +84,7 @@ def encode_block(
 
 
 def decode_block(data: bytes, offset: int, decompressor: zstandard.ZstdDecompressor) -> Block:
-    """The content of a block read at `offset`. Raises DamagedRow."""
+    """Decode a block that was read at `offset`. Raises DamagedRow."""
     body = data[4:]
     if len(body) < 2 or data[:4] != _CRC.pack(crc32(body, offset & 0xFFFFFFFF)):
         raise DamagedRow
@@ -101,13 +103,14 @@ class Footer:
     bloom_words: int
     bloom_crc: int
     tops: tuple[bytes, ...]
-    """The first string of each index."""
+    """The first separator of each index block."""
     places: bytes
-    """PLACE of each index."""
+    """The concatenated BLOCK_HANDLE of each index block."""
 
 
 def decode_trailer(data: bytes) -> tuple[int, int]:
-    """(length, crc32) of the footer, from a segment's last TRAILER_BYTES. Raises DamagedRow."""
+    """Return the footer's (length, crc32) from an SSTable's last TRAILER_BYTES. Raises
+    DamagedRow."""
     if len(data) != TRAILER_BYTES:
         raise DamagedRow
     length, crc, magic = _TRAILER.unpack(data)
@@ -117,7 +120,7 @@ def decode_trailer(data: bytes) -> tuple[int, int]:
 
 
 def decode_footer(data: bytes, crc: int, number: int) -> Footer:
-    """Raises DamagedRow when the bytes are not the footer of segment `number`."""
+    """Decode a footer. Raises DamagedRow if the data is not the footer of SSTable `number`."""
     if crc32(data) != crc:
         raise DamagedRow
     format_, *fields = msgpack.unpackb(data, raw=False, use_list=False)
@@ -127,7 +130,8 @@ def decode_footer(data: bytes, crc: int, number: int) -> Footer:
 
 
 class SegmentBuilder:
-    """Turns rows in key order into a segment's bytes; `take` what is ready, write it, go on."""
+    """An incremental SSTable encoder. The caller adds rows in key order and writes out what `take`
+    returns."""
 
     def __init__(self, number: int, suffix_bytes: Mapping[int, int]) -> None:
         self._number = number
@@ -146,7 +150,7 @@ class SegmentBuilder:
         self._top_places: list[bytes] = []
 
     def add(self, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
-        """One block of rows; all above those added before, at least one."""
+        """Add one non-empty block of rows, whose keys must be greater than all earlier keys."""
         first = keys[0]
         if not self.rows:
             self.first = first
@@ -159,7 +163,8 @@ class SegmentBuilder:
             self._close_index()
 
     def finish(self) -> Iterator[None]:
-        """Emit what follows the blocks; yields where the caller may write and pause."""
+        """Emit everything that follows the data blocks. Yields wherever the caller may write and
+        pause."""
         if self._strings:
             self._close_index()
         self._emit(bytes(-self.size % 8))
@@ -192,7 +197,7 @@ class SegmentBuilder:
         yield
 
     def take(self) -> list[bytes]:
-        """The bytes made since the last call, in order."""
+        """Return the bytes produced since the last call, in order."""
         ready, self._ready = self._ready, []
         self.ready_bytes = 0
         return ready

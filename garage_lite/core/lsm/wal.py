@@ -1,32 +1,35 @@
-"""One record of the metadata log: one transaction, all of it or nothing.
+"""The format of the write-ahead log (WAL). Each record is one atomic transaction.
 
-    a log file, by pages of 4096 bytes
+    a WAL file, in pages of 4096 bytes
     +--------+---------+--------+------------+--------+----------+-----------------------
-    | record | record  | record | zeros to a | record | zeros to | what an earlier use of
-    |        |         |        | full page  |        | a page   | the file left, or zeros
+    | record | record  | record | zeros to a | record | zeros to | data left by an earlier
+    |        |         |        | full page  |        | a page   | generation, or zeros
     +--------+---------+--------+------------+--------+----------+-----------------------
     ^ batch 0, one write                     ^ batch 1            ^ end
 
     a record, little endian
     offset  bytes
-     0      4     crc32 of all that follows, to the end of the rows
+     0      4     crc32 of everything that follows, to the end of the rows
      4      4     length of the rows
-     8      8     use: the number in the file's name. A file is recycled under a new number, so
-                  records of an earlier use never pass for ours
+     8      8     generation: the number in the file's name. A file is recycled under a new
+                  number, so records of an earlier generation are never taken for current ones
     16      4     batch: the page, counted from the start of the file, at which the write that
-                  holds this record begins
+                  contains this record begins
     20      4     kind: 0 rows, 1 range drop
-    24      8     sequence: 1 + that of the record before, across files
-    32      -     rows: msgpack array of [key, value], value nil = deleted;
-                  of a range drop: one [start, end]
+    24      8     sequence: 1 + the sequence of the previous record, across files
+    32      -     rows: msgpack array of [key, value], where a nil value is a deletion;
+                  for a range drop, one [start, end]
 
-A batch is one write and is durable before the next begins, on a page that was never written in
-this use. So after a crash only the last batch of the last use can be torn, and whatever way its
-sectors were lost or reordered, recovery keeps its records up to the first bad one. A bad record
-is damage, not a tail, when a valid record of a later batch of the same use follows: a batch that
-begins beyond the bad place proves that the bad place was durable once. The batch being a place
-makes that one comparison. Damage in the very last batch can't be told from a tail by the file
-alone; the next file's first sequence, or the manifest's, then shows the gap.
+A batch is one write and is durable before the next begins. It starts on a page that this generation
+has never written. After a crash, only the last batch of the last generation can therefore be torn.
+However its sectors were lost or reordered, recovery keeps its records up to the first invalid one.
+
+An invalid record is corruption rather than a torn tail if a valid record from a later batch of the
+same generation follows it. A batch that begins past the invalid record proves that the record was
+once durable. Batches are identified by position, so this test is a single comparison.
+
+Within one file, corruption in the very last batch is indistinguishable from a torn tail. The first
+sequence number of the next file, or the one in the manifest, then reveals the gap.
 """
 
 from __future__ import annotations
@@ -60,30 +63,30 @@ class Record(NamedTuple):
     kind: int
     sequence: int
     rows: list[Any]
-    """Of [key, value or None]; of a drop one [start, end]."""
+    """A list of [key, value or None], or one [start, end] for a range drop."""
     end: int
-    """Where the record after it would begin."""
+    """The offset at which the next record would begin."""
 
 
 def pack_rows(rows: Any) -> bytes:
-    """The payload of a record: what the writer's side can make before its place is known."""
+    """Encode a record's payload. The writer can do this before the record's position is known."""
     packed: bytes = _packer.pack(rows)
     return packed
 
 
 def header(payload: bytes, use: int, batch: int, kind: int, sequence: int) -> bytes:
-    """The 32 bytes before a payload."""
+    """Return the 32-byte header that precedes a payload."""
     after = _AFTER_CRC.pack(len(payload), use, batch, kind, sequence)
     return _crc_bytes(crc32(payload, crc32(after))) + after
 
 
 def padding(length: int) -> bytes:
-    """The zeros that fill the last page of a batch of `length` bytes."""
+    """Return the zeros that fill the last page of a batch of `length` bytes."""
     return bytes(-length % PAGE_BYTES)
 
 
 def read_record(data: Buffer, offset: int, use: int) -> Record | None:
-    """The record at `offset`, or None: none of this use is there whole."""
+    """Return the record at `offset`, or None if there is no intact record of this generation."""
     view = memoryview(data)
     if offset + HEADER_BYTES > len(view):
         return None
@@ -103,25 +106,26 @@ def read_record(data: Buffer, offset: int, use: int) -> Record | None:
 
 
 class LogReader:
-    """The records of one use of a log file; iterate once, then read `end` and `damage`.
+    """A reader for one generation of a WAL file. Iterate once, then check `end` and `damage`.
 
-    A torn tail is cut at the first bad record. Beyond damage the good records are read too: each
-    carries whole rows, and a newer row is worth keeping; `damage` says that some are missing.
+    A torn tail is cut at the first invalid record. Valid records after a corrupt region are still
+    returned, because each carries whole rows and a newer row is worth keeping. `damage` then
+    reports that records are missing.
     """
 
     def __init__(
         self, data: Buffer, use: int, holes: Sequence[int] = (), needless: int = 0
     ) -> None:
-        """`holes`: numbers of pages that could not be read; zeros stand in for them. Of records up
-        to the sequence `needless` none is missed."""
+        """`holes` lists the pages that could not be read, which `data` fills with zeros. Missing
+        records with a sequence up to `flushed_sequence` do not count as damage."""
         self._view = memoryview(data)
         self._use = use
         self._holes = holes
         self._needless = needless
         self.end = 0
-        """First byte after the last good record."""
+        """The offset just past the last valid record."""
         self.damage = ""
-        """Empty, or what is wrong, in words."""
+        """A description of the corruption, or an empty string if there is none."""
 
     def __iter__(self) -> Iterator[Record]:
         start: int | None = 0
@@ -141,7 +145,7 @@ class LogReader:
             self.damage = f"what follows its byte {self.end} can't be read"
 
     def _ends_in_a_hole(self) -> bool:
-        """Whether the next record, if there was one, is lost to a page that can't be read."""
+        """Return whether an unreadable page may hide a further record."""
         for offset in {self.end, self.end + -self.end % PAGE_BYTES}:
             end = offset + HEADER_BYTES
             if end <= len(self._view):
@@ -153,7 +157,7 @@ class LogReader:
         return False
 
     def _walk(self, offset: int) -> Iterator[Record]:
-        """Records from the start of a batch to the first place where none follows."""
+        """Yield consecutive records, from the start of a batch until no valid record follows."""
         batch = offset // PAGE_BYTES
         while True:
             record = read_record(self._view, offset, self._use)
@@ -169,7 +173,8 @@ class LogReader:
             yield record
 
     def _later_batch(self, bad: int) -> int | None:
-        """Where a batch begins beyond `bad` with a good record: proof that `bad` was durable."""
+        """Return the offset of a valid batch that begins after `bad`, if any. Such a batch proves
+        that `bad` was once durable."""
         view = self._view
         for page in range(bad // PAGE_BYTES + 1, len(view) // PAGE_BYTES):
             offset = page * PAGE_BYTES

@@ -1,1 +1,19 @@
-"""What is stored: for each row type its dataclass, merge, bytes and key."""
+"""The data model: row keys, row formats and their merge rules, and bucket configuration documents.
+This package does no I/O and must not know HTTP, XML or where rows are replicated.
+
+    rowkeys        the key of every row, by table
+    objects        object versions, and which of them are live
+    block_lists    block-list pages, part lists, pending data and block references
+    uploads        multipart uploads and their parts
+    buckets        buckets, aliases and the phases of bucket deletion
+    counters       usage counters of a bucket
+    access_keys    S3 access keys
+    admin_tokens   Admin API tokens
+    settings       cluster-wide settings
+    k2v            K2V items, causality tokens and seen markers
+    tags           object and bucket tags
+    cors           CORS rules
+    lifecycle      lifecycle rules and expiry times
+    policy         public access granted by a bucket policy
+    website        website configuration and request routing
+"""

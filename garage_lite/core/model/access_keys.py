@@ -1,4 +1,4 @@
-"""Access keys: rows that every node holds and reads locally."""
+"""Access keys: catalog rows, which every node stores and reads locally."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ TAG = 1
 
 @dataclass(frozen=True, slots=True)
 class AccessKey:
-    """One access key. Its rights on buckets are in the buckets' rows.
+    """One access key. Its bucket permissions are stored in the buckets' rows.
 
-    `local_aliases`: bucket names that only this key sees -> bucket id as hex.
+    `local_aliases` maps bucket names that only this key can see to bucket ids in hex.
     """
 
     id: str
@@ -52,7 +52,8 @@ class AccessKey:
         )
 
     def merge(self, other: AccessKey) -> AccessKey:
-        """Deleted absorbs (and forgets the secret); registers by their own rule."""
+        """Merge two copies. Deletion is permanent and erases the secret. Each setting is
+        last-writer-wins."""
         base = max(self, other, key=lambda row: (row.secret, -row.created_ms))
         deleted = self.deleted or other.deleted
         return replace(

@@ -1,7 +1,7 @@
-"""Admin tokens: rows that every node holds and reads locally.
+"""Admin tokens: catalog rows, which every node stores and reads locally.
 
-A token is `id.secret`. The row knows its id and a slow hash of the whole; the secret is shown once,
-to who made it, and kept nowhere.
+A token has the form `id.secret`. The row stores the id and a password hash of the whole token. The
+secret is shown once, to its creator, and is never stored.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ TAG = 1
 
 EVERYTHING: Final = "*"
 CAN_MAKE_TOKENS: Final = frozenset({EVERYTHING, "CreateAdminToken", "UpdateAdminToken"})
-"""Who may make a token, or change one, can have one that may do all."""
+"""Scopes that imply full access, because a token that can create or update tokens can obtain any
+scope."""
 
 
 @dataclass(frozen=True, slots=True)
 class AdminToken:
-    """One token. `hashed` says how it is hashed, with which salt, and the result (PHC form)."""
+    """One admin token. `hashed` is a PHC string that holds the algorithm, the salt and the hash."""
 
     id: str
     hashed: str = field(repr=False)
@@ -30,7 +31,7 @@ class AdminToken:
     name: Lww[str] = Lww(0, "")
     expiration_ms: Lww[int | None] = Lww(0, None)
     scope: Lww[list[str]] = Lww(0, [])
-    """Names of the operations it is for, or `*`."""
+    """Names of the allowed operations, or `*` for all."""
 
     def expired(self, now_ms: int) -> bool:
         limit = self.expiration_ms.value
@@ -60,7 +61,8 @@ class AdminToken:
         )
 
     def merge(self, other: AdminToken) -> AdminToken:
-        """Deleted absorbs (and forgets the hash); registers by their own rule."""
+        """Merge two copies. Deletion is permanent and erases the hash. Each setting is
+        last-writer-wins."""
         deleted = self.deleted or other.deleted
         return replace(
             self,

@@ -1,15 +1,20 @@
-"""The data of a version: its block pages, its parts, and the mark that data is being written.
+"""The rows that describe a version's data: block-list pages, part lists, pending data and block
+references.
 
-A run of bytes (a simple object, or one part) is a *data id*: pages of 1 to `PAGE_BLOCKS` blocks,
-never rewritten, so that n blocks cost O(n) metadata bytes. A page is written in the same write
-as the block_ref rows of its blocks and before their files, so that whatever an upload that died
-has left behind can be found from its data id: an upload writes pages of one block as it goes, a
-copy (which knows all blocks) full ones. A block_ref row is what keeps a block.
+A data id identifies a byte sequence, which is a whole non-multipart object or one part. Its blocks
+are listed in pages of 1 to `PAGE_BLOCKS` entries. Pages are never rewritten, so n blocks cost O(n)
+bytes of metadata. A block_ref row keeps a block from being garbage-collected.
 
-While data is being written a `pending` row owns it, done in the record that makes the data part
-of a version or of an upload. Pending data whose lease ran out is fenced, then removed: a replica
-where it is done refuses the fence, one that holds the fence refuses what would make it part of
-something. So `removed` comes only where no quorum can have it done, and beats that.
+A page is written together with the block_ref rows of its blocks, and before the block files.
+Everything that an interrupted upload leaves behind can therefore be found from its data id. An
+upload writes one-block pages as it proceeds. A copy knows all blocks in advance and writes full
+pages.
+
+A `pending` row owns the data while it is being written. The row is marked done in the WAL record
+that attaches the data to a version or an upload. Pending data whose lease has expired is first
+fenced and then removed. A replica on which the data is done rejects the fence, and a replica that
+has the fence rejects the commit. The removed state is thus reached only if no quorum can have the
+data done, and it wins over done in a merge.
 """
 
 from __future__ import annotations
@@ -29,14 +34,14 @@ LIST_PARTS: Final = 256
 
 
 class BlockEntry(NamedTuple):
-    """One block of a run: how many plain bytes (after encryption, if any) and its name."""
+    """One block of a data id: its uncompressed size (after encryption, if any) and its hash."""
 
     size: int
     hash: BlockHash
 
 
 def encode_page(blocks: Sequence[BlockEntry]) -> bytes:
-    """At most PAGE_BLOCKS blocks in order."""
+    """Encode a page of at most PAGE_BLOCKS blocks, in order."""
     sizes = [block.size for block in blocks]
     return encode(TAG, [sizes, b"".join(block.hash for block in blocks)])
 
@@ -54,10 +59,10 @@ def decode_page(data: bytes) -> list[BlockEntry]:
 
 @dataclass(frozen=True, slots=True)
 class PartEntry:
-    """One part of a completed multipart object, in part number order."""
+    """One part of a completed multipart object. Entries are sorted by part number."""
 
     number: int
-    """As the client numbered it."""
+    """The part number that the client chose."""
     data: DataId
     size: int
     etag: bytes
@@ -65,7 +70,7 @@ class PartEntry:
 
 
 def encode_part_list(parts: Sequence[PartEntry]) -> bytes:
-    """At most LIST_PARTS parts."""
+    """Encode a list of at most LIST_PARTS parts."""
     rows = [
         [
             part.number,
@@ -91,28 +96,30 @@ def decode_part_list(data: bytes) -> list[PartEntry]:
 class PendingState(IntEnum):
     WRITING = 0
     FENCED = 1
-    """A replica that holds this refuses to let the data become part of anything."""
+    """A replica in this state rejects any commit of the data."""
     DONE = 2
-    """It is part of something: no replica that holds this can be fenced any more."""
+    """The data is committed. A replica in this state rejects a fence."""
     REMOVED = 3
-    """Only after a quorum of fences: whatever it became part of somewhere is void."""
+    """Reached only after a quorum is fenced. A commit that reached some replicas counts as
+    aborted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """Data being written by `writer`, until `lease_until_ms` at least."""
+    """Data that `writer` is uploading, protected at least until `lease_until_ms`."""
 
     state: PendingState
     lease_until_ms: int
     writer: NodeId
     boot: bytes
-    """Random id of the writer's run: after its restart nobody will finish this."""
+    """Random id of the writer's process. After the writer restarts, the upload will never
+    finish."""
     owner: bytes = b""
-    """Once done: what it is part of, an object's prefix or the key of a part's row."""
+    """Once done, the owner of the data: an object's key prefix or a part's row key."""
 
     @classmethod
     def done(cls, owner: bytes) -> Pending:
-        """The same whoever says it."""
+        """Return the row for committed data. It is the same on every node that creates it."""
         return cls(PendingState.DONE, 0, NodeId(b""), b"", owner)
 
     def encode(self) -> bytes:
@@ -126,7 +133,7 @@ class Pending:
         return cls(PendingState(state), lease, NodeId(writer), boot, owner)
 
     def merge(self, other: Pending) -> Pending:
-        """The further state wins, then the later lease."""
+        """Merge two copies. The more advanced state wins, then the later lease."""
         return max(
             self,
             other,
@@ -136,7 +143,8 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class BlockRef:
-    """That `data` of `bucket` uses a block. The key names the block and the data id."""
+    """A reference to a block from data in `bucket`. The row key holds the block hash and the data
+    id."""
 
     bucket: BucketId
     deleted: bool = False
@@ -151,5 +159,5 @@ class BlockRef:
         return cls(BucketId(bucket), deleted)
 
     def merge(self, other: BlockRef) -> BlockRef:
-        """Deleted absorbs."""
+        """Merge two copies. Deletion is permanent."""
         return BlockRef(max(self.bucket, other.bucket), self.deleted or other.deleted)

@@ -1,9 +1,11 @@
-"""Buckets and their aliases: rows that every node holds and reads locally.
+"""Buckets and their aliases: catalog rows, which every node stores and reads locally.
 
-Rights, aliases and settings are last-writer-wins registers inside the bucket's row; the global
-alias row maps a name to a bucket id. What decides which versions a write removes is said once more
-beside the bucket's objects. A deleted bucket keeps its row as a tombstone; before that, its row
-says that it is being closed (core/store/closing.py).
+Permissions, aliases and settings are last-writer-wins values in the bucket's row. A global alias
+row maps a name to a bucket id. The settings that determine which versions a write removes are also
+stored in the partition of the bucket's objects.
+
+A deleted bucket keeps its row as a tombstone. Before that, the row records that a deletion is in
+progress (see core/store/catalog/bucket_deletion.py).
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ _NEVER: Lww[Any] = Lww(0, None)
 
 TAG = 1
 CLOSING_BYTES: Final = 12
-"""Of the name of an attempt to delete a bucket."""
+"""Length of the id of a bucket deletion attempt."""
 _WITH_TAGS: Final = 2
 _WITH_CLOSINGS: Final = 3
 _WITH_POLICY: Final = 4
@@ -46,29 +48,31 @@ class Versioning(IntEnum):
 
 
 class Closing(IntEnum):
-    """How far an attempt to delete a bucket has come; the further state wins a merge.
+    """The progress of an attempt to delete a bucket. The later phase wins a merge.
 
-    A replica that knows GOING refuses HELD, one that knows HELD or OVER refuses GOING: so of the
-    two at most one finds a quorum, and what came of the other at a few replicas is harmless.
+    A replica in COMMITTED rejects ABORTING, and a replica in ABORTING or ABORTED rejects COMMITTED.
+    At most one of the two outcomes can therefore reach a quorum. The other may reach a few
+    replicas, which is harmless.
     """
 
     BEGUN = 1
-    """Nothing is put into the bucket while it is looked whether it is empty."""
+    """Writes to the bucket are rejected while the emptiness check runs."""
     HELD = 2
-    """Somebody else gives the attempt up: who made it may be gone."""
+    """Another request is aborting the attempt, because its coordinator may have failed."""
     GOING = 3
-    """It was empty, and goes."""
+    """The bucket was empty and will be deleted."""
     OVER = 4
-    """Said by who made it, and knew better; or by who had it held at a quorum."""
+    """The attempt was canceled, either by its own coordinator or by one that wrote ABORTING to a
+    quorum."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
     """One bucket.
 
-    `aliases` and `local_aliases` mirror the alias rows (name -> True, "KEYID:name" -> True), as
-    in Garage. `keys`: access key id -> Permission bits. Settings are plain documents (dicts of
-    str, int, bool, list) or None when never set.
+    `aliases` and `local_aliases` mirror the alias rows (name -> True, "KEYID:name" -> True), as in
+    Garage. `keys` maps access key ids to Permission bits. Each setting is a plain document (a dict
+    of str, int, bool and list values), or None if it was never set.
     """
 
     id: BucketId
@@ -85,20 +89,20 @@ class Bucket:
     versioning: Lww[int] = Lww(0, 0)
     tags: Lww[Any] = _NEVER
     closings: tuple[tuple[bytes, int], ...] = ()
-    """(attempt to delete it, Closing), sorted. An attempt's name is when it began (us, 8 bytes) and
-    some random bytes."""
+    """Sorted pairs of (attempt id, DeletionPhase). An attempt id is the start time (us, 8 bytes)
+    followed by random bytes."""
     policy: Lww[Any] = _NEVER
-    """What everybody may do: see policy.py."""
+    """The bucket policy, which grants public access. See policy.py."""
     acl: Lww[Any] = _NEVER
-    """`PUBLIC_READ`, or None: private."""
+    """`PUBLIC_READ`, or None for a private bucket."""
 
     @property
     def closing(self) -> list[tuple[bytes, Closing]]:
-        """The attempts to delete it that are not over."""
+        """The deletion attempts that have not been aborted."""
         return [(name, Closing(state)) for name, state in self.closings if state < Closing.OVER]
 
     def closed(self, attempt: bytes, state: Closing) -> Bucket:
-        """The bucket when an attempt to delete it has come so far."""
+        """Return the bucket with a deletion attempt advanced to `state`."""
         return replace(self, closings=_furthest(self.closings, ((attempt, int(state)),)))
 
     def permissions_of(self, access_key_id: str) -> Permission:
@@ -145,7 +149,8 @@ class Bucket:
         )
 
     def merge(self, other: Bucket) -> Bucket:
-        """Deleted absorbs; the earliest creation counts; registers by their own rule."""
+        """Merge two copies. Deletion is permanent, the earliest creation time wins, and each
+        setting is last-writer-wins."""
         return Bucket(
             self.id,
             min(self.created_ms, other.created_ms),
@@ -178,8 +183,11 @@ def _furthest(
 
 @dataclass(frozen=True, slots=True)
 class BucketState:
-    """What of a bucket's settings says which versions a write removes, beside its objects: so that
-    their replicas can tell a writer that acts on what was changed meanwhile."""
+    """The bucket settings that determine which versions a write removes.
+
+    This row is stored with the bucket's objects, so that their replicas can detect a writer that
+    uses outdated settings.
+    """
 
     versioning: Lww[int] = Lww(0, 0)
 
@@ -198,7 +206,7 @@ class BucketState:
 
 @dataclass(frozen=True, slots=True)
 class Alias:
-    """A global bucket name -> bucket id, or None when it was given up."""
+    """The bucket id that a global bucket name maps to, or None if the name was released."""
 
     target: Lww[bytes | None]
 

@@ -1,9 +1,9 @@
-"""Which pages of other origins may use a bucket: the document and its meaning.
+"""Validates and evaluates the CORS configuration of a bucket.
 
-The rules are AWS's CORS configuration with what Garage allows besides (methods `*`, SEARCH and
-OPTIONS, a lone `*` in ExposeHeader). A rule answers for the whole request: the first one that
-takes origin, method and every requested header decides. S3, websites and K2V all ask here. Must
-not know XML or JSON.
+The rules follow AWS, with Garage's extensions: the methods `*`, SEARCH and OPTIONS, and a bare `*`
+in ExposeHeader. The first rule that matches the origin, the method and every requested header
+decides the whole request. The S3, website and K2V services all use this module. It must not know
+XML or JSON.
 """
 
 from __future__ import annotations
@@ -18,17 +18,18 @@ DOCUMENT_CHARACTERS_MAX: Final = 64 * 1024
 ID_CHARACTERS_MAX: Final = 255
 MAX_AGE_SECONDS_MAX: Final = 2**31 - 1
 REQUESTED_HEADERS_MAX: Final = 100
-"""A preflight that asks for more is refused: it needs no credentials, so it must stay cheap."""
+"""A preflight that requests more headers is rejected. Preflights need no credentials, so they must
+stay cheap."""
 METHODS: Final = frozenset(["GET", "PUT", "HEAD", "POST", "DELETE", "SEARCH", "OPTIONS", "*"])
 
 _TOKEN: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", re.ASCII).fullmatch
-"""A header's name (RFC 9110, section 5.6.2); `*` is one of its characters."""
+"""Matches a header name (RFC 9110, section 5.6.2), which may contain `*`."""
 
 HeaderList = list[tuple[str, str]]
 
 
 class CorsRule(TypedDict):
-    """One rule, as kept in the bucket's row. What was not given is not there."""
+    """One CORS rule, as stored in the bucket's row. Fields that were not given are absent."""
 
     id: NotRequired[str]
     origins: list[str]
@@ -36,7 +37,7 @@ class CorsRule(TypedDict):
     headers: NotRequired[list[str]]
     expose: NotRequired[list[str]]
     max_age: NotRequired[int]
-    """Seconds."""
+    """In seconds."""
 
 
 class CorsDocument(TypedDict):
@@ -44,7 +45,7 @@ class CorsDocument(TypedDict):
 
 
 def check(document: CorsDocument) -> None:
-    """Raises InvalidSetting, in AWS's words where it has some."""
+    """Validate a configuration. Raises InvalidSetting, with AWS's message where one exists."""
     rules = document["rules"]
     if not 0 < len(rules) <= RULES_MAX:
         raise InvalidSetting(
@@ -102,7 +103,7 @@ def _check_name(element: str, name: str) -> None:
 
 
 def requested(header: str | None) -> list[str]:
-    """The names in an Access-Control-Request-Headers header, in lower case."""
+    """Return the names in an Access-Control-Request-Headers header, in lower case."""
     names = [name.strip().lower() for name in (header or "").split(",")]
     return [name for name in names if name]
 
@@ -113,12 +114,13 @@ def allowed(
     method: str,
     requested_headers: list[str] | None = None,
 ) -> HeaderList | None:
-    """The headers that let a page of `origin` use a request; None: it may not.
+    """Return the response headers that allow a request from `origin`, or None if it is not allowed.
 
-    `requested_headers` is what a preflight asks for, None on the request itself (whose headers a
-    preflight has allowed). A lone `*` answers `*` to everybody; any other rule answers the one
-    origin that asked. Names of requested headers are answered, never patterns, which browsers do
-    not understand.
+    `requested_headers` lists the headers that a preflight requests. It is None for the actual
+    request, whose headers a preflight has already allowed.
+
+    A rule with the bare origin `*` responds with `*`. Any other rule echoes the request's origin.
+    The response lists requested header names and never patterns, which browsers do not understand.
     """
     if document is None or len(requested_headers or ()) > REQUESTED_HEADERS_MAX:
         return None
@@ -134,10 +136,10 @@ def allowed(
 
 
 def of_answer(document: CorsDocument | None, origin: str | None, method: str) -> HeaderList:
-    """The headers of an answer to the request itself, right or wrong.
+    """Return the CORS headers for the response to an actual request, whether it succeeds or fails.
 
-    As soon as a bucket has rules every answer says that it depends on the origin: else a cache
-    hands what it got for no origin, or for another one, to a page that then can't use it.
+    If the bucket has any rules, every response includes `Vary: Origin`. Otherwise a cache could
+    serve a response meant for another origin, or for none, to a page that cannot use it.
     """
     if document is None:
         return []
@@ -179,7 +181,8 @@ def _allows_all(patterns: list[str], names: list[str]) -> bool:
 
 
 def _matches(pattern: str, text: str) -> bool:
-    """One `*` stands for any characters, or none; what is before and after must not overlap."""
+    """Match `text` against a pattern in which one `*` stands for zero or more characters. The parts
+    before and after the `*` must not overlap."""
     start, wildcard, end = pattern.partition("*")
     if not wildcard:
         return pattern == text

@@ -1,6 +1,7 @@
-"""What a bucket holds, counted by each owner of its partition in the record of every change.
+"""Usage counters of a bucket.
 
-The cluster's figure is the maximum over the current owners that are not recovering.
+Each replica of the bucket's partition updates its own counters in the same WAL record as the
+change. The cluster-wide value is the maximum over the current replicas that are not recovering.
 """
 
 from __future__ import annotations
@@ -15,19 +16,20 @@ TAG = 1
 
 
 class Counters(NamedTuple):
-    """Changes add up: `Counters(objects=1, total_bytes=10)` is one more object of 10 bytes."""
+    """Totals, or a change to them. `Counters(objects=1, total_bytes=10)` adds one 10-byte
+    object."""
 
     objects: int = 0
-    """Keys whose current version has data."""
+    """Number of keys whose current version has data."""
     total_bytes: int = 0
-    """Of all versions that are kept."""
+    """Total size of all retained versions."""
     uploads: int = 0
     """Open multipart uploads."""
     parts: int = 0
     part_bytes: int = 0
-    """Of uploaded parts not yet completed."""
+    """Total size of the parts of uploads that are not yet completed."""
     pending: int = 0
-    """Uploads in progress that are not multipart."""
+    """Non-multipart uploads in progress."""
 
     def plus(self, change: Counters) -> Counters:
         return Counters(*[total if total > 0 else 0 for total in map(add, self, change)])
@@ -44,8 +46,10 @@ class Counters(NamedTuple):
 
 @row_decoder
 def counted_on(stored: bytes | None, change: Iterable[int]) -> bytes:
-    """A row of `Counters` (None: there is none) with changes of its first fields, none of which
-    goes below zero. Raises StorageFailed."""
+    """Add `change` to the leading fields of an encoded `Counters` row and return the new row.
+
+    `stored` is None if no row exists. No field drops below zero. Raises StorageFailed.
+    """
     fields = list(Counters()) if stored is None else decode(stored, TAG)
     for place, more in enumerate(change):
         total = fields[place] + more

@@ -1,24 +1,22 @@
-"""Items of K2V: sets of concurrent values, and what a client has seen of them.
+"""K2V items as sets of concurrent values, with causality tokens and seen markers. Does no I/O.
 
-Dotted version vector sets (Almeida, Baquero, Goncalves, Preguica, Fonte, "Scalable and Accurate
-Causality Tracking for Eventually Consistent Data Stores", 2014), in Garage's variant. Each write
-gets a *dot*: the id of the replica that stamped it and a time that only grows there. An item is,
-for each such id, a list of values by time and the time up to which they are discarded: read and
-overwritten by somebody. A *context* names for each id the greatest time that was seen.
+Items are dotted version vector sets, in Garage's variant (Almeida, Baquero, Goncalves, Preguica,
+Fonte, "Scalable and Accurate Causality Tracking for Eventually Consistent Data Stores", 2014). Each
+write gets a *dot*, which is the id of the replica that timestamped it and a time that only
+increases on that replica. For each replica id, an item holds a list of values ordered by time, and
+the time up to which values are discarded because a client read and overwrote them. A *context* maps
+each id to the greatest time seen.
 
-    token = base64url( checksum (8) | [ id (8) | time (8) ]* )   checksum: all others, xored
+    token = base64url( checksum (8) | [ id (8) | time (8) ]* )   checksum: XOR of all other words
 
-A replica that holds the dot (id, t) holds every dot of that id below t that is not discarded, so
-a context never covers a value that its reader was not shown. Pure.
+A replica that has the dot (id, t) also has every earlier dot of that id that is not discarded. A
+context therefore never covers a value that its reader was not shown.
 
-What a client that polls a range has seen of it.
-
-Most of it in a few numbers: all dots of a replica up to a time, where that replica itself has said
-what it holds; the items that this leaves out one by one. Opaque to clients:
+A *seen marker* records what a client that polls a range has seen. Most of that fits in a few
+numbers: once a replica has reported its own contents, one time covers all of its dots up to then.
+Items that these times do not cover are listed individually. The marker is opaque to clients:
 
     marker = base64url( zlib( [tag, [id, time, ...], [[sort key, [id, time, ...]], ...]] ) )
-
-Pure.
 """
 
 from __future__ import annotations
@@ -41,22 +39,23 @@ from garage_lite.core.limits import K2V_ANSWER_BYTES_MAX
 
 TAG = 1
 DOTS_MAX: Final = 512
-"""Of a token: more than a cluster ever has replicas that stamped one item."""
+"""Maximum dots in a token. This exceeds the number of replicas that will ever timestamp one
+item."""
 TIME_MAX: Final = (1 << 63) - 1
 
 Context = Mapping[int, int]
-"""Replica id -> greatest time seen."""
+"""Maps a replica id to the greatest time seen."""
 
 
 def encode_token(context: Context) -> str:
-    """As clients keep it: URL-safe base64 without padding."""
+    """Encode a context as a causality token, in URL-safe base64 without padding."""
     numbers = [number for pair in sorted(context.items()) for number in pair]
     data = pack(f">{len(numbers) + 1}Q", reduce(xor, numbers, 0), *numbers)
     return urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def decode_token(text: str) -> dict[int, int]:
-    """Raises InvalidToken."""
+    """Decode a causality token. Raises InvalidToken."""
     try:
         plain = text.encode("ascii")
         if plain.translate(None, _TOKEN_BYTES):
@@ -78,19 +77,19 @@ _STANDARD: Final = bytes.maketrans(b"-_", b"+/")
 
 
 class Written(NamedTuple):
-    """One write. Value None: a deletion."""
+    """One write. A value of None is a deletion."""
 
     time: int
     value: bytes | None
 
 
 class Writes(NamedTuple):
-    """What one replica stamped and nobody has overwritten."""
+    """The values that one replica timestamped and that have not been overwritten."""
 
     discarded: int = 0
-    """All up to this time are gone."""
+    """All values up to and including this time are discarded."""
     kept: tuple[Written, ...] = ()
-    """Ascending, all of them later."""
+    """The remaining values in ascending time order, all later than `discarded`."""
 
     @property
     def newest(self) -> int:
@@ -112,7 +111,7 @@ def _order(one: Written) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """All values of one pair of partition key and sort key."""
+    """All values stored under one partition key and sort key."""
 
     writes: Mapping[int, Writes] = field(default_factory=dict)
 
@@ -124,19 +123,22 @@ class Item:
         return Item(merged)
 
     def written(self, replica: int, time: int, value: bytes | None, seen: Context) -> Item:
-        """The item after a write stamped by `replica` at `time`, which must be greater than any
-        before; what the writer has `seen` is discarded."""
+        """Return the item after a write that `replica` timestamped with `time`.
+
+        `time` must exceed all earlier times of that replica. The values that the writer has `seen`
+        are discarded.
+        """
         discards = {other: Writes(up_to) for other, up_to in seen.items()}
         own = Writes(discards.pop(replica, Writes()).discarded, (Written(time, value),))
         return self.merge(Item({**discards, replica: own}))
 
     @property
     def context(self) -> dict[int, int]:
-        """What who reads it now has seen."""
+        """The causal context of a client that reads the item now."""
         return {replica: writes.newest for replica, writes in self.writes.items()}
 
     def values(self) -> list[bytes | None]:
-        """The concurrent values, each once (a write that was tried again is there twice)."""
+        """Return the concurrent values without duplicates. A retried write is stored twice."""
         return list(dict.fromkeys(one.value for one in self._kept()))
 
     def _kept(self) -> Iterator[Written]:
@@ -145,7 +147,7 @@ class Item:
 
     @property
     def deleted(self) -> bool:
-        """Whether it only says that there is nothing."""
+        """Whether the item holds only deletions."""
         return all(one.value is None for one in self._kept())
 
     @property
@@ -153,11 +155,11 @@ class Item:
         return len(self.values()) > 1
 
     def newer_than(self, seen: Context) -> bool:
-        """Whether there is anything in it that is not in the context."""
+        """Return whether the item has a write that the context `seen` does not cover."""
         return is_newer(self.context, seen)
 
     def bytes_of(self, replica: int) -> int:
-        """What the replica's own values weigh."""
+        """Return the size in bytes of the values that `replica` timestamped."""
         kept = self.writes.get(replica, Writes()).kept
         return sum([_DOT_BYTES + len(one.value or b"") for one in kept])
 
@@ -194,25 +196,25 @@ def _writes(discarded: Any, kept: Any) -> Writes:
 
 
 def is_newer(context: Context, seen: Context) -> bool:
-    """Whether the context holds a dot that was not seen."""
+    """Return whether `context` has a dot that `seen` does not cover."""
     return any(time > seen.get(replica, 0) for replica, time in context.items())
 
 
 def joined(one: Context, other: Context) -> dict[int, int]:
-    """What was seen by either."""
+    """Return the context that covers everything in either argument."""
     return {replica: max(one.get(replica, 0), other.get(replica, 0)) for replica in {*one, *other}}
 
 
 class Counts(NamedTuple):
-    """What an index says of a partition key."""
+    """The index statistics of one partition key."""
 
     entries: int = 0
     """Items that are not deleted."""
     conflicts: int = 0
-    """Items of several concurrent values, deletions among them."""
+    """Items with several concurrent values. A deletion counts as a value."""
     values: int = 0
     total_bytes: int = 0
-    """Of the values."""
+    """Total size of the values."""
 
     def plus(self, more: Counts) -> Counts:
         return Counts(*[max(0, mine + one) for mine, one in zip(self, more, strict=True)])
@@ -231,14 +233,15 @@ class Counts(NamedTuple):
 
 
 def counts_of(item: Item) -> Counts:
-    """What one item adds."""
+    """Return one item's contribution to the index statistics."""
     values = item.values()
     sizes = [len(value) for value in values if value is not None]
     return Counts(int(bool(sizes)), int(len(values) > 1), len(sizes), sum(sizes))
 
 
 def highest(counted: Iterable[Counts]) -> Counts:
-    """Counts as a whole from those of the replicas: each counts what it has met."""
+    """Combine the counts of several replicas by maximum. Each replica counts only what it has
+    received."""
     return Counts(*map(max, zip(*counted, strict=True)))
 
 
@@ -248,18 +251,19 @@ _TOKEN: Final = bytes.maketrans(b"-_", b"+/")
 @dataclass(frozen=True, slots=True)
 class Marker:
     clock: Context = field(default_factory=dict)
-    """All dots of these ids up to these times were seen, whichever item they are of."""
+    """For each replica id, the time up to which all dots were seen, in every item."""
     items: Mapping[bytes, Context] = field(default_factory=dict)
-    """By sort key, what else was seen."""
+    """The contexts seen beyond `clock`, by sort key."""
 
     def covers(self, sort_key: bytes, context: Context) -> bool:
-        """Whether there is nothing new in an item of this context."""
+        """Return whether an item with this context holds nothing unseen."""
         if not is_newer(context, self.clock):
             return True
         return not is_newer(context, joined(self.clock, self.items.get(sort_key, {})))
 
     def after(self, items: Mapping[bytes, Item], clocks: Context) -> Marker:
-        """The marker of who has seen these items too, and thus all of these clocks."""
+        """Return the marker of a client that has also seen `items`, and thereby everything up to
+        `clocks`."""
         clock = joined(self.clock, clocks)
         seen = dict(self.items)
         for sort_key, item in items.items():
@@ -272,7 +276,7 @@ class Marker:
 
     @classmethod
     def decode(cls, data: bytes) -> Marker:
-        """Raises InvalidArgument."""
+        """Decode a marker. Raises InvalidArgument."""
         try:
             clock, items = decode(data, TAG)
             return cls(_context(clock), {_name(key): _context(flat) for key, flat in items})
@@ -285,7 +289,7 @@ class Marker:
 
 
 def marker_from(text: str) -> Marker:
-    """The marker that has this `text`. Raises InvalidArgument."""
+    """Parse the result of `SeenMarker.text`. Raises InvalidArgument."""
     try:
         packed = a2b_base64(text.encode("ascii").translate(_TOKEN) + b"=" * (-len(text) % 4))
         stream = decompressobj()

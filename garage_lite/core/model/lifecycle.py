@@ -1,8 +1,11 @@
-"""Which objects of a bucket go by themselves, and when: the document and its meaning. Pure.
+"""Validates the lifecycle configuration of a bucket and computes when objects expire.
 
-Days are counted as AWS does, from the midnight after: an object stored at any time of a day goes
-with the end of the last of its days. What is worked out here is only a judgement of what was seen;
-whoever deletes makes sure that it is still so. Must not know XML, JSON, or where rows are.
+As in AWS, days are counted from the following midnight. An object stored at any time of day expires
+at the end of its last day.
+
+The results apply only to the versions as they were read. The caller that deletes a version must
+check that they still hold. This module does no I/O and must not know XML, JSON or where rows are
+stored.
 """
 
 from __future__ import annotations
@@ -30,27 +33,27 @@ _DATE_AND_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)?
 
 
 class LifecycleRule(TypedDict):
-    """One rule, as kept in the bucket's row. What was not given is not there."""
+    """One lifecycle rule, as stored in the bucket's row. Fields that were not given are absent."""
 
     id: NotRequired[str]
-    """Always there once `completed`."""
+    """Always present after `build_document`."""
     enabled: bool
     prefix: NotRequired[str]
     old_form: NotRequired[bool]
-    """The prefix was given outside of a filter, and is shown so."""
+    """The prefix was given outside a Filter element and is returned the same way."""
     larger_than: NotRequired[int]
-    """Bytes."""
+    """In bytes."""
     smaller_than: NotRequired[int]
     tags: NotRequired[list[list[str]]]
-    """All of which a version must have (a document of `tags`)."""
+    """Tags that a version must all have, in the stored form defined in tags.py."""
     days: NotRequired[int]
     date: NotRequired[str]
-    """`2030-12-31`."""
+    """A date such as `2030-12-31`."""
     expired_marker: NotRequired[bool]
-    """Whether a delete marker that hides nothing any more goes."""
+    """Whether to remove a delete marker that no longer hides any version."""
     noncurrent_days: NotRequired[int]
     newer_noncurrent: NotRequired[int]
-    """How many noncurrent versions stay for good."""
+    """Number of newest noncurrent versions that are always retained."""
     abort_days: NotRequired[int]
 
 
@@ -58,12 +61,14 @@ class LifecycleDocument(TypedDict):
     rules: list[LifecycleRule]
 
 
-# --- the document
+# --- validation
 
 
 def completed(rules: Sequence[LifecycleRule]) -> LifecycleDocument:
-    """The document of these rules, each with an id. Raises InvalidArgument, InvalidSetting and
-    InvalidTag, in AWS's words where it has some."""
+    """Validate the rules, give each one an id if it has none, and return the configuration.
+
+    Raises InvalidArgument, InvalidSetting or InvalidTag, with AWS's message where one exists.
+    """
     if len(rules) > RULES_MAX:
         raise InvalidSetting("A lifecycle configuration can have up to 1,000 rules.")
     if sum(map(_characters, rules)) > DOCUMENT_CHARACTERS_MAX:
@@ -128,7 +133,7 @@ def _check(rule: LifecycleRule) -> None:
 
 
 def _check_tags(rule: LifecycleRule) -> None:
-    """Uploads and delete markers have no tags."""
+    """Validate a tag filter. It cannot apply to uploads or delete markers, which have no tags."""
     keys = [key for key, _ in rule["tags"]]
     if len(set(keys)) < len(keys):
         raise InvalidSetting("Duplicate Tag Keys are not allowed.")
@@ -146,8 +151,10 @@ def _check_positive(what: str, days: int | None) -> None:
 
 
 def read_date(text: str) -> str | None:
-    """The day of an Expiration's Date, None where it is no date. Raises InvalidArgument for one
-    that is not at midnight."""
+    """Return the day in an Expiration's Date element, or None if the text is not a date.
+
+    Raises InvalidArgument if the time is not midnight.
+    """
     found = _DATE(text)
     if found is None:
         if _DATE_AND_TIME(text):
@@ -168,33 +175,33 @@ def _greenwich(now_ms: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Calendar:
-    """How time is cut into days."""
+    """The division of time into days."""
 
     day_ms: int = DAY_MS
-    """Shorter days are for tests."""
+    """Length of a day. Tests use shorter days."""
     offset_ms: Callable[[int], int] = _greenwich
-    """How far the clocks of the place are ahead of UTC, at a time in UTC."""
+    """Returns the offset of local time ahead of UTC at a given UTC time."""
 
     def day(self, at_ms: int) -> int:
-        """The number of the day that a time is in."""
+        """Return the number of the day that contains `at_ms`."""
         return (at_ms + self.offset_ms(at_ms)) // self.day_ms
 
     def start(self, day: int) -> int:
-        """When a day begins, in UTC."""
+        """Return the UTC time at which `day` begins."""
         local_ms = day * self.day_ms
         return local_ms - self.offset_ms(local_ms - self.offset_ms(local_ms))
 
     def after(self, from_ms: int, days: int) -> int:
-        """The end of so many days after the day of `from_ms`."""
+        """Return the end of the day that comes `days` days after the day of `from_ms`."""
         return self.start(self.day(from_ms) + days + 1)
 
     def of_date(self, text: str) -> int:
-        """The midnight that a date begins with, however long days are."""
+        """Return the midnight at which a date begins, regardless of `day_ms`."""
         local_ms = int(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp()) * 1000
         return local_ms - self.offset_ms(local_ms - self.offset_ms(local_ms))
 
 
-# --- the judgement
+# --- evaluation
 
 
 class Expiry(NamedTuple):
@@ -203,7 +210,7 @@ class Expiry(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """What counts of a version."""
+    """The properties of a version that lifecycle rules depend on."""
 
     size: int
     mtime_ms: int
@@ -214,9 +221,10 @@ class Seen(NamedTuple):
 class Verdict(Enum):
     STAY = "stay"
     EXPIRE = "expire"
-    """The current version is deleted as a client would: hidden, where versions are kept."""
+    """Delete the current version as a client would. In a versioned bucket, this adds a delete
+    marker."""
     REMOVE = "remove"
-    """A noncurrent version goes for good."""
+    """Permanently delete a noncurrent version."""
 
 
 def _takes(rule: LifecycleRule, key: str) -> bool:
@@ -232,7 +240,7 @@ def _fits(rule: LifecycleRule, seen: Seen) -> bool:
 
 
 def rules_for(document: LifecycleDocument | None, key: bytes) -> list[LifecycleRule]:
-    """The enabled rules whose prefix a key has."""
+    """Return the enabled rules whose prefix matches `key`."""
     if document is None:
         return []
     text = key.decode("utf-8", "replace")
@@ -240,7 +248,7 @@ def rules_for(document: LifecycleDocument | None, key: bytes) -> list[LifecycleR
 
 
 def expiry(rules: Sequence[LifecycleRule], seen: Seen, calendar: Calendar) -> Expiry | None:
-    """When a current version goes, by which rule: the first to be due."""
+    """Return the earliest expiry of a current version and the rule that causes it, if any."""
     found: list[Expiry] = []
     for rule in rules:
         if not _fits(rule, seen):
@@ -255,7 +263,7 @@ def expiry(rules: Sequence[LifecycleRule], seen: Seen, calendar: Calendar) -> Ex
 def upload_expiry(
     rules: Sequence[LifecycleRule], started_ms: int, calendar: Calendar
 ) -> Expiry | None:
-    """When an unfinished upload is aborted."""
+    """Return when an incomplete upload is to be aborted, and by which rule, if any."""
     found = [
         Expiry(calendar.after(started_ms, rule["abort_days"]), rule["id"])
         for rule in rules
@@ -265,11 +273,14 @@ def upload_expiry(
 
 
 class KeyJudge:
-    """Judges the versions of one key that are not removed, newest first, one at a time: however
-    many there are, it remembers the newest and the last."""
+    """An evaluator of the rules for the live versions of one key, newest first.
+
+    It takes one version at a time and remembers only the newest and the previous one, however many
+    there are.
+    """
 
     def __init__(self, rules: Sequence[LifecycleRule], now_ms: int, calendar: Calendar) -> None:
-        """`rules`: those for the key."""
+        """`rules` are the rules that match the key."""
         self._rules = rules
         self._now_ms = now_ms
         self._calendar = calendar
@@ -278,7 +289,7 @@ class KeyJudge:
         self._newer: Seen | None = None
 
     def judge(self, seen: Seen) -> Verdict:
-        """What becomes of the next version."""
+        """Return the action for the next older version."""
         newer, self._newer = self._newer, seen
         self._met += 1
         if newer is None:
@@ -288,8 +299,10 @@ class KeyJudge:
 
     @property
     def lone_marker_goes(self) -> bool:
-        """To be asked when all versions were judged: whether what is left of the key is a delete
-        marker that hides nothing, and is to go."""
+        """Whether the key has only a delete marker that hides nothing and is due for removal.
+
+        Valid only after all versions have been evaluated.
+        """
         marker = self._newest
         if marker is None or self._met > 1 or not marker.is_marker:
             return False
@@ -301,7 +314,8 @@ class KeyJudge:
         return due is not None and due.at_ms <= self._now_ms
 
     def _noncurrent_is_due(self, seen: Seen, newer: Seen) -> bool:
-        """A version is noncurrent since the next newer one was made."""
+        """Return whether a noncurrent version has expired. It became noncurrent when `newer` was
+        created."""
         newer_noncurrent = self._met - 2
         return any(
             "noncurrent_days" in rule

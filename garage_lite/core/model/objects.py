@@ -1,17 +1,20 @@
-"""A version of an object: one row each, found newest first under its key.
+"""Object versions. Each version is one row, and the rows of a key are sorted newest first.
 
-What a version is (kind, size, ETag, headers) never changes. What may change merges: `removed`
-and `settled` are flags that only go up, `floor` only rises. Removal is said by the row that
-causes it: a version with `Floor.ALL` removes every version below it, so the two can't part.
+The content of a version (kind, size, ETag, headers) never changes. The mutable fields merge
+monotonically: the flags `removed` and `order_final` can only be set, and `supersedes` can only
+increase.
 
-What clients may change of a version without making a new one (its tags) are registers: the last
-who writes wins, whatever becomes of the version meanwhile.
+A removal is recorded in the row that causes it. A version with `Supersedes.ALL` removes every older
+version, so the write and the removal cannot become separated.
 
-    row = [1, kind, mtime_ms, size, etag, parts, flags, floor, extra]
-    row = [2, kind, mtime_ms, size, etag, parts, flags, floor, extra, registers], if it has any
-    flags: 1 null version, 2 removed, 4 settled, 8 void, 16 sure
-    extra: b"" or msgpack [headers, checksum, encryption, replaces, ballot], which LIST never opens
-    registers: array of [name, microseconds, document], in order of their names
+Attributes, such as tags, are the values that clients can change without creating a new version.
+They are last-writer-wins, independently of what happens to the version in the meantime.
+
+    row = [1, kind, mtime_ms, size, etag, parts, flags, supersedes, extra]
+    row = [2, kind, mtime_ms, size, etag, parts, flags, supersedes, extra, attributes], if any
+    flags: 1 null version, 2 removed, 4 order final, 8 aborted, 16 quorum confirmed
+    extra: b"" or msgpack [headers, checksum, encryption, replaces, ballot], not parsed by LIST
+    attributes: array of [name, microseconds, document], sorted by name
 """
 
 from __future__ import annotations
@@ -31,29 +34,29 @@ from garage_lite.core.model.rowkeys import Stamp
 TAG = 1
 TAG_WITH_REGISTERS: Final = 2
 _TAG_AT: Final = 1
-"""Which byte of a row the tag is: arrays as short as these have a head of one."""
+"""Offset of the format tag in a row. A msgpack array this short has a one-byte header."""
 _KIND_AT: Final = 2
 NULL_VERSION_ID: Final = "null"
 MOVED: Final = "x-amz-website-redirect-location"
-"""The stored header by which an object leads a website's visitors elsewhere."""
+"""The stored header that makes an object redirect website visitors."""
 
 
 class Kind(IntEnum):
     DELETE_MARKER = 0
     INLINE = 1
-    """Its bytes are the inline row of the same version id."""
+    """The content is in the inline row with the same version id."""
     BLOCKS = 2
-    """Its block pages are those of the data id equal to the version id."""
+    """The content is listed in the block-list pages whose data id equals the version id."""
     MULTIPART = 3
-    """Its part list pages name the data ids of its parts."""
+    """The version's part lists give the data id of each part."""
 
 
 class Floor(IntEnum):
     NONE = 0
     NULL = 1
-    """Null versions below this one are removed (versioning suspended)."""
+    """Older null versions are removed (versioning suspended)."""
     ALL = 2
-    """Everything below this one is removed (versioning off)."""
+    """All older versions are removed (versioning off)."""
 
 
 class ChecksumType(IntEnum):
@@ -63,7 +66,7 @@ class ChecksumType(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Checksum:
-    """An additional checksum as S3 names it."""
+    """An S3 additional checksum."""
 
     algorithm: str
     """CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256 or SHA512."""
@@ -83,12 +86,12 @@ class Checksum:
 
 @dataclass(frozen=True, slots=True)
 class Encryption:
-    """SSE-C: how a version's bytes are encrypted with the customer's key, never the key itself."""
+    """The SSE-C parameters of a version. The customer's key itself is never stored."""
 
     salt: bytes
-    """32 random bytes from which the data key is derived with the customer's key."""
+    """32 random bytes that are combined with the customer's key to derive the data key."""
     verifier: bytes
-    """BLAKE3 keyed hash that tells whether a customer's key is the right one."""
+    """Keyed BLAKE3 hash used to verify the customer's key."""
     key_md5: str
     """Base64 MD5 of the customer's key, returned to clients as S3 does."""
 
@@ -104,17 +107,18 @@ class Encryption:
 
 
 class ObjectMeta(NamedTuple):
-    """What a client said of an object, returned as it was said."""
+    """Client-supplied object metadata, which is returned unchanged."""
 
     headers: tuple[tuple[str, str], ...] = ()
-    """Lower-case names: content-type, cache-control, ..., x-amz-meta-*, in order of arrival."""
+    """Headers in the order received, with lower-case names: content-type, cache-control,
+    x-amz-meta-* and so on."""
     checksum: Checksum | None = None
     encryption: Encryption | None = None
 
 
 _KINDS: Final = {int(kind): kind for kind in Kind}
 _FLOORS: Final = {int(floor): floor for floor in Floor}
-"""To look one up costs a tenth of what its class takes to find it."""
+"""A dict lookup is ten times faster than calling the enum class."""
 _pack: Final = msgpack.Packer().pack
 _NO_REGISTERS: Final[LwwMap[Any]] = LwwMap()
 
@@ -122,34 +126,36 @@ _NO_REGISTERS: Final[LwwMap[Any]] = LwwMap()
 class ObjectVersion(NamedTuple):
     """One version of one object key.
 
-    A tuple, as every small request makes and changes several: a frozen dataclass of so many
-    fields takes four times as long to make or to copy with a change.
+    This is a named tuple because every small request creates and copies several versions. A frozen
+    dataclass with this many fields is four times slower to create or copy.
     """
 
     stamp: Stamp
     kind: Kind
     mtime_ms: int
-    """LastModified."""
+    """The LastModified time."""
     size: int = 0
-    """Bytes of the object as the client sees it."""
+    """Object size in bytes, as the client sees it."""
     etag: bytes = b""
-    """16 bytes; the MD5 of the content, or of the parts' MD5s."""
+    """16 bytes: the MD5 of the content, or the MD5 of the parts' MD5s."""
     parts: int = 0
-    """Parts of a multipart object, 0 of a simple one (ETag suffix `-N`)."""
+    """Number of parts (the ETag's `-N` suffix), or 0 if the object is not multipart."""
     null: bool = True
     removed: bool = False
     settled: bool = False
     floor: Floor = Floor.NONE
     meta: ObjectMeta = ObjectMeta()
     replaces: Stamp | None = None
-    """An older version that is void wherever it is met: this one stands in its place."""
+    """An older version that this one stands in for. That version is ignored wherever it is
+    found."""
     ballot: tuple[int, bytes] | None = None
     void: bool = False
-    """Removed because it never had a quorum and never will: it removes nothing either."""
+    """The write never reached a quorum and never will. The version is removed and supersedes
+    nothing."""
     sure: bool = False
-    """Known to be at a quorum, so that it never turns out void."""
+    """The version is known to be stored on a quorum, so it can no longer be aborted."""
     registers: LwwMap[Any] = _NO_REGISTERS
-    """Documents by name. Those that came with the version have stamp 0."""
+    """Documents by name. Those supplied when the version was created have timestamp 0."""
 
     @property
     def id(self) -> VersionId:
@@ -157,7 +163,7 @@ class ObjectVersion(NamedTuple):
 
     @property
     def version_id(self) -> str:
-        """As clients know it: "null", or its stamp, by which its row is found."""
+        """The version id that clients see: "null", or the timestamp, which locates the row."""
         return NULL_VERSION_ID if self.null else self.stamp.text
 
     @property
@@ -166,13 +172,16 @@ class ObjectVersion(NamedTuple):
 
     @property
     def is_tombstone(self) -> bool:
-        """Whether it only says that all before it is removed: no client ever sees it, whereas a
-        delete marker of a versioned bucket is listed."""
+        """Whether this version only records the removal of all older ones.
+
+        Clients never see a tombstone, whereas the delete markers of a versioned bucket are listed.
+        """
         return self.kind is Kind.DELETE_MARKER and self.floor is Floor.ALL
 
     @property
     def may_be_void(self) -> bool:
-        """Whether it removes others, and its data may still be given up where it is not known."""
+        """Whether this version supersedes others while its data could still be aborted by nodes
+        that have not seen it."""
         removes = self.floor is not Floor.NONE or self.replaces is not None
         has_blocks = self.kind is Kind.BLOCKS or self.kind is Kind.MULTIPART
         return has_blocks and removes and not (self.sure or self.settled or self.void)
@@ -214,9 +223,9 @@ class ObjectVersion(NamedTuple):
     @classmethod
     @row_decoder
     def decode(cls, stamp: Stamp, data: bytes) -> ObjectVersion:
-        """`stamp` comes from the row's key. Raises StorageFailed."""
+        """Decode a row. `timestamp` comes from the row's key. Raises StorageFailed."""
         registers = _NO_REGISTERS
-        if data[_TAG_AT] == TAG_WITH_REGISTERS:  # not by a migration, which costs a listing a tenth
+        if data[_TAG_AT] == TAG_WITH_REGISTERS:  # A migration here would slow listings by 10%.
             *fields, packed = decode(data, TAG_WITH_REGISTERS)
             registers = LwwMap.unpack(packed)
         else:
@@ -250,7 +259,7 @@ class ObjectVersion(NamedTuple):
         )
 
     def merge(self, other: ObjectVersion) -> ObjectVersion:
-        """Join of two copies of the same version (equal stamps)."""
+        """Merge two copies of the same version (equal timestamps)."""
         if self == other:
             return self
         is_alike = _FIXED(self) == _FIXED(other)
@@ -268,8 +277,8 @@ class ObjectVersion(NamedTuple):
         )
 
     def gone(self) -> ObjectVersion:
-        """This version, removed: to be joined into what the replicas hold, with nothing of it that
-        they don't need for that."""
+        """Return this version marked as removed, for replicas to merge. Attributes are omitted
+        because the merge does not need them."""
         return self._replace(removed=True, registers=_NO_REGISTERS)
 
 
@@ -279,15 +288,21 @@ _WITHOUT_BLOCKS: Final = frozenset(bytes((kind,)) for kind in (Kind.INLINE, Kind
 
 
 def is_without_blocks(data: bytes) -> bool:
-    """Whether an encoded version surely has neither blocks nor parts: told by one of its bytes,
-    for every write asks it, and to decode the row costs ten times as much."""
+    """Return whether an encoded version certainly has neither blocks nor parts.
+
+    Every write calls this, so it inspects a single byte. Decoding the row would cost ten times as
+    much.
+    """
     return data[_KIND_AT : _KIND_AT + 1] in _WITHOUT_BLOCKS
 
 
 @row_decoder
 def plain_outline(data: bytes) -> tuple[Kind | None, int, Floor]:
-    """Kind, size and floor of an encoded version; no kind where it is removed or void, replaces
-    another or has a ballot. Raises StorageFailed."""
+    """Return the `kind`, `size` and `supersedes` fields of an encoded version.
+
+    The kind is None if the version is removed or aborted, replaces another, or has a ballot. Raises
+    StorageFailed.
+    """
     fields = decode(data, TAG_WITH_REGISTERS if data[_TAG_AT] == TAG_WITH_REGISTERS else TAG)
     kind, _, size, _, _, flags, floor, extra = fields[:8]
     is_special = flags & (2 | 8) or (extra and any(msgpack.unpackb(extra)[3:]))
@@ -295,16 +310,20 @@ def plain_outline(data: bytes) -> tuple[Kind | None, int, Floor]:
 
 
 def _fixed_part(version: ObjectVersion) -> bytes:
-    """What of a version never changes; differs between copies only by a fault, decided by order."""
+    """Encode the immutable fields of a version.
+
+    Copies differ in these fields only after a fault. The byte order of the encoding then picks the
+    winner.
+    """
     plain = version._replace(removed=False, settled=False, floor=Floor.NONE, ballot=None)
     return plain._replace(void=False, sure=False, registers=_NO_REGISTERS).encode()
 
 
 def survivors(versions: list[ObjectVersion]) -> list[ObjectVersion]:
-    """Of the versions of one key, newest first, those that no floor or removal takes away.
+    """Return the versions that are neither removed nor superseded.
 
-    A removed version that no floor covers stays as a row (its `removed` must reach every
-    replica) but is not among the survivors.
+    `versions` are those of one key, newest first. A removed version that nothing supersedes is not
+    live, but it keeps its row because the `removed` flag must reach every replica.
     """
     alive: list[ObjectVersion] = []
     replaced = {v.replaces for v in versions if v.replaces and not v.void}
@@ -323,7 +342,7 @@ def survivors(versions: list[ObjectVersion]) -> list[ObjectVersion]:
 
 
 class Newer:
-    """What the newer versions of a key say of the older ones: `survivors`, one row at a time."""
+    """The incremental form of `live_versions`, which is given one row at a time, newest first."""
 
     __slots__ = ("_all", "_null", "_replaced")
 
@@ -332,7 +351,8 @@ class Newer:
         self._replaced: set[Stamp] = set()
 
     def admit(self, version: ObjectVersion) -> bool:
-        """Whether the next older version survives; it is then counted among the newer."""
+        """Return whether the next older version is live, and record its effect on still older
+        ones."""
         replaced = version.stamp in self._replaced
         if version.void:
             return False
@@ -346,10 +366,11 @@ class Newer:
 
 
 def below_floor(versions: list[ObjectVersion]) -> list[ObjectVersion]:
-    """Of the versions of one key, newest first, those whose rows a floor lets go at once.
+    """Return the superseded versions whose rows can be deleted immediately.
 
-    A null version under `Floor.NULL` that is itself a floor of everything, or replaces another,
-    stays as a row: without it a version below, met later, would come back.
+    `versions` are those of one key, newest first. A null version superseded through
+    `Supersedes.NULL` keeps its row if it has `Supersedes.ALL` itself or replaces another version.
+    Without that row, an older version that arrived later would reappear.
     """
     gone: list[ObjectVersion] = []
     replaced = {v.replaces for v in versions if v.replaces and not v.void}

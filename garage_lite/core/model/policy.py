@@ -1,8 +1,8 @@
-"""What everybody may do with a bucket, with or without a key: the document and its meaning.
+"""Evaluates the public access that a bucket policy grants, with or without an access key.
 
-It grants three things and refuses nothing: to read objects, to list, and to learn the region.
-Names are given whole, or as a beginning with `*` after it. Must not know how a policy is written:
-that is the caller's.
+A policy can grant three permissions: reading objects, listing, and reading the bucket's region. It
+never denies anything. A name is either exact or a prefix followed by `*`. This module must not know
+the policy syntax, which the caller parses.
 """
 
 from __future__ import annotations
@@ -12,29 +12,30 @@ from typing import Final, NotRequired, TypedDict
 
 EVERYTHING: Final = "*"
 PUBLIC_READ: Final = "public-read"
-"""The canned ACL of a bucket that everybody may list; it opens no object."""
+"""The canned ACL that lets anyone list a bucket. It does not make any object readable."""
 
 
 class PolicyDocument(TypedDict):
-    """As kept in the bucket's row."""
+    """A parsed policy, as stored in the bucket's row."""
 
     text: str
-    """As its owner wrote it."""
+    """The policy as its owner wrote it."""
     read: list[str]
-    """Names of objects that everybody may read."""
+    """Patterns of the object keys that anyone may read."""
     list: list[str | None]
-    """Prefixes that everybody may list; None: with or without one."""
+    """Patterns of the prefixes that anyone may list. None allows listing with any prefix or
+    none."""
     locate: NotRequired[bool]
-    """Whether everybody may ask for the bucket's region."""
+    """Whether anyone may read the bucket's region."""
 
 
 def everybody_reads(document: PolicyDocument | None, key: bytes) -> bool:
-    """Whether an object's current version is for everybody."""
+    """Return whether anyone may read the current version of `key`."""
     return document is not None and _fits(document["read"], key.decode())
 
 
 def everybody_lists(document: PolicyDocument | None, prefix: str | None) -> bool:
-    """Whether everybody may list what begins with `prefix`; None: no prefix is given."""
+    """Return whether anyone may list with `prefix`, which is None if the request has no prefix."""
     if document is None:
         return False
     prefixes = document["list"]
@@ -44,7 +45,7 @@ def everybody_lists(document: PolicyDocument | None, prefix: str | None) -> bool
 
 
 def everybody_locates(document: PolicyDocument | None) -> bool:
-    """Whether everybody may ask for the bucket's region."""
+    """Return whether anyone may read the bucket's region."""
     return document is not None and document.get("locate", False)
 
 

@@ -1,33 +1,36 @@
-"""Where each row lives: the bytes of its key in the metadata engine.
+"""Encodes and parses the keys under which rows are stored in the LSM tree.
 
-    key = table (1) | partition (1) | the row's own
+    key = table (1) | partition (1) | rest of the key
 
-    table            own key                                              partition
-    bucket      01   bucket id                                            0 (on every node)
-    alias       02   name, UTF-8                                          0
-    key         03   access key id                                        0
-    token       04   token id                                             0
-    setting     05   name, ASCII                                          0
-    object      10   bucket id | escaped key | inverted stamp             bucket id[0]
-    inline      11   bucket id | version id                               bucket id[0]
-    upload      12   bucket id | escaped key | upload id                  bucket id[0]
-    part        13   bucket id | upload id | number (2) | inverted stamp  bucket id[0]
-    page        14   bucket id | data id | end offset (8)                 bucket id[0]
-    part list   15   bucket id | version id | end offset (8)              bucket id[0]
-    pending     16   bucket id | data id                                  bucket id[0]
-    counter     17   bucket id                                            bucket id[0]
-    state       18   bucket id                                            bucket id[0]
-    k2v item    19   bucket id | escaped partition key | sort key         hash(bucket, pk)[0]
-    k2v counter 1a   bucket id | escaped partition key                    as its items
-    block ref   20   block hash | data id                                 hash[0]
-    local 80..: rows of this node alone, never sent to a peer
+    table            rest of the key                                          partition
+    bucket      01   bucket id                                                0 (on every node)
+    alias       02   name, UTF-8                                              0
+    key         03   access key id                                            0
+    token       04   token id                                                 0
+    setting     05   name, ASCII                                              0
+    object      10   bucket id | escaped key | inverted timestamp             bucket id[0]
+    inline      11   bucket id | version id                                   bucket id[0]
+    upload      12   bucket id | escaped key | upload id                      bucket id[0]
+    part        13   bucket id | upload id | number (2) | inverted timestamp  bucket id[0]
+    page        14   bucket id | data id | end offset (8)                     bucket id[0]
+    part list   15   bucket id | version id | end offset (8)                  bucket id[0]
+    pending     16   bucket id | data id                                      bucket id[0]
+    counter     17   bucket id                                                bucket id[0]
+    state       18   bucket id                                                bucket id[0]
+    k2v item    19   bucket id | escaped partition key | sort key             hash(bucket, pk)[0]
+    k2v counter 1a   bucket id | escaped partition key                        same as its items
+    block ref   20   block hash | data id                                     hash[0]
+    local 80..: node-local rows, never sent to a peer
 
-All rows of a bucket but K2V are in one partition: a version, its inline bytes, its pages and
-the counters commit in one record. `stamp` = clock (8) | successor (2) | version id (16), written
-with every bit inverted: the newest version of a key is met first. `escaped key` writes 00 as
-00 FF and ends with 00 01, so that byte order of keys is kept and no key is a prefix of another.
-The bloom filters hash a key without its table's suffix (`SUFFIX_BYTES`): one look-up answers
-"is there any version of this object?", "any part of this upload?", "any reference to this block?".
+All rows of a bucket except its K2V rows are in one partition. A version, its inline data, its
+block-list pages and the counters therefore commit in one WAL record.
+
+A timestamp is clock (8) | successor (2) | version id (16). It is stored with every bit inverted, so
+the newest version of a key sorts first. An escaped key writes 00 as 00 FF and ends with 00 01. This
+preserves the byte order of keys and ensures that no key is a prefix of another.
+
+The Bloom filters hash a key without its last `SUFFIX_BYTES` bytes. One lookup thus tests for any
+version of an object, any part of an upload, or any reference to a block.
 """
 
 from __future__ import annotations
@@ -56,50 +59,67 @@ class Table(IntEnum):
     PENDING = 0x16
     COUNTER = 0x17
     BUCKET_STATE = 0x18
-    """What writers must have known of the bucket's settings."""
+    """The bucket settings that a writer must have seen for its write to be accepted."""
     K2V_ITEM = 0x19
     K2V_COUNTER = 0x1A
     BLOCK_REF = 0x20
     RESYNC_DUE = 0x80
-    """due time, us (8) | block hash: what the resync worker does next."""
+    """The resync queue in time order. Key: due time, us (8) | block hash."""
     RESYNC = 0x81
-    """block hash -> when it is due and how often it failed."""
+    """Maps a block hash to its resync due time and failure count."""
     CASCADE = 0x82
-    """due time, us (8) | bucket id | data, version or upload id | `CascadeKind`: removed, what it
-    owns goes next. -> key of the row that says so"""
+    """Queued deletions of the data that a removed version, part or upload owned.
+
+    Key: due time, us (8) | bucket id | data, version or upload id | `CascadeKind`. Value: the key
+    of the row that records the removal.
+    """
     TOMBSTONE = 0x83
-    """due time, us (8) | row key: tombstones to forget."""
+    """Tombstones queued for garbage collection. Key: due time, us (8) | row key."""
     NODE = 0x84
-    """name -> small state of this node: newest stamp, layout, counters of restarts."""
+    """Small named values of node state: the newest timestamp, the layout, restart counters."""
     BURIED = 0x85
-    """as an object row: one that older or newer rows depend on and that many others lie above
-    (core/table/history.py), so that it is found without reading those."""
+    """The deep-version index, keyed like object rows.
+
+    It lists the versions that older or newer rows depend on and that have many newer versions above
+    them, so they can be found without reading those (see core/table/version_history.py).
+    """
     BALLOT = 0x86
-    """as the common start of an object's versions, or as an alias: what this replica remembers of
-    that register's ballots (core/ballot.py)."""
+    """This replica's acceptor state for each Paxos register (see core/paxos.py).
+
+    Keyed like the common prefix of an object's versions, or like an alias row.
+    """
     UNDECIDED = 0x87
-    """as a row of a proposal that this replica accepted and knows no end of; readers of that row
-    look for it, and a worker."""
+    """Paxos proposals that this replica accepted and whose outcome it does not know.
+
+    Keyed like the proposed row. Readers of that row check this table, and so does a worker.
+    """
     REF_CHECK = 0x88
-    """due time, us (8) | a block ref's own key -> the key of the page that names the block: a
-    reference that was written beside its page, not after it."""
+    """Block references that were written concurrently with their block-list page instead of after
+    it.
+
+    Key: due time, us (8) | block hash | data id. Value: the key of the page that lists the block.
+    """
 
 
 class CascadeKind:
-    """The end of a cascade row's key: what kind of thing was removed."""
+    """The last byte of a cascade row's key, which identifies the kind of item that was removed."""
 
     DATA: Final = b"d"
-    """A data id: its pages go, its block references are marked deleted."""
+    """A data id. Its block-list pages are deleted and its block references are marked deleted."""
     PARTS: Final = b"p"
-    """A multipart version: its part lists go, each part's data id follows."""
+    """A multipart version. Its part lists are deleted, and each part's data id is queued in
+    turn."""
     UPLOAD: Final = b"u"
-    """A removed upload: its part rows go, each part's data id follows."""
+    """A removed upload. Its part rows are deleted, and each part's data id is queued in turn."""
     COMPLETED: Final = b"c"
-    """A completed upload: its part rows go; data the version does not name follows."""
+    """A completed upload. Its part rows are deleted, and data that the version does not use is
+    queued in turn."""
     FENCE: Final = b"f"
-    """Data or an upload that was fenced: it is removed, or the fence is found void."""
+    """Fenced data or a fenced upload. Either it is removed, or the fence turns out to have
+    failed."""
     SETTLE: Final = b"s"
-    """A version that one with blocks has removed: it goes once that one is sure to stay."""
+    """A version superseded by one that has blocks. It is deleted once the newer version can no
+    longer be aborted."""
 
 
 STAMP_BYTES: Final = 26
@@ -113,7 +133,7 @@ SUFFIX_BYTES: Final[dict[int, int]] = {
     Table.BURIED: STAMP_BYTES,
     Table.UNDECIDED: STAMP_BYTES,
 }
-"""How many last bytes of a row key the bloom filters leave out; 0 where not named."""
+"""Number of trailing key bytes that the Bloom filters ignore, by table. The default is 0."""
 
 KEY_END: Final = b"\x00\x01"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
@@ -126,22 +146,24 @@ _UNDECIDED: Final = bytes((Table.UNDECIDED,))
 
 
 class Stamp(NamedTuple):
-    """The place of a version among the versions of its key; the greatest is the current one."""
+    """The sort key of a version among the versions of its object key. The greatest is current."""
 
     clock: int
-    """Hybrid logical clock, microseconds."""
+    """Hybrid logical clock value, in microseconds."""
     successor: int
-    """0, or 1 + that of the version this one was decided on (ballots)."""
+    """0 by default. After a compare-and-set, 1 + the successor of the version that it was
+    based on."""
     id: VersionId
 
     @property
     def text(self) -> str:
-        """As clients know it: a version's row is found by it, however many there are."""
+        """The version id that clients see. It locates the row directly, however many versions
+        exist."""
         return _plain_stamp(self).hex()
 
 
 def stamp_from_text(text: str) -> Stamp | None:
-    """The stamp that has this `text`, or None."""
+    """Parse the result of `VersionTimestamp.text`. Return None if `text` is invalid."""
     try:
         plain = bytes.fromhex(text)
     except ValueError:
@@ -152,7 +174,7 @@ def stamp_from_text(text: str) -> Stamp | None:
 
 
 def escape(name: bytes) -> bytes:
-    """An object key in a form that keeps order inside a longer row key, without its end mark."""
+    """Escape an object key so that it keeps its order inside a row key. No terminator is added."""
     return name.replace(b"\x00", b"\x00\xff") if 0 in name else name
 
 
@@ -161,21 +183,21 @@ def unescape(escaped: bytes) -> bytes:
 
 
 def after_prefix(prefix: bytes) -> bytes:
-    """The smallest byte string greater than every string that starts with `prefix`.
+    """Return the smallest byte string greater than every string that starts with `prefix`.
 
-    `prefix` must hold a byte other than FF.
+    `prefix` must contain a byte other than FF.
     """
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes([kept[-1] + 1])
 
 
 def in_bucket(table: Table, bucket: BucketId) -> bytes:
-    """The common start of a bucket's rows in a table."""
+    """Return the key prefix of a bucket's rows in `table`."""
     return bytes((table, bucket[0])) + bucket
 
 
 def object_prefix(bucket: BucketId, name: bytes) -> bytes:
-    """The common start of the versions of one object key; what the bloom filter hashes."""
+    """Return the key prefix of all versions of an object. The Bloom filter hashes this prefix."""
     return b"".join((_OBJECT, bucket[:1], bucket, escape(name), KEY_END))
 
 
@@ -184,7 +206,7 @@ def object_row(prefix: bytes, stamp: Stamp) -> bytes:
 
 
 def buried_row(object_row_key: bytes) -> bytes:
-    """The BURIED row of an object row; also the prefix of one from that of the other."""
+    """Convert an object row's key, or a prefix of one, to its DEEP_VERSION counterpart."""
     return _BURIED + object_row_key[1:]
 
 
@@ -193,13 +215,18 @@ def object_row_of(buried_row_key: bytes) -> bytes:
 
 
 def ballot_row(register: bytes) -> bytes:
-    """The BALLOT row of a register: an object prefix, or an alias row's key."""
+    """Return the BALLOT row key of a Paxos register, given as an object prefix or an alias row
+    key."""
     return _BALLOT + register[1:]
 
 
 def register_of(ballot_row_key: bytes) -> bytes | None:
-    """The register of a BALLOT row; None of the row that stands for those forgotten. No bucket of
-    partition 0 has a name's first byte as its own."""
+    """Return the Paxos register of a BALLOT row, or None for the row that represents forgotten
+    registers.
+
+    Objects and aliases cannot be confused. A bucket id in partition 0 starts with a zero byte, and
+    an alias never does.
+    """
     own = ballot_row_key[2:]
     if not own:
         return None
@@ -208,7 +235,7 @@ def register_of(ballot_row_key: bytes) -> bytes | None:
 
 
 def undecided_row(row_key: bytes) -> bytes:
-    """The UNDECIDED row of a row that may be about to be written."""
+    """Return the UNDECIDED row key for a row that may be about to be written."""
     return _UNDECIDED + row_key[1:]
 
 
@@ -221,12 +248,12 @@ def _stamp_bytes(stamp: Stamp) -> bytes:
 
 
 def stamp_of(row_key: bytes) -> Stamp:
-    """The stamp at the end of an object or part row's key."""
+    """Return the timestamp at the end of an object or part row's key."""
     return tuple.__new__(Stamp, _STAMP.unpack(row_key[-STAMP_BYTES:].translate(_INVERT)))
 
 
 def object_name_of(row_key: bytes) -> bytes:
-    """The object key inside an object row's key."""
+    """Return the object key contained in an object row's key."""
     return unescape(row_key[34 : -STAMP_BYTES - 2])
 
 
@@ -267,10 +294,11 @@ def pages_prefix(bucket: BucketId, data: DataId) -> bytes:
 
 
 def page_row(bucket: BucketId, data: DataId, *, end: int) -> bytes:
-    """The page whose last byte is at `end` - 1.
+    """Return the key of the block-list page whose last byte is at offset `end` - 1.
 
-    Named by their end, so that the first row from `page_row(..., end=start + 1)` on is the page
-    that holds byte `start`: a ranged read seeks without reading what is before it.
+    Pages are keyed by their end offset, so the first row at or after `page_row(..., end=start + 1)`
+    is the page that contains byte `start`. A ranged read can seek to it without reading earlier
+    pages.
     """
     return pages_prefix(bucket, data) + end.to_bytes(8, "big")
 
@@ -280,12 +308,13 @@ def part_lists_prefix(bucket: BucketId, version: VersionId) -> bytes:
 
 
 def part_list_row(bucket: BucketId, version: VersionId, *, end: int) -> bytes:
-    """The part list whose last part ends at byte `end` - 1 of the object; see `page_row`."""
+    """Return the key of the part list whose last byte is at object offset `end` - 1. See
+    `page_row`."""
     return part_lists_prefix(bucket, version) + end.to_bytes(8, "big")
 
 
 def end_of_page(row_key: bytes) -> int:
-    """The end offset in a page's or part list's key."""
+    """Return the end offset in the key of a block-list page or part list."""
     return int.from_bytes(row_key[-8:], "big")
 
 
@@ -302,20 +331,23 @@ def bucket_state_row(bucket: BucketId) -> bytes:
 
 
 def k2v_prefix(bucket: BucketId, partition_key: bytes) -> bytes:
-    """The common start of the items of one partition key: a partition of the layout of its own,
-    so that a bucket's load is on all nodes."""
+    """Return the key prefix of the items of one K2V partition key.
+
+    Each partition key is hashed to a layout partition, which spreads a bucket's load over all
+    nodes.
+    """
     partition = blake3(bucket + partition_key).digest(1)
     own = bucket + escape(partition_key) + KEY_END
     return bytes((Table.K2V_ITEM,)) + partition + own
 
 
 def k2v_prefix_of(row_key: bytes) -> bytes:
-    """That of an item's row key; what follows it is the sort key."""
+    """Return the `k2v_prefix` of an item's row key. The rest of the key is the sort key."""
     return row_key[: row_key.index(KEY_END, 34) + len(KEY_END)]
 
 
 def k2v_counter_row(prefix: bytes) -> bytes:
-    """What counts the items of a partition key, given their `k2v_prefix`."""
+    """Return the key of the row that counts the items under a `k2v_prefix`."""
     return bytes((Table.K2V_COUNTER,)) + prefix[1:]
 
 
@@ -332,35 +364,39 @@ def block_ref_row(block: BlockHash, data: DataId) -> bytes:
 
 
 def ref_check_row(due_us: int, block_ref: bytes) -> bytes:
-    """When a reference, given by its row's key, is to be looked at."""
+    """Return the key that schedules a check of the reference with row key `block_ref`."""
     return local_row(Table.REF_CHECK, due_us.to_bytes(8, "big") + block_ref[2:])
 
 
 def checked_ref(row_key: bytes) -> bytes:
-    """The block ref's row key of a REF_CHECK row's key."""
+    """Return the row key of the block reference that a REF_CHECK row refers to."""
     return bytes((Table.BLOCK_REF, row_key[10])) + row_key[10:]
 
 
 def cascade_row(bucket: BucketId, removed: bytes, kind: bytes, due_us: int = 0) -> bytes:
-    """`removed` is the 16-byte data, version or upload id; `kind` a `CascadeKind`."""
+    """Return the key of a cascade row.
+
+    `removed` is the 16-byte data, version or upload id, and `kind` is a `CascadeKind`.
+    """
     return local_row(Table.CASCADE, due_us.to_bytes(8, "big") + bucket + removed + kind)
 
 
 def cascade_of(row_key: bytes) -> tuple[BucketId, bytes, bytes]:
-    """Bucket, removed id and kind of a cascade row's key."""
+    """Return the bucket, the removed id and the kind in a cascade row's key."""
     return BucketId(row_key[10:42]), row_key[42:58], row_key[58:]
 
 
 def due_us_of(row_key: bytes) -> int:
-    """When what a cascade or ref check row names is to be looked at."""
+    """Return the due time in the key of a CASCADE or REF_CHECK row."""
     return int.from_bytes(row_key[2:10], "big")
 
 
 def everywhere_row(table: Table, own: bytes) -> bytes:
-    """A row of a table that every node holds (bucket, alias, key, token, setting)."""
+    """Return the key of a catalog row (bucket, alias, key, token, setting), which every node
+    stores."""
     return bytes((table, 0)) + own
 
 
 def local_row(table: Table, own: bytes) -> bytes:
-    """A row of this node alone."""
+    """Return the key of a node-local row."""
     return bytes((table, 0)) + own

@@ -1,4 +1,4 @@
-"""Settings of the whole cluster: named documents that every node holds and reads locally."""
+"""Cluster-wide settings: named documents, which every node stores and reads locally."""
 
 from __future__ import annotations
 
@@ -11,12 +11,13 @@ from garage_lite.core.crdt import Lww
 TAG = 1
 
 CLUSTER: Final = "cluster"
-"""The setting that holds what people call the cluster: {"name": "Maison"}."""
+"""The setting that holds the cluster's display name, for example {"name": "Maison"}."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One setting. Its value is a document of dict, list, str, int, bool and None; None: unset."""
+    """One setting. Its value is a document of dict, list, str, int, bool and None, or None if
+    unset."""
 
     value: Lww[Any]
 
@@ -30,5 +31,5 @@ class Setting:
         return cls(Lww.unpack(value))
 
     def merge(self, other: Setting) -> Setting:
-        """The later one wins whole."""
+        """Merge two copies. The later value replaces the earlier one entirely."""
         return Setting(self.value.merge(other.value))

@@ -1,6 +1,6 @@
-"""Tags of objects and buckets: what may be one, in AWS's words where it has some. Pure.
+"""Validates object and bucket tags, with AWS's error messages where they exist.
 
-Must not know how tags are written in headers or XML, nor how they are kept.
+Does no I/O. Must not know how tags are written in headers or XML, or how they are stored.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ KEY_CHARACTERS_MAX: Final = 128
 VALUE_CHARACTERS_MAX: Final = 256
 RESERVED_PREFIX: Final = "aws:"
 REGISTER: Final = "tags"
-"""Among those of a version."""
+"""Name of the version attribute that holds the tags."""
 
 _UNTAGGED: Final[LwwMap[Any]] = LwwMap()
 _MARKS: Final = frozenset("_.:/=+-@")
 _CATEGORIES: Final = frozenset("LNZ")
-"""Letters, digits and blanks of any script, and a few marks ("Object tagging", Amazon S3 User
-Guide)."""
+"""Tags may contain letters, digits and spaces of any script, and a few punctuation marks ("Object
+tagging", Amazon S3 User Guide)."""
 
 
 class Tag(NamedTuple):
@@ -33,12 +33,12 @@ class Tag(NamedTuple):
 
 
 Tags = tuple[Tag, ...]
-"""In order of their keys."""
+"""Tags sorted by key."""
 
 
 def checked(tags: Sequence[Tag], most: int) -> Tags:
-    """These tags, if an object or a bucket, which may have at most so many, can have them. Raises
-    InvalidTag."""
+    """Validate the tags of an object or bucket that allows at most `limit` tags, and return them
+    sorted. Raises InvalidTag."""
     if len(tags) > most:
         whose = "Object" if most == OBJECT_TAGS_MAX else "Bucket"
         raise InvalidTag(f"{whose} tags cannot be greater than {most}")
@@ -50,7 +50,7 @@ def checked(tags: Sequence[Tag], most: int) -> Tags:
 
 
 def check(tag: Tag) -> None:
-    """Raises InvalidTag."""
+    """Validate one tag. Raises InvalidTag."""
     if not 0 < len(tag.key) <= KEY_CHARACTERS_MAX or not _allowed(tag.key):
         raise InvalidTag("The TagKey you have provided is invalid")
     if len(tag.value) > VALUE_CHARACTERS_MAX or not _allowed(tag.value):
@@ -64,20 +64,20 @@ def _allowed(text: str) -> bool:
 
 
 def document(tags: Sequence[Tag]) -> list[list[str]]:
-    """As they are kept."""
+    """Convert tags to their stored form."""
     return [[tag.key, tag.value] for tag in tags]
 
 
 def of_document(stored: Sequence[Sequence[str]] | None) -> Tags:
-    """The tags of a document; none where there is none."""
+    """Return the tags in a stored document, or no tags if it is None."""
     return tuple(Tag(key, value) for key, value in stored or ())
 
 
 def of_registers(registers: LwwMap[Any]) -> Tags:
-    """The tags that a version has by its registers."""
+    """Return the tags in a version's attributes."""
     return of_document(registers.get(REGISTER))
 
 
 def made_with(tags: Sequence[Tag]) -> LwwMap[Any]:
-    """The registers of a version that is made with these tags: whatever is set later is newer."""
+    """Return the attributes of a version created with `tags`. Any later update wins over them."""
     return LwwMap({REGISTER: Lww(0, document(tags))}) if tags else _UNTAGGED

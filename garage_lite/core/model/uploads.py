@@ -1,9 +1,11 @@
 """Multipart uploads and their parts.
 
-The life of an upload is one table (`NEXT`). Abort is two steps: `fenced` (refuses completion),
-then `removed` once a quorum refuses; only `removed` lets the parts go, so an abort that races a
-completion never destroys a completed object. A completed upload keeps its row for a while, so
-that a repeated CompleteMultipartUpload is answered as the first was.
+`TRANSITIONS` is the state machine of an upload. An abort has two steps. The upload is first fenced,
+which makes replicas reject completion, and it is removed once a quorum is fenced. Parts are deleted
+only after the removal, so an abort that races with a completion never destroys a completed object.
+
+A completed upload keeps its row for a while, so that a repeated CompleteMultipartUpload gets the
+same response as the first.
 """
 
 from __future__ import annotations
@@ -39,22 +41,23 @@ NEXT: Final[dict[tuple[UploadState, str], UploadState]] = {
     (UploadState.REMOVED, "fence"): UploadState.REMOVED,
     (UploadState.REMOVED, "remove"): UploadState.REMOVED,
 }
-"""What is not named here is refused: a fenced upload can't complete, a completed one not abort."""
+"""Transitions not listed are rejected. A fenced upload cannot complete, and a completed upload
+cannot be aborted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Completed:
-    """What CompleteMultipartUpload answered, to answer it again."""
+    """The result of CompleteMultipartUpload, kept in order to respond to retries."""
 
     etag: bytes
     parts: int
     parts_digest: bytes
-    """BLAKE3 of the part list that was asked for: only the same request gets the same answer.
-    Empty where only the version was met."""
+    """BLAKE3 of the requested part list. Only an identical request gets the same response. Empty if
+    the completion was inferred from the version alone."""
     checksum: Checksum | None
     at_ms: int
     stamp: Stamp
-    """Of the version that the upload became."""
+    """Timestamp of the resulting version."""
 
     def pack(self) -> list[Any]:
         checksum = self.checksum.pack() if self.checksum else None
@@ -71,19 +74,19 @@ class Completed:
 
 @dataclass(frozen=True, slots=True)
 class Upload:
-    """One multipart upload; bucket, object key and upload id are in the row's key."""
+    """One multipart upload. The bucket, object key and upload id are in the row's key."""
 
     state: UploadState
     started_ms: int
     initiator: str
-    """Access key id that began it."""
+    """Id of the access key that created the upload."""
     meta: ObjectMeta = ObjectMeta()
-    """What the object will carry; meta.checksum is unused."""
+    """Metadata for the resulting object. `meta.checksum` is unused."""
     checksum_algorithm: str | None = None
     checksum_type: ChecksumType | None = None
     completed: Completed | None = None
     registers: LwwMap[Any] = LwwMap()
-    """Of the version that it becomes."""
+    """Attributes for the resulting version."""
 
     def encode(self) -> bytes:
         fields = [
@@ -120,7 +123,8 @@ class Upload:
         )
 
     def merge(self, other: Upload) -> Upload:
-        """The further state wins; copies differ in nothing else but by a fault."""
+        """Merge two copies. The more advanced state wins. Other fields differ only after a
+        fault."""
         return max(
             self,
             other,
@@ -132,18 +136,18 @@ class Upload:
         return self.completed is not None and self.completed.parts_digest != b""
 
     def after(self, event: str) -> Upload | None:
-        """The upload after an event of `NEXT`, or None where it is refused."""
+        """Return the upload after an event in `TRANSITIONS`, or None if the event is rejected."""
         state = NEXT.get((self.state, event))
         return None if state is None else replace(self, state=state)
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One uploaded part; of several with one number the newest stamp counts."""
+    """One uploaded part. Among parts with the same number, the newest timestamp wins."""
 
     data: DataId
     size: int
-    """Bytes as the client sent them."""
+    """Size in bytes, as the client sent it."""
     etag: bytes
     mtime_ms: int
     checksum: Checksum | None = None
@@ -164,6 +168,6 @@ class Part:
         return cls(DataId(data_id), size, etag, mtime, Checksum.unpack(checksum), removed)
 
     def merge(self, other: Part) -> Part:
-        """Removed absorbs."""
+        """Merge two copies. Removal is permanent."""
         winner = max(self, other, key=lambda part: replace(part, removed=False).encode())
         return replace(winner, removed=self.removed or other.removed)

@@ -1,9 +1,8 @@
-"""A bucket as a website: the document, and what a request for a path leads to.
+"""Validates the website configuration of a bucket and routes website requests.
 
-The document is AWS's website configuration, with what Garage allows besides: a routing rule of
-code 200 or 404 shows another object under the address that was asked for. What a request leads to
-is a list of steps to try in order; whoever tries them looks which objects there are. Must not
-know XML, JSON or HTTP.
+The configuration follows AWS, with Garage's extension that a routing rule with code 200 or 404
+serves another object at the requested URL. Routing yields a sequence of steps to try in order, and
+the caller checks which objects exist. This module must not know XML, JSON or HTTP.
 """
 
 from __future__ import annotations
@@ -18,29 +17,30 @@ from garage_lite.core.errors import InvalidSetting
 from garage_lite.core.limits import KEY_BYTES_MAX
 
 RULES_MAX: Final = 1000
-"""Garage's: a request looks through them all."""
+"""Garage's limit. A request may scan all rules."""
 DOCUMENT_BYTES_MAX: Final = 128 * 1024
-"""AWS's. It is held in memory by every node, in the bucket's row."""
+"""AWS's limit. Every node keeps the configuration in memory, in the bucket's row."""
 DEFAULT_INDEX: Final = "index.html"
 DEFAULT_CODE: Final = 302
-"""Garage's. AWS answers 301, which browsers remember for ever, mistakes too."""
+"""Garage's default. AWS uses 301, which browsers cache permanently, even if it was a mistake."""
 MOVED_CODES: Final = frozenset([301, 302, 303, 307, 308])
 SHOW_CODES: Final = frozenset([200, 404])
 PROTOCOLS: Final = ("http", "https")
 FOLDER_CODE: Final = 302
 
 _HOST: Final = re.compile(r"[A-Za-z0-9._~:/%\[\]-]{1,255}", re.ASCII).fullmatch
-"""With a port perhaps, and as in AWS with a path."""
+"""Matches a host name with an optional port and, as in AWS, an optional path."""
 _PATH_SAFE: Final = "/-_.~!$&'()*+,;=:@"
-"""What may stand in a path unencoded (RFC 3986, section 3.3)."""
+"""Characters that may appear unencoded in a path (RFC 3986, section 3.3)."""
 
 
 class RedirectTo(TypedDict):
-    """Where a rule leads. Without `replace_key` and `replace_prefix` the key stays."""
+    """The target of a routing rule. The key is unchanged without `replace_key` or
+    `replace_prefix`."""
 
     code: int
     unnamed_code: NotRequired[bool]
-    """The code is the default, as none was named; S3's clients are then told none."""
+    """No code was given, so `code` is the default and is omitted from responses to S3 clients."""
     host: NotRequired[str]
     protocol: NotRequired[str]
     replace_key: NotRequired[str]
@@ -48,12 +48,13 @@ class RedirectTo(TypedDict):
 
 
 class RoutingRule(TypedDict):
-    """`prefix` and `error` are its condition; without either it is for every request."""
+    """A routing rule. Its condition is `prefix` and `error`. With neither, it matches every
+    request."""
 
     redirect: RedirectTo
     prefix: NotRequired[str]
     error: NotRequired[int]
-    """The status that the request would else be answered with."""
+    """The status that the response would have without this rule."""
 
 
 class RedirectAll(TypedDict):
@@ -66,11 +67,11 @@ class WebsiteDocument(TypedDict):
     error_document: str | None
     rules: NotRequired[list[RoutingRule]]
     redirect_all: NotRequired[RedirectAll]
-    """In place of all else."""
+    """If present, this overrides all other settings."""
 
 
 def check(document: WebsiteDocument) -> None:
-    """Raises InvalidSetting, in AWS's words where it has some."""
+    """Validate a configuration. Raises InvalidSetting, with AWS's message where one exists."""
     index, error = document["index_document"], document["error_document"]
     if not index or "/" in index or len(index.encode()) > KEY_BYTES_MAX:
         raise InvalidSetting("The IndexDocument Suffix is not well formed.")
@@ -144,7 +145,7 @@ def _document_bytes(document: WebsiteDocument) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Show:
-    """Answer with the object, if there is one."""
+    """A routing step that serves the object, if it exists."""
 
     key: bytes
     status: int = 200
@@ -152,7 +153,7 @@ class Show:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """Send the client elsewhere; with `if_exists`, only if there is such an object."""
+    """A routing step that redirects the client. If `if_exists` is set, that object must exist."""
 
     location: str
     status: int
@@ -164,27 +165,27 @@ Step = Show | Move
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """What a request asks a website for."""
+    """The parts of a website request that routing depends on."""
 
     domain: str
-    """The name in its Host header, without the port."""
+    """The name in the Host header, without the port."""
     path: bytes
-    """Percent-decoded, beginning with a slash."""
+    """The percent-decoded path, starting with a slash."""
     query: str = ""
-    """As it came, without the question mark."""
+    """The query string as received, without the question mark."""
 
     @property
     def key(self) -> bytes:
-        """The object key before an index document's name is added; b"" at the root."""
+        """The object key before the index document's name is appended. It is b"" at the root."""
         return self.path[1:]
 
 
 def steps(document: WebsiteDocument, asked: Asked) -> Iterator[Step]:
-    """What to try until something can be done, in order; after the last the answer is 404.
+    """Lazily yield the steps to try, in order. If none applies, the response is 404.
 
-    As AWS: rules without an error condition first, then the object, then for what looks like a
-    folder the address with a slash (where it has an index document), then rules for 404. In each
-    group the first rule that fits decides. Computed as far as it is asked for.
+    The order follows AWS. Rules without an error condition come first, then the object itself.
+    Next, a path that looks like a folder is redirected to the URL with a trailing slash, if that
+    has an index document. Rules for 404 come last. In each group, the first matching rule decides.
     """
     every = document.get("redirect_all")
     if every is not None:
@@ -210,12 +211,14 @@ def steps(document: WebsiteDocument, asked: Asked) -> Iterator[Step]:
 
 
 def find_rule(document: WebsiteDocument, key: bytes, error: int | None) -> RoutingRule | None:
-    """The first rule for this key that is for this error; None: for requests, whatever comes."""
+    """Return the first rule that matches `key` and `error`. An `error` of None selects rules
+    without an error condition."""
     rules = document.get("rules")
     if not rules:
         return None
-    # Rules are text. What is no UTF-8 of a key becomes what no text has, so prefixes fit as they
-    # do its bytes; a thousand of them would take longer to encode than all else of a page.
+    # Rule prefixes are text. Invalid UTF-8 in the key decodes to surrogates, which no prefix
+    # contains, so matching the text is equivalent to matching the bytes. Encoding a thousand
+    # prefixes instead would take longer than the rest of the request.
     name = key.decode("utf-8", "surrogateescape")
     for rule in rules:
         if name.startswith(rule.get("prefix", "")) and rule.get("error") == error:
@@ -224,7 +227,7 @@ def find_rule(document: WebsiteDocument, key: bytes, error: int | None) -> Routi
 
 
 def follow(document: WebsiteDocument, rule: RoutingRule, asked: Asked) -> Step:
-    """What a rule leads to."""
+    """Return the step that results from applying `rule` to the request."""
     redirect = rule["redirect"]
     target = _target_key(rule, asked.key)
     if redirect["code"] in SHOW_CODES:
@@ -250,12 +253,12 @@ def _with_index(document: WebsiteDocument, key: bytes) -> bytes:
 
 
 def _location(host: str | None, protocol: str | None, key: bytes, asked: Asked) -> str:
-    """The address of a key: on the same site, unless a host or a protocol is named. The query
-    goes with it."""
+    """Return the URL of `key`, with the request's query. The URL is on the same site unless a host
+    or a protocol is given."""
     path = quote_from_bytes(key, safe=_PATH_SAFE)
     query = f"?{asked.query}" if asked.query else ""
     if host is None and protocol is None:
-        # Two slashes at the start would be the address of another site.
+        # A URL that starts with two slashes would point to another site.
         path = f"%2F{path[1:]}" if path.startswith("/") else path
         return f"/{path}{query}"
     site = (host or asked.domain).rstrip("/")

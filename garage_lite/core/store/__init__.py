@@ -1,0 +1,15 @@
+"""The storage operations behind the S3, K2V and Admin APIs, built on the table and block
+coordinators. This package knows nothing of HTTP, and callers authorize requests first.
+
+    buckets         create and delete buckets; aliases, permissions and configuration
+    access_keys     create, import, update and delete access keys
+    admin_tokens    create, verify, update and delete admin tokens
+    password_hash   Argon2id hashing within the memory budget
+    settings        cluster-wide settings
+    copy            CopyObject and UploadPartCopy
+    catalog/        cache and transactions for the tables that every node stores
+    objects/        put, read and delete object versions
+    listing/        ListObjects and ListObjectVersions
+    multipart/      multipart uploads
+    k2v/            the K2V key-value store
+"""

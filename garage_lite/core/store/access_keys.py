@@ -1,4 +1,4 @@
-"""The verbs on access keys: create, import, find, change, delete."""
+"""Access key operations: create, import, find, update and delete."""
 
 from __future__ import annotations
 
@@ -25,13 +25,15 @@ from garage_lite.core.table.schema import Update, View
 
 _MATCHES_SHOWN: Final = 10
 _BUCKETS_AT_ONCE: Final = 500
-"""Rows changed in one record when a key goes: far below the largest record."""
+"""Bucket rows updated per WAL record when a key is deleted. This stays far below the maximum record
+size."""
 
 
 class Keys:
-    """Every change of access keys; durable on return. Reads are `directory.py`'s.
+    """All changes to access keys. Each change is durable on return.
 
-    All raise NoSuchAccessKey for a key that is not there.
+    Reads are served by `catalog/cache.py`. All methods raise NoSuchAccessKey if the key does not
+    exist.
     """
 
     def __init__(self, tables: Tables, directory: Directory) -> None:
@@ -39,13 +41,16 @@ class Keys:
         self._directory = directory
 
     async def create(self, name: str, *, expiration_ms: int | None = None) -> AccessKey:
-        """A new key with a generated id and secret, without any right."""
+        """Create a key with a generated id and secret, and no permissions."""
         entropy = self._tables.entropy
         return await self._add(new_key_id(entropy), new_secret(entropy), name, expiration_ms)
 
     async def import_key(self, key_id: str, secret: str, name: str) -> AccessKey:
-        """A key made elsewhere. Raises InvalidArgument, KeyAlreadyExists (also for the id of a
-        deleted key: its row stays, and would take this one along)."""
+        """Import a key that was generated elsewhere.
+
+        Raises InvalidArgument or KeyAlreadyExists. The id of a deleted key also counts as existing,
+        because its tombstone remains and would delete the imported key on merge.
+        """
         check_access_key(key_id, secret)
         return await self._add(key_id, secret, name, None)
 
@@ -71,7 +76,7 @@ class Keys:
         await self._change(key_id, lambda key, us: replace(key, name=key.name.set(name, us)))
 
     async def set_expiration(self, key_id: str, expiration_ms: int | None) -> None:
-        """From then on the key opens nothing; None: never."""
+        """Set the time at which the key stops granting access. None means never."""
         await self._change(
             key_id,
             lambda key, us: replace(key, expiration_ms=key.expiration_ms.set(expiration_ms, us)),
@@ -90,7 +95,7 @@ class Keys:
         await write_edit(self._tables, edit)
 
     async def delete(self, key_id: str) -> None:
-        """The key opens nothing any more; then its rights and names go too."""
+        """Revoke the key, then remove its permissions and local aliases from all buckets."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             return [key_update(replace(stored_key(view, key_id), secret="", deleted=True))]
@@ -107,7 +112,7 @@ class Keys:
         await write_edit(self._tables, edit)
 
     async def delete_expired(self) -> list[str]:
-        """Delete the keys that have expired; their ids."""
+        """Delete all expired keys and return their ids."""
         now_ms = self._tables.now_ms()
         expired = [key.id for key in self._directory.access_keys() if key.expired(now_ms)]
         for key_id in expired:
@@ -115,10 +120,10 @@ class Keys:
         return expired
 
     def find(self, pattern: str) -> AccessKey:
-        """The key an operator means: its id, else the only one whose id starts with `pattern` or
-        whose name is `pattern`, in any case of letters (Garage's rule).
+        """Find a key by an operator's search pattern, using Garage's rule.
 
-        Raises InvalidArgument where several match.
+        An exact id wins. Otherwise return the only key whose id starts with `pattern` or whose name
+        equals `pattern`, ignoring case. Raises InvalidArgument if several keys match.
         """
         exact = self._directory.key(pattern)
         if exact is not None:
@@ -143,8 +148,10 @@ def _mentions(bucket: Bucket, key_id: str) -> bool:
 
 
 def _mentions_removed(bucket: Bucket, key_id: str, stamp: int) -> Bucket:
-    """A row that, merged into the bucket's, takes all mentions of the key away; it says no more
-    than that, so that a thousand of them fit one record."""
+    """Return a row that removes all references to the key when merged into the bucket row.
+
+    The row contains nothing else, so that a thousand of them fit in one WAL record.
+    """
     names: LwwMap[bool] = LwwMap()
     for owner, name in local_aliases_of(bucket):
         if owner == key_id:

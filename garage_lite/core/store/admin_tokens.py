@@ -1,4 +1,4 @@
-"""The verbs on admin tokens: create, find, check, change, delete."""
+"""Admin token operations: create, find, verify, update and delete."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _TOKEN: Final = re.compile(r"([0-9a-f]{24})\.[A-Za-z0-9_-]{43}", re.ASCII)
 
 
 class TokenChange(NamedTuple):
-    """What of a token is to be set; None: as it is."""
+    """The token fields to set. None leaves a field unchanged."""
 
     name: str | None = None
     expires: bool = False
@@ -49,7 +49,8 @@ class TokenChange(NamedTuple):
 
 
 class Tokens:
-    """Every change of admin tokens, durable on return, and the check of one that is shown."""
+    """All changes to admin tokens, and verification of presented tokens. Each change is durable on
+    return."""
 
     def __init__(self, tables: Tables, directory: Directory, slow_hash: SlowHash) -> None:
         self._tables = tables
@@ -57,15 +58,17 @@ class Tokens:
         self.slow_hash = slow_hash
         self._memory_key = tables.entropy.token(blake3.key_size)
         self._remembered: OrderedDict[bytes, str] = OrderedDict()
-        """Keyed hash of a token that was right -> the slow hash it was right for."""
+        """Maps the keyed hash of a verified token to the password hash that it matched."""
         self._checks: dict[bytes, asyncio.Task[bool]] = {}
-        """Keyed hash of a token -> whether it is right, while that is being found out. As many as
-        the slow hash takes."""
+        """Verifications in flight, by keyed hash of the token. Bounded by the password hasher's
+        queue limit."""
 
     async def create(self, change: TokenChange) -> tuple[AdminToken, str]:
-        """A new token and its secret form `id.secret`, kept nowhere. It may do everything unless
-        `change` says otherwise. Raises InvalidArgument where there are too many, TooBusy,
-        QuorumNotReached."""
+        """Create a token and return it with its secret form `id.secret`, which is not stored.
+
+        The token has full scope unless `change` restricts it. Raises InvalidArgument if there are
+        too many tokens, TooBusy, or QuorumNotReached.
+        """
         if len(self._directory.admin_tokens()) >= ADMIN_TOKENS_MAX:
             raise InvalidArgument("There are too many admin tokens: delete some first.")
         entropy = self._tables.entropy
@@ -85,7 +88,7 @@ class Tokens:
         return made[0], text
 
     async def update(self, token_id: str, change: TokenChange) -> None:
-        """Raises NoSuchAdminToken, QuorumNotReached."""
+        """Update a token. Raises NoSuchAdminToken or QuorumNotReached."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             return [_update(change.applied(_stored(view, token_id), stamp))]
@@ -93,7 +96,8 @@ class Tokens:
         await write_edit(self._tables, edit)
 
     async def delete(self, token_id: str) -> None:
-        """On return no node lets it in. Raises NoSuchAdminToken, QuorumNotReached."""
+        """Delete a token. On return, no node accepts it. Raises NoSuchAdminToken or
+        QuorumNotReached."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             return [_update(replace(_stored(view, token_id), hashed="", deleted=True))]
@@ -101,8 +105,11 @@ class Tokens:
         await write_edit(self._tables, edit)
 
     def find(self, pattern: str) -> AdminToken:
-        """The only token whose id starts with `pattern` or whose name is `pattern`, in any case of
-        letters. Raises InvalidArgument, in Garage's words, where not exactly one matches."""
+        """Return the only token whose id starts with `pattern` or whose name equals `pattern`.
+
+        Case is ignored. Raises InvalidArgument, with Garage's message, unless exactly one token
+        matches.
+        """
         text = pattern.lower()
         matches = [
             token
@@ -114,18 +121,21 @@ class Tokens:
         return matches[0]
 
     async def fresh(self) -> None:
-        """Knows every change acknowledged before the call. Raises QuorumNotReached."""
+        """Ensure that this node has every change acknowledged before the call. Raises
+        QuorumNotReached."""
         if not self._directory.is_fresh:
             await self._directory.fresh()
 
     async def look(self, text: str) -> None:
-        """Knows the token that `text` is, if there is one at all. Raises QuorumNotReached."""
+        """Ensure that this node has the token named in `text`, if it exists. Raises
+        QuorumNotReached."""
         form = _TOKEN.fullmatch(text)
         if form is not None and self._directory.admin_token(form[1]) is None:
             await self._directory.look()
 
     def remembered(self, text: str) -> AdminToken | None:
-        """As `verified`, for a token that was right before; else None. Costs a microsecond."""
+        """Like `verify`, but return None unless the token was verified before. Takes about a
+        microsecond."""
         token = self._named(text)
         if token is None:
             return None
@@ -136,8 +146,11 @@ class Tokens:
         return token
 
     async def verified(self, text: str) -> AdminToken | None:
-        """The token that `text` is, as far as this node knows; None: there is none, it has
-        expired, or the secret is wrong. Raises TooBusy, StorageFailed."""
+        """Verify `text` against this node's tokens and return the matching token.
+
+        Return None if the token is unknown or expired, or if the secret is wrong. Raises TooBusy or
+        StorageFailed.
+        """
         known = self.remembered(text)
         if known is not None:
             return known
@@ -147,11 +160,13 @@ class Tokens:
         self._remembered[self._digest(text)] = token.hashed
         if len(self._remembered) > TOKENS_REMEMBERED_MAX:
             self._remembered.popitem(last=False)
-        return self.remembered(text)  # it may have been deleted while it was hashed
+        return self.remembered(text)  # the token may have been deleted during hashing
 
     async def _is_right(self, text: str, hashed: str) -> bool:
-        """Hashes a token once for all who show it at the same time, as a dashboard does that has
-        just been opened."""
+        """Return whether `text` matches `hashed`, hashing once for all concurrent callers.
+
+        A dashboard that has just been opened presents the same token in many requests at once.
+        """
         digest = self._digest(text)
         check = self._checks.get(digest)
         if check is None:
@@ -161,7 +176,7 @@ class Tokens:
         return await asyncio.shield(check)
 
     def _named(self, text: str) -> AdminToken | None:
-        """The token that has the id in `text` and has not expired."""
+        """Return the unexpired token whose id is in `text`, or None."""
         form = _TOKEN.fullmatch(text)
         token = None if form is None else self._directory.admin_token(form[1])
         return None if token is None or token.expired(self._tables.now_ms()) else token

@@ -1,8 +1,10 @@
-"""The verbs on buckets: create, name, allow, set, delete.
+"""Bucket operations: create, delete, and change aliases, permissions and settings.
 
-A bucket's names are kept twice, as in Garage: alias rows (and a key's own row) say where a name
-leads, the bucket's row says which names it has. Both are written in one step under one stamp.
-Rights are those of keys on buckets; whether the caller may do what he asks is decided before.
+As in Garage, aliases are stored twice. An alias row (or, for a local alias, the access key's row)
+points to the bucket, and the bucket row lists its aliases. Both are written in one step with one
+timestamp.
+
+Permissions are those of access keys on buckets. The caller must authorize the request first.
 """
 
 from __future__ import annotations
@@ -65,9 +67,11 @@ from garage_lite.core.table.schema import Update, View
 
 Setting = Literal["website", "cors", "lifecycle", "quotas", "tags", "policy", "acl"]
 HoldsItems = Callable[[BucketId, Sequence[Update]], Awaitable[bool]]
-"""Whether a bucket holds anything that is no object; who answers is told those rows before."""
+"""Callback that returns whether a bucket holds data other than objects. The given rows are pushed
+to each replica before it responds."""
 _DELETE_TRIES_MAX: Final = 5
-"""What an aborted upload leaves is cleared away in the background, and counted: look again then."""
+"""The remains of an aborted upload are cleaned up in the background, which changes the bucket's
+counters. The deletion is then retried."""
 
 
 class _BeingWritten(BucketNotEmpty):
@@ -75,23 +79,24 @@ class _BeingWritten(BucketNotEmpty):
 
 
 AbortUpload = Callable[[BucketId, bytes, VersionId], Awaitable[None]]
-"""Aborts one upload of an object key. Raises NoSuchUpload."""
+"""Callback that aborts one upload of an object key. Raises NoSuchUpload."""
 
 
 @dataclass(frozen=True, slots=True)
 class LocalAlias:
-    """A name that only one access key sees."""
+    """A bucket alias that is visible to only one access key."""
 
     access_key_id: str
     name: str
     permissions: Permission = Permission.NONE
-    """What the key may do with the bucket that is created under this name."""
+    """The key's permissions on the bucket that is created under this alias."""
 
 
 class Buckets:
-    """Every change of buckets and their names; durable on return. Reads are `directory.py`'s.
+    """All changes to buckets and their aliases. Each change is durable on return.
 
-    All raise NoSuchBucket and NoSuchAccessKey for what is not there.
+    Reads are served by `catalog/cache.py`. All methods raise NoSuchBucket or NoSuchAccessKey if the
+    bucket or key does not exist.
     """
 
     def __init__(
@@ -106,11 +111,13 @@ class Buckets:
         self._allow_punycode = allow_punycode
 
     async def create_by_key(self, name: str, access_key_id: str) -> BucketId:
-        """S3's CreateBucket: takes the global name if it is free; the key gets every right.
+        """Create a bucket for S3's CreateBucket, if the global name is free.
 
-        Raises InvalidName, BucketAlreadyOwned (the key has a right on the bucket of that name),
-        BucketAlreadyExists, AccessDenied (the key may not create buckets). Of several at once
-        exactly one succeeds.
+        The key gets all permissions. Of several concurrent creations of one name, exactly one
+        succeeds.
+
+        Raises InvalidName, BucketAlreadyOwned (the key has a permission on the existing bucket),
+        BucketAlreadyExists, or AccessDenied (the key may not create buckets).
         """
         check_bucket_name(name, allow_punycode=self._allow_punycode)
         new = self._new_bucket()
@@ -132,8 +139,10 @@ class Buckets:
     async def create(
         self, *, global_alias: str | None = None, local_alias: LocalAlias | None = None
     ) -> BucketId:
-        """An operator's creation, with any names or none. Raises InvalidName,
-        BucketAlreadyExists."""
+        """Create a bucket for an operator, with or without aliases.
+
+        Raises InvalidName or BucketAlreadyExists.
+        """
         for name in (global_alias, local_alias.name if local_alias else None):
             if name is not None:
                 check_bucket_name(name, allow_punycode=self._allow_punycode)
@@ -156,7 +165,7 @@ class Buckets:
                 updates.append(local_alias_update(key, local_alias.name, new.id, stamp))
             return [bucket_update(bucket), *updates]
 
-        # A name of a key's own hides the global one, which others may know.
+        # A local alias shadows a global alias of the same name, which other nodes may already know.
         await write_edit(self._tables, edit, new=local_alias is None)
         return new.id
 
@@ -165,8 +174,11 @@ class Buckets:
         return Bucket(bucket_id, self._tables.now_ms())
 
     async def delete_by_key(self, name: str, access_key_id: str) -> None:
-        """S3's DeleteBucket, as Garage: removes this name; the last one with the bucket, which
-        must then be empty. Raises BucketNotEmpty, UploadsInProgress."""
+        """Remove this alias for S3's DeleteBucket, as Garage does.
+
+        If it is the last alias, the bucket is deleted too and must be empty. Raises BucketNotEmpty
+        or UploadsInProgress.
+        """
         view = self._tables.latest()
         key = stored_key(view, access_key_id)
         bucket = target_of(view, name, key)
@@ -180,9 +192,11 @@ class Buckets:
             await self.remove_alias(bucket.id, name)
 
     async def delete(self, bucket_id: BucketId) -> None:
-        """Delete a bucket with all its names. Raises BucketNotEmpty while it holds a version, a
-        delete marker, an open multipart upload or an item of K2V. In a cluster nothing is put into
-        it meanwhile."""
+        """Delete a bucket and all its aliases.
+
+        Raises BucketNotEmpty if the bucket holds a version, a delete marker, an open multipart
+        upload or a K2V item. In a cluster, writes to the bucket are rejected during the deletion.
+        """
         for _ in range(_DELETE_TRIES_MAX):
             with suppress(_BeingWritten):
                 await self._delete(bucket_id)
@@ -227,10 +241,10 @@ class Buckets:
         async for _ in self._open_uploads(bucket_id, told):
             raise UploadsInProgress
 
-    # --- names
+    # --- aliases
 
     async def add_alias(self, bucket_id: BucketId, name: str) -> None:
-        """Raises InvalidName, AliasTaken (the name leads to another bucket)."""
+        """Add a global alias. Raises InvalidName, or AliasTaken if it points to another bucket."""
         check_bucket_name(name, allow_punycode=self._allow_punycode)
 
         def edit(view: View, stamp: int) -> list[Update]:
@@ -244,7 +258,8 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def remove_alias(self, bucket_id: BucketId, name: str) -> None:
-        """Raises NotAllowedHere: it is no name of the bucket, or its last one."""
+        """Remove a global alias. Raises NotAllowedHere if it is not an alias of the bucket, or is
+        the last one."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
@@ -257,7 +272,8 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def add_local_alias(self, bucket_id: BucketId, access_key_id: str, name: str) -> None:
-        """Raises InvalidName, AliasTaken (for this key the name leads to another bucket)."""
+        """Add a local alias. Raises InvalidName, or AliasTaken if this key already uses the name
+        for another bucket."""
         check_bucket_name(name, allow_punycode=self._allow_punycode)
 
         def edit(view: View, stamp: int) -> list[Update]:
@@ -271,7 +287,8 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def remove_local_alias(self, bucket_id: BucketId, access_key_id: str, name: str) -> None:
-        """Raises NotAllowedHere: the key has no such name for the bucket, or it is the last."""
+        """Remove a local alias. Raises NotAllowedHere if the key has no such alias for the bucket,
+        or if it is the bucket's last alias."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
@@ -283,10 +300,10 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
-    # --- rights and settings
+    # --- permissions and settings
 
     async def allow(self, bucket_id: BucketId, access_key_id: str, rights: Permission) -> None:
-        """Add rights of a key."""
+        """Grant a key permissions on the bucket."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
@@ -296,7 +313,7 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def deny(self, bucket_id: BucketId, access_key_id: str, rights: Permission) -> None:
-        """Take rights of a key away."""
+        """Revoke a key's permissions on the bucket."""
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
@@ -306,7 +323,10 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def configure(self, bucket_id: BucketId, settings: Mapping[Setting, Any]) -> None:
-        """Set documents (None: as if never set), in one step. Their form is the caller's duty."""
+        """Set configuration documents in one step. None resets a setting.
+
+        The caller must validate the documents.
+        """
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
@@ -316,10 +336,14 @@ class Buckets:
         await write_edit(self._tables, edit)
 
     async def set_versioning(self, bucket_id: BucketId, state: Versioning) -> None:
-        """No write that comes to a replica from the return on removes anything by what held before.
-        One that a replica took earlier may still take the place of the null version.
+        """Set the bucket's versioning state.
 
-        Raises NotAllowedHere: once enabled it can only be suspended, as in S3."""
+        A write that reaches a replica after this returns never prunes versions according to the old
+        state. A write that a replica accepted earlier may still replace the null version.
+
+        Raises NotAllowedHere on an attempt to turn versioning off. As in S3, once enabled it can
+        only be suspended.
+        """
         await self._tables.settings.fresh()
         before = stored_bucket(self._tables.latest(), bucket_id).versioning
         said = before.set(int(state), self._tables.stamp())
@@ -331,26 +355,28 @@ class Buckets:
             return [bucket_update(replace(bucket, versioning=bucket.versioning.merge(said)))]
 
         edit(self._tables.latest(), 0)
-        # First: nobody acts on the new state before those who don't know it are refused.
+        # Write the state row first, so that replicas reject writers with the old state before any
+        # writer acts on the new one.
         row = bucket_state_row(bucket_id)
         await self._tables.write([Update(row, BucketState(said).encode())])
         await write_edit(self._tables, edit)
 
-    # --- what is inside
+    # --- contents
 
     async def counters(self, bucket_id: BucketId) -> Counters:
-        """What the bucket holds."""
+        """Return the bucket's usage counters."""
         return await counted(self._tables, bucket_id)
 
     async def cleanup_incomplete_uploads(
         self, bucket_id: BucketId, older_than_ms: int, abort: AbortUpload
     ) -> int:
-        """Abort the multipart uploads begun at least `older_than_ms` ago; how many there were."""
+        """Abort the multipart uploads started at least `older_than_ms` ago and return their
+        number."""
         limit_ms = self._tables.now_ms() - older_than_ms
         aborted = 0
         async for row_key, upload in self._open_uploads(bucket_id):
             if upload.started_ms <= limit_ms:
-                with suppress(NoSuchUpload):  # it ended by itself meanwhile
+                with suppress(NoSuchUpload):  # completed or aborted concurrently
                     await abort(bucket_id, upload_name_of(row_key), upload_id_of(row_key))
                 aborted += 1
         return aborted

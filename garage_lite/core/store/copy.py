@@ -1,9 +1,12 @@
 """CopyObject and UploadPartCopy.
 
-Where nothing about the bytes changes, a copy shares the source's blocks: new pages and
-references under a data id of its own, acknowledged only where the files are. Otherwise (an
-encryption key on either side, another checksum) the source is read and put again; the blocks that
-come out equal are already there and are not written twice. Parts share by sharing.py.
+If the stored bytes do not change, a copy shares the source's blocks. It writes new block-list pages
+and block references under its own data id, and only replicas that have the block files acknowledge
+them.
+
+If either side is encrypted or the checksum algorithm differs, the source is read and written again.
+Blocks that turn out identical already exist and are not stored twice. Block sharing for parts is in
+`multipart/part_copy.py`.
 """
 
 from __future__ import annotations
@@ -53,7 +56,7 @@ from garage_lite.core.tasks import side_by_side
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """What is copied."""
+    """The source of a copy."""
 
     bucket: BucketId
     key: bytes
@@ -68,15 +71,16 @@ class CopyRequest:
     bucket: Bucket
     key: bytes
     headers: tuple[tuple[str, str], ...] | None = None
-    """None: those of the source (directive COPY); else these (REPLACE)."""
+    """Headers of the copy (directive REPLACE), or None to keep the source's (directive COPY)."""
     own: tuple[tuple[str, str], ...] = ()
-    """Beside those of the source: MOVED, which is of each object alone and never copied."""
+    """Headers added to those of the source. This is the website redirect location, which belongs to
+    one object and is never copied."""
     checksum_algorithm: str | None = None
-    """None: the source's checksum is kept."""
+    """None keeps the source's checksum."""
     customer_key: CustomerKey | None = None
     guard: WriteCondition | None = None
     tags: Tags | None = None
-    """None: those of the source."""
+    """None keeps the source's tags."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,13 +91,14 @@ class CopyPartRequest:
     upload_id: VersionId
     number: int
     first: int | None = None
-    """Range of the source's bytes, inclusive as in x-amz-copy-source-range; None: all of it."""
+    """Byte range of the source, inclusive as in x-amz-copy-source-range. None copies the whole
+    source."""
     last: int | None = None
     customer_key: CustomerKey | None = None
 
 
 class _StreamBody:
-    """The bytes of a version as the body of a PUT."""
+    """Adapts the content of a version to the body of a PUT."""
 
     def __init__(self, stream: ByteStream, size: int, digest: str | None) -> None:
         self.size = size
@@ -123,10 +128,11 @@ class Copies:
         self._uploads = uploads
 
     async def copy_object(self, request: CopyRequest) -> tuple[ObjectVersion, ObjectVersion]:
-        """Copy a version; returns the new one, durable and current, and its source.
+        """Copy a version. Return the new version, which is durable and current, and the source
+        version.
 
-        Raises NoSuchKey, NoSuchVersion, PreconditionFailed, QuotaExceeded, NotAllowedHere (the
-        wrong key; too large; nothing would change), and as `Objects.put`.
+        Raises NoSuchKey, NoSuchVersion, PreconditionFailed, QuotaExceeded, NotAllowedHere (wrong
+        SSE-C key, source too large, or nothing would change), and the errors of `Objects.put`.
         """
         source = await self._source(request.source)
         if source.size > PUT_BYTES_MAX:
@@ -145,17 +151,20 @@ class Copies:
         return await self._share_blocks(request, source, meta), source
 
     async def source_of_part(self, request: CopyPartRequest) -> ObjectVersion:
-        """The version that a part would be copied from. Refuses what can be refused before bytes
-        are read: raises InvalidRange, NoSuchUpload, and as `copy_object`."""
+        """Return the source version of a part copy, after all checks that need no object data.
+
+        Raises InvalidRange, NoSuchUpload, and the errors of `copy_object`.
+        """
         source = await self._source(request.source)
         _range_of(request, source)
         await self._uploads.find(request.bucket.id, request.key, request.upload_id)
         return source
 
     async def copy_part(self, request: CopyPartRequest, source: ObjectVersion) -> Part:
-        """Store a stretch of what `source_of_part` gave as a part; takes as long as reading it.
+        """Store a range of the version from `source_of_part` as a part.
 
-        Raises Unavailable (it was removed meanwhile), and as `Uploads.put_part`.
+        This takes as long as reading the range. Raises Unavailable if the source was deleted
+        concurrently, and the errors of `Uploads.put_part`.
         """
 
         async def put(body: Body | SharedRange) -> Part:
@@ -233,7 +242,7 @@ class Copies:
         version_id: VersionId,
         meta: ObjectMeta,
     ) -> ObjectVersion:
-        """The copy keeps the source's ETag, also one of several parts."""
+        """Build the new version. It keeps the source's ETag, even a multipart ETag."""
         return ObjectVersion(
             stamp=unplaced(version_id),
             kind=kind,
@@ -274,7 +283,7 @@ class Copies:
         ):
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):
                 await self._refer_all(request.source.bucket, source, attempt)
-            await attempt.begin()  # of an empty source nothing was shared
+            await attempt.begin()  # an empty source shared no blocks, so nothing has begun yet
             return await publish(
                 tables,
                 request.bucket,
@@ -286,7 +295,8 @@ class Copies:
             )
 
     async def _refer_all(self, bucket: BucketId, source: ObjectVersion, attempt: Attempt) -> None:
-        """Full pages of the source's blocks, one data id for all its parts."""
+        """Share all blocks of the source, in full block-list pages, under one data id for all its
+        parts."""
         page: list[BlockEntry] = []
         async for block in _blocks_of(self._storage, bucket, source):
             page.append(block)
@@ -299,7 +309,8 @@ class Copies:
 
 
 def _range_of(request: CopyPartRequest, source: ObjectVersion) -> tuple[int, int]:
-    """Start and end (excluded). Raises InvalidRange, NotAllowedHere."""
+    """Return the start and the exclusive end of the range. Raises InvalidRange or
+    NotAllowedHere."""
     start, end = 0, source.size
     if request.first is not None and request.last is not None:
         start, end = request.first, request.last + 1
@@ -326,7 +337,7 @@ def _registers(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
 async def _blocks_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion
 ) -> AsyncIterator[BlockEntry]:
-    """All blocks of a version that is not encrypted, in order."""
+    """Yield all blocks of an unencrypted version, in order."""
 
     async def listed(data: DataId, size: int) -> list[BlockEntry]:
         try:

@@ -1,7 +1,8 @@
-"""Argon2id (RFC 9106): hashes that cost whoever guesses 16 MiB and a moment for each guess.
+"""Password hashing with Argon2id (RFC 9106). Each guess costs an attacker 16 MiB and CPU time.
 
-One at a time, in a thread, its memory taken from the budget of clients' bodies: however many ask,
-a node never needs more. Knows nothing of what is hashed.
+Hashes are computed one at a time, in a thread. Their memory is charged to the budget for request
+bodies, so a node's memory use does not grow with the number of callers. This module does not know
+what it hashes.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ _FORM: Final = re.compile(r"\$argon2id\$v=19\$m=(\d{1,9}),t=(\d{1,4}),p=1\$[A-Za
 
 
 class SlowHash:
-    """Makes and checks hashes in PHC form. Both raise TooBusy where too many wait."""
+    """Creates and verifies hashes in PHC string format. Both operations raise TooBusy if too many
+    are queued."""
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
@@ -35,19 +37,23 @@ class SlowHash:
         self._running: set[asyncio.Task[object]] = set()
 
     async def make(self, secret: bytes, passes: int = PASSES) -> str:
-        """The hash of `secret` with a fresh salt."""
+        """Hash `secret` with a fresh salt."""
         return await self._in_turn(partial(_made, secret, passes))
 
     async def matches(self, secret: bytes, hashed: str) -> bool:
-        """Whether `hashed` is of `secret`. Raises StorageFailed unless it is a hash of at most
-        our cost: a row from elsewhere must not decide how much memory is used."""
+        """Return whether `hashed` is a hash of `secret`.
+
+        Raises StorageFailed if the hash is malformed or its cost exceeds this node's limits. A row
+        from another node must not determine how much memory is used.
+        """
         form = _FORM.fullmatch(hashed)
         if form is None or int(form[1]) * KIB > SLOW_HASH_BYTES or int(form[2]) > PASSES_MAX:
             raise StorageFailed("a token's hash is of a form that this version does not check")
         return await self._in_turn(partial(_matches, secret, hashed))
 
     async def run(self, work: Callable[[], T]) -> T:
-        """What `work` gives, which hashes with at most SLOW_HASH_BYTES of memory."""
+        """Run `work` in the hashing queue and return its result. It may use at most SLOW_HASH_BYTES
+        of memory."""
         return await self._in_turn(work)
 
     async def _in_turn(self, work: Callable[[], T]) -> T:
@@ -56,7 +62,7 @@ class SlowHash:
         task = asyncio.create_task(self._within_budget(work))
         self._running.add(task)
         task.add_done_callback(self._running.discard)
-        # Who asked may leave; the thread goes on, and so does what is accounted for it.
+        # The caller may be cancelled. The thread keeps running, so its memory must stay reserved.
         return await asyncio.shield(task)
 
     async def _within_budget(self, work: Callable[[], T]) -> T:

@@ -1,4 +1,4 @@
-"""The verb on the cluster's settings: change one. Reads are `Directory.setting`."""
+"""Changes to cluster-wide settings. Reads are served by `CatalogCache.setting`."""
 
 from __future__ import annotations
 
@@ -20,30 +20,38 @@ _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._:-]{0,99}", re.ASCII)
 
 
 class SharedSettings:
-    """Settings that all nodes need, as what alerts are sent to; each a document under a name.
-    Durable at a quorum when a change returns, and read by every node."""
+    """Named documents that all nodes need, such as alert destinations.
+
+    A change is durable on a quorum when it returns, and visible on every node.
+    """
 
     def __init__(self, tables: Tables, directory: Directory) -> None:
         self._tables = tables
         self._directory = directory
 
     def get(self, name: str) -> Any:
-        """The document as this node knows it; None: there is none."""
+        """Return this node's copy of the document, or None if it is not set."""
         return self._directory.setting(name)
 
     def named(self, prefix: str) -> dict[str, Any]:
-        """All documents whose names begin so."""
+        """Return all documents whose names start with `prefix`."""
         return self._directory.settings(prefix)
 
     async def set(self, name: str, value: Any) -> None:
-        """Put a document of dict, list, str, int, bool and None there; None removes it. Raises
-        InvalidArgument, QuorumNotReached."""
+        """Store a document made of dict, list, str, int, bool and None values. None removes the
+        setting.
+
+        Raises InvalidArgument or QuorumNotReached.
+        """
         await self.change(name, lambda _: value)
 
     async def change(self, name: str, change: Callable[[Any], Any]) -> Any:
-        """Put there what `change` makes of what is there (None: nothing), and return it. `change`
-        may run more than once, changes nothing it is given, and may refuse by raising. Raises
-        InvalidArgument, OperationAborted, QuorumNotReached."""
+        """Replace the document with `change(current)` and return the new value.
+
+        `current` is None if the setting does not exist. `change` may run more than once, must not
+        mutate its argument, and may reject the update by raising. Raises InvalidArgument,
+        OperationAborted or QuorumNotReached.
+        """
         if not _NAME.fullmatch(name):
             raise InvalidArgument(f"{name[:100]!r} is no name of a setting.")
         key = everywhere_row(Table.SETTING, name.encode())

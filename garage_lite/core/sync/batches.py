@@ -1,7 +1,7 @@
-"""How rows travel between replicas that sync: with what belongs to them, in bounded records. Pure.
+"""Packs the rows that anti-entropy transfers into WAL records of bounded size. Pure.
 
-A row of kind INLINE travels with its bytes: they have no life of their own, and a replica must
-never show the one without the other.
+An inline version is always transferred with its data, because a replica must never expose one
+without the other.
 """
 
 from __future__ import annotations
@@ -16,19 +16,22 @@ from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Update
 
 RECORD_ROWS: Final = 96
-"""What each row brings along is worked out in one go, so this bounds how long the event loop
-stands still."""
+"""Maximum rows per record. A record's derived changes are computed without yielding, so this bounds
+how long the event loop is blocked."""
 RECORD_BYTES: Final = 256 * 1024
 _ROW_BYTES: Final = 32
 
 Travelling = tuple[bytes, ...]
-"""(key, value) or (key, value, inline bytes)."""
+"""A row in transfer: (key, value) or (key, value, inline data)."""
 
 
 def with_inline(
     rows: Iterable[tuple[bytes, bytes]], get: Callable[[bytes], bytes | None]
 ) -> Iterator[Travelling]:
-    """The rows as they travel; one whose bytes are gone (it is being replaced) stays."""
+    """Yield the rows, each inline version with its data.
+
+    A version whose inline data is missing is being replaced, and is skipped.
+    """
     for key, value in rows:
         inline = _inline_of(key, value)
         if inline is None:
@@ -42,12 +45,12 @@ def _inline_of(key: bytes, value: bytes) -> bytes | None:
 
 
 def size_of(row: Travelling) -> int:
-    """Bytes in a message, about; never less."""
+    """Return an estimate of the row's size in a message, in bytes. It is never too low."""
     return _ROW_BYTES + sum(map(len, row))
 
 
 def records(rows: Iterable[Travelling]) -> Iterator[list[Update]]:
-    """The rows as bounded records. Raises InvalidArgument, StorageFailed for what is no row."""
+    """Group the rows into bounded records. Raises InvalidArgument or StorageFailed on a bad row."""
     record: list[Update] = []
     size = 0
     for row in rows:
@@ -67,7 +70,7 @@ def records(rows: Iterable[Travelling]) -> Iterator[list[Update]]:
 
 
 def received(sent: Sequence[Any], place: Place) -> list[Travelling]:
-    """Rows that a peer sent. Raises InvalidArgument where they are none of the place."""
+    """Validate rows from a peer. Raises InvalidArgument unless all are rows of the shard."""
     for row in sent:
         match row:
             case [bytes() as key, bytes()] | [bytes() as key, bytes(), bytes()]:

@@ -1,12 +1,12 @@
-"""Digests of a partition: what two replicas compare to find the rows in which they differ.
+"""Shard digests, which two replicas compare to find the rows in which they differ.
 
-Each partition of a realm has BUCKETS numbers of 64 bits. A row belongs to the bucket that its key
-says; a bucket's number is the exclusive or of the hashes of its rows, so a row that changes takes
-its old hash out and puts its new one in, in any order, and no tree is rewritten. Two replicas with
-the same rows have the same numbers; where a number differs, its keys and hashes are compared.
+The digest of a shard has SLOTS slots of 64 bits. A row's key determines its slot, and a slot's
+value is the XOR of the hashes of its rows. A change XORs out the row's old hash and XORs in the new
+one. Changes can be applied in any order, and there is no Merkle tree to update. Replicas with the
+same rows have the same digest. Where a slot differs, they compare the keys and hashes of its rows.
 
-Only rows that replicas must agree on count: not those of one node alone, nor counters, nor inline
-bytes, which travel with their version and have no life of their own.
+A digest covers only the rows that replicas must agree on. It excludes local rows, counters, and
+inline data, which is always transferred with its version.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.schema import is_everywhere, is_local
 
 BUCKETS: Final = 64
-"""A partition of 100,000 rows that differs in one sends the keys of about 1,600."""
+"""Slots per digest. If a shard of 100,000 rows differs in one row, about 1,600 keys are sent."""
 DIGEST_BYTES: Final = 8 * BUCKETS
 SUMMARY_BYTES: Final = 16
 HASH_BYTES: Final = 8
 
 
 class Realm(IntEnum):
-    """Rows that have the same owners, partition by partition."""
+    """Tables whose rows have the same replicas in each partition."""
 
     EVERYWHERE = 0
-    """Buckets, aliases, keys, tokens, settings: one partition, on every node."""
+    """Buckets, aliases, access keys, tokens and settings: one partition, stored on every node."""
     METADATA = 1
     DATA = 2
-    """References to blocks, which follow the blocks."""
+    """Block references, which are placed with their blocks."""
 
 
 TABLES: Final = {
@@ -55,18 +55,18 @@ TABLES: Final = {
     ),
     Realm.DATA: (Table.BLOCK_REF,),
 }
-"""Whose rows are compared, in the order of their keys."""
+"""The tables that each group's digests cover, in key order."""
 _METADATA: Final = frozenset(TABLES[Realm.METADATA])
 
 
 class Place(NamedTuple):
-    """One partition of one realm; of EVERYWHERE there is only partition 0."""
+    """One partition of one table group. CATALOG has only partition 0."""
 
     realm: Realm
     partition: int
 
     def ranges(self) -> list[tuple[bytes, bytes]]:
-        """The ranges of row keys that make it up, ascending."""
+        """Return the shard's ranges of row keys in ascending order."""
         at = self.partition
         return [
             (bytes((table, at)), ((table << 8) + at + 1).to_bytes(2, "big"))
@@ -75,7 +75,7 @@ class Place(NamedTuple):
 
 
 def place_of(key: bytes) -> Place | None:
-    """Where a row is compared; None if it is not."""
+    """Return the shard whose digest covers the row, or None if no digest does."""
     return _place_at(key[:2])
 
 
@@ -96,25 +96,25 @@ def bucket_of(key: bytes) -> int:
 
 
 def row_hash(key: bytes, value: bytes) -> bytes:
-    """HASH_BYTES that stand for the row."""
+    """Return the row's hash, HASH_BYTES long."""
     return blake3(len(key).to_bytes(2, "big") + key + value).digest(HASH_BYTES)
 
 
 class Digest:
-    """The numbers of one partition."""
+    """The slot values of one shard."""
 
     __slots__ = ("_summary", "numbers")
 
     def __init__(self, encoded: bytes = bytes(DIGEST_BYTES)) -> None:
-        """Raises InvalidArgument."""
+        """Decode a digest. Raises InvalidArgument if it has the wrong length."""
         if len(encoded) != DIGEST_BYTES:
             raise InvalidArgument("a digest has a wrong length")
         self.numbers = array("Q", encoded)
         self._summary: bytes | None = None
-        """While no row changes: each peer asks for it, again and again."""
+        """Cached until a row changes, because every peer requests it repeatedly."""
 
     def change(self, key: bytes, old: bytes | None, new: bytes | None) -> None:
-        """The row `key` was `old` and is `new`; None: it is not there."""
+        """Apply the change of row `key` from `old` to `new`. None means that the row is absent."""
         number = 0
         for value in (old, new):
             if value is not None:
@@ -127,12 +127,13 @@ class Digest:
             self.change(key, None, value)
 
     def differing(self, other: Digest) -> list[int]:
-        """The buckets whose rows are not the same."""
+        """Return the slots in which the two digests differ."""
         pairs = enumerate(zip(self.numbers, other.numbers, strict=True))
         return [bucket for bucket, (mine, theirs) in pairs if mine != theirs]
 
     def encode(self) -> bytes:
-        """DIGEST_BYTES, for a peer or the disk: the same on every machine."""
+        """Encode the digest as DIGEST_BYTES bytes for a peer or the disk, the same on every
+        platform."""
         if not _BIG_ENDIAN:
             return self.numbers.tobytes()
         numbers = array("Q", self.numbers)
@@ -140,7 +141,7 @@ class Digest:
         return numbers.tobytes()
 
     def summary(self) -> bytes:
-        """SUMMARY_BYTES that differ where digests differ."""
+        """Return a hash of the whole digest, SUMMARY_BYTES long."""
         if self._summary is None:
             self._summary = blake3(self.encode()).digest(SUMMARY_BYTES)
         return self._summary
@@ -150,47 +151,49 @@ _BIG_ENDIAN: Final = array("H", [1]).tobytes() == b"\x00\x01"
 
 
 class Difference(NamedTuple):
-    """What two replicas must tell each other about some buckets."""
+    """The rows that two replicas must exchange for some slots."""
 
     pull: list[bytes]
-    """Keys of rows that only the other has, or that differ."""
+    """Keys of the rows that only the peer has, or that differ."""
     push: list[bytes]
-    """Keys of rows that only this one has. Those that differ are joined here first: the result
-    goes back only if it is not what the other has."""
+    """Keys of the rows that only this replica has. Rows that differ are merged here first, and the
+    result is sent back only if it differs from the peer's row."""
 
 
 def compare(mine: dict[bytes, bytes], theirs: dict[bytes, bytes]) -> Difference:
-    """From key -> row hash of the same buckets on both sides."""
+    """Compare two replicas' row hashes, given by key for the same slots."""
     pull = [key for key, hashed in theirs.items() if mine.get(key) != hashed]
     push = [key for key in mine if key not in theirs]
     return Difference(sorted(pull), sorted(push))
 
 
 class Digests:
-    """The digests of a node, each computed when it is first asked for and kept from then on.
+    """A node's digests, each computed on first use and maintained incrementally afterwards.
 
-    `begin`, then `met` for the rows of the place in ascending order, then `finish`; changes that
-    happen meanwhile count exactly once, whether the rows were met before or after them.
+    To compute one, call `begin`, then `add_rows` for the shard's rows in ascending order, then
+    `finish`. A concurrent change counts exactly once, whether its row was scanned before or after
+    it.
     """
 
     def __init__(self) -> None:
         self._known: dict[Place, Digest] = {}
         self._begun: dict[Place, tuple[Digest, bytes]] = {}
-        """The digest so far, and the last key it covers."""
+        """Each partial digest and the last key that it covers."""
 
     def get(self, place: Place) -> Digest | None:
-        """None: it must be computed first."""
+        """Return the shard's digest, or None if it has not been computed."""
         return self._known.get(place)
 
     def begin(self, place: Place) -> None:
         self._begun[place] = (Digest(), b"")
 
     def begun(self, place: Place) -> bool:
-        """Whether it is being computed; not any more once it was forgotten."""
+        """Return whether the digest is being computed. `forget` cancels a computation."""
         return place in self._begun
 
     def met(self, place: Place, rows: Iterable[tuple[bytes, bytes]], up_to: bytes) -> None:
-        """`rows` are all that are there now, after the last ones met and up to `up_to`."""
+        """Add the next rows. `rows` must be all current rows after the previous call's, up to
+        `up_to`."""
         digest, _ = self._begun[place]
         digest.add(rows)
         self._begun[place] = (digest, up_to)
@@ -201,7 +204,7 @@ class Digests:
         return digest
 
     def changed(self, key: bytes, old: bytes | None, new: bytes | None) -> None:
-        """A row has changed, and whoever reads rows now sees it so."""
+        """Apply a row change that has just become visible to readers."""
         place = place_of(key)
         if place is None or old == new:
             return
@@ -214,12 +217,13 @@ class Digests:
                 digest.change(key, old, new)
 
     def watches(self, key: bytes) -> bool:
-        """Whether `changed` would do anything: what the old row was need not be known else."""
+        """Return whether `changed` would have any effect. If not, the old row need not be read."""
         place = place_of(key)
         return place is not None and (place in self._known or place in self._begun)
 
     def forget(self, matches: Callable[[Place], bool]) -> None:
-        """Of places that this node no longer holds, or whose rows went in one sweep."""
+        """Drop the digests of shards that this node no longer stores or whose rows were
+        bulk-deleted."""
         for places in (self._known, self._begun):
             for place in [place for place in places if matches(place)]:
                 del places[place]

@@ -1,13 +1,14 @@
-"""When a node that has lost rows may be asked again. Pure.
+"""Decides when a node that has lost rows may serve reads again. Pure.
 
-A write is acknowledged when W of a place's n owners have it. One of them that may have lost rows
-(its store is new, restored from an older state, damaged, or missed the end of tombstones) has
-them all again once it has merged the rows of n - W + 1 other owners that have lost nothing: any
-W owners meet those and itself. All the other owners together are always enough: there is no more.
+A write is acknowledged once W of a shard's n replicas have it. A replica may have lost rows if its
+store is new, restored from an older state or damaged, or if it missed a tombstone collection. It
+has all acknowledged rows again after merging those of n - W + 1 other replicas that lost nothing,
+because every write quorum intersects that set. Merging all other replicas is always enough, since
+no further copy exists.
 
-A store that is *stale* (restored from an older state, or away while tombstones were forgotten)
-may hold rows that were deleted since, with nothing left anywhere that says so. They must not
-spread: such a place is hidden from all, and emptied as soon as enough others are whole.
+A store is *stale* if it was restored from an older state or was offline during a tombstone
+collection. It may contain deleted rows for which no tombstone remains. To keep them from spreading,
+a stale shard is hidden from all peers, and is emptied as soon as enough other replicas are intact.
 """
 
 from __future__ import annotations
@@ -24,28 +25,31 @@ TAG = 1
 
 
 class Sources(NamedTuple):
-    """Whose rows must be merged."""
+    """The replicas to recover a shard from, and how many of them are needed."""
 
     others: frozenset[NodeId]
     needed: int
 
 
 def recovered(wanted: Sources, whole: Collection[NodeId], partial: Collection[NodeId]) -> bool:
-    """`whole`: nodes whose rows were merged and that lost nothing; `partial`: that may have."""
+    """Return whether enough replicas have been merged.
+
+    `intact` are the merged replicas that lost nothing; `partial` are those that may have lost rows.
+    """
     merged = wanted.others & {*whole, *partial}
     return len(wanted.others & set(whole)) >= wanted.needed or merged == wanted.others
 
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """A recovery under way, as it is kept over restarts."""
+    """The state of a recovery in progress, which persists across restarts."""
 
     why: str
     stale: bool
     shown: frozenset[Place] = frozenset()
-    """Places that hold nothing stale any more."""
+    """Shards that no longer contain stale rows."""
     done: frozenset[Place] = frozenset()
-    """Places that have all their rows again."""
+    """Shards that are fully recovered."""
 
     def hides(self, place: Place) -> bool:
         return self.stale and place not in self.shown and place not in self.done
@@ -66,19 +70,21 @@ class Recovery:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What a node remembers of another's store."""
+    """What a node remembers about a peer's store."""
 
     store: bytes
-    """Its random id; empty before the first word from it."""
+    """The store's random id. It is empty until the peer first reports it."""
     sequence: int
-    """Of its newest durable record."""
+    """The sequence number of the store's newest durable record."""
     at_ms: int
-    """When it was heard of last."""
+    """When the peer was last heard from."""
     missed: bool = False
-    """Tombstones were forgotten without it: older rows may be left there."""
+    """Whether tombstones were collected without the peer, so that it may still have deleted
+    rows."""
 
     def follows(self, store: bytes, sequence: int) -> bool:
-        """Whether a store that says so of itself can be the one remembered, grown."""
+        """Return whether a store with this id and sequence can be a later state of the remembered
+        one."""
         return not self.missed and (
             not self.store or (self.store == store and self.sequence <= sequence)
         )

@@ -1,19 +1,21 @@
-"""What a set of updates does to this node's rows, with every derived change, as one record.
+"""Computes the WAL record for a set of updates, including all derived changes.
 
-Pure: takes the updates, a view of the rows and the time; gives the rows to commit. Derived
-changes ride in the record of the row that causes them, so a crash can't part the two:
+This module is pure: it takes the updates, a view of the rows and the time, and returns the rows to
+commit. A derived change is in the same record as the row that causes it, so a crash cannot separate
+them. The derived changes are:
 
-- a version under a floor goes at once with its inline bytes; its blocks or parts by a cascade;
-- pending data that became part of a version or an upload is done, and what it became part of is
-  void where it was given up before: so the two agree in whatever order they are met;
-- pending data that is removed goes by a cascade; so do a removed upload's parts, a replaced
-  part's data, and the part rows of a completed upload;
-- a block whose last live reference went is queued for the resync worker, after the delay;
-- the bucket's counters follow every change of what they count;
-- a row that only says "removed" is queued to be forgotten.
-
-What a change of a K2V item brings along: its partition key is counted, a deletion is forgotten
-after a while. Pure.
+- A superseded version is deleted at once with its inline data. A cascade deletes its blocks or
+  parts.
+- Pending data is marked done when it becomes part of a version or an upload. If the data was
+  aborted earlier, the version or part is aborted too. The result is the same in either order of
+  arrival.
+- A cascade deletes removed pending data, the parts of a removed upload, the data of a replaced
+  part, and the part rows of a completed upload.
+- A block that loses its last live reference is queued for the resync worker, after the deletion
+  delay.
+- The counters of the bucket, and those of a K2V partition key, follow every change to the rows they
+  count.
+- A tombstone, including a deleted K2V item, is queued for garbage collection.
 """
 
 from __future__ import annotations
@@ -46,10 +48,11 @@ from garage_lite.core.table.write_batch import Plan
 
 
 def k2v_item_changed(plan: Plan, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Enter in the plan what follows from an item's row having become `new` (None: gone).
+    """Add the derived changes for a K2V item whose row became `new` (None if it was dropped).
 
-    A deleted item stays until every replica holds it so, on a node alone as long: who has read it
-    before writes after the deletion, not beside it."""
+    A deleted item is kept until every replica has the deletion, and equally long on a single node.
+    A client that read the item earlier then writes after the deletion, not concurrently with it.
+    """
     before, after = _counts(old), _counts(new)
     if before != after:
         row = k2v_counter_row(k2v_prefix_of(key))
@@ -73,11 +76,11 @@ def plan_changes(
     alone: bool,
     decided: bool = False,
 ) -> list[tuple[bytes, bytes | None]]:
-    """The rows to commit (None: drop) for `changes`; empty when nothing changes.
+    """Return the rows to commit for `changes`, or an empty list if nothing changes.
 
-    `view` must be the writers' view. `alone`: no other node holds any of these rows.
-    A row that a fence here stands against is passed over, unless it is `decided` at a quorum.
-    Raises StorageFailed if a row can't be read.
+    A value of None deletes the row. `view` must be the writers' view. `single_node` means that no
+    other node stores any of these rows. A row that conflicts with a local fence is skipped, unless
+    a quorum has `decided` it. Raises StorageFailed if a row cannot be read.
     """
     plan = Plan(view, now_ms, alone)
     if plan_plainly(plan, changes):
@@ -111,7 +114,8 @@ def plan_changes(
 
 
 def _is_fenced(plan: Plan, change: Change) -> bool:
-    """Whether the row has to wait until the fence is decided (core/workers/pending.py)."""
+    """Return whether the row must wait until a fence is resolved (see
+    core/workers/table/abandoned_writes.py)."""
     if isinstance(change, Removal):
         return False
     fence = fence_against(change, plan.get)
@@ -157,7 +161,7 @@ def _derive(
 
 
 def _object_changed(plan: Plan, history: History, changed: Sequence[bytes]) -> None:
-    """Prune what a floor lets go, drop the data of what was removed, count the difference."""
+    """Prune superseded versions, delete the data of removed versions, and update the counters."""
     bucket = BucketId(history.prefix[2:34])
     changes = {key: _decoded(key, plan.rows[key]) for key in changed}
     for key, version in changes.items():
@@ -198,7 +202,7 @@ def _pruned(
     alive_before: list[ObjectVersion],
     alive: list[ObjectVersion],
 ) -> list[tuple[bytes, ObjectVersion]]:
-    """The rows of a key that are left when those a floor lets go are dropped, newest first."""
+    """Delete the superseded versions of a key and return the remaining rows, newest first."""
     was, now = [v for _, v in rows_was], [v for _, v in rows_now]
     hidden, hidden_before = _hidden(plan, now, alive), _hidden(plan, was, alive_before)
     gone = {version.stamp for version in below_floor(_for_sure(plan, now))}
@@ -219,7 +223,8 @@ def _pruned(
             plan.rows[key] = None
             continue
         if version.stamp not in stay and not version.removed:
-            # What removed it may be forgotten before it; its data is gone already.
+            # Its data is already deleted, and the row that removed it may be garbage-collected
+            # first.
             version = version._replace(removed=True)
             plan.rows[key] = version.encode()
         left.append((key, version))
@@ -227,14 +232,17 @@ def _pruned(
 
 
 def _hidden(plan: Plan, versions: list[ObjectVersion], alive: list[ObjectVersion]) -> set[Stamp]:
-    """Versions that only such ones remove as may turn out void: they stay as they are until those
-    are settled (core/workers/cascade.py). They may be of that kind themselves."""
+    """Return the versions that are removed only by versions that may still be aborted.
+
+    They stay unchanged until those versions are confirmed or aborted (see
+    core/workers/table/cascade.py). A hidden version may itself be unconfirmed.
+    """
     sure = survivors(_for_sure(plan, versions))
     return {version.stamp for version in sure} - {version.stamp for version in alive}
 
 
 def _for_sure(plan: Plan, versions: list[ObjectVersion]) -> list[ObjectVersion]:
-    """The versions, with what they remove whatever becomes of those that may turn out void."""
+    """Return the versions, changed so that those that may still be aborted remove nothing."""
     if plan.alone:
         return versions
     return [
@@ -244,8 +252,11 @@ def _for_sure(plan: Plan, versions: list[ObjectVersion]) -> list[ObjectVersion]:
 
 
 def _object_repeated(plan: Plan, key: bytes) -> None:
-    """Inline bytes that come once more with a version removed meanwhile don't stay, unless another
-    version has them: the one that replaces it has its id."""
+    """Discard inline data that arrives again with a version that has since been removed.
+
+    The data is kept if another version uses it: a replacement has the same id as the version it
+    replaces.
+    """
     version = _decoded(key, plan.get(key))
     if version is None or not version.removed or version.kind is not Kind.INLINE:
         return
@@ -256,7 +267,7 @@ def _object_repeated(plan: Plan, key: bytes) -> None:
 
 
 def _read_what_depends(history: History, changes: dict[bytes, ObjectVersion | None]) -> None:
-    """Make the history hold all rows that the changes concern, and the current version."""
+    """Load into `history` the current version and all rows that the changes affect."""
     if history.complete:
         return
     for key, now in changes.items():
@@ -272,7 +283,8 @@ def _read_what_depends(history: History, changes: dict[bytes, ObjectVersion | No
             _read_replaced(history, now.replaces)
 
     def knows_current() -> bool:
-        """Both before and after: by rows that have no unknown ones above them."""
+        """Return whether the current version is known both before and after the changes, with no
+        unread rows above it."""
         for versions in (history.versions, _joined(history.versions, changes)):
             alive = survivors([version for _, version in sorted(versions.items())])
             if not alive or not history.reaches(rowkeys.object_row(history.prefix, alive[0].stamp)):
@@ -283,7 +295,7 @@ def _read_what_depends(history: History, changes: dict[bytes, ObjectVersion | No
 
 
 def _read_replaced(history: History, stamp: Stamp) -> None:
-    """What is replaced removes nothing any more: what it has hidden is to be seen again."""
+    """Load the versions that a replaced version superseded, because they become visible again."""
     row = rowkeys.object_row(history.prefix, stamp)
     if history.value(row) is None:
         return
@@ -316,7 +328,7 @@ def _has_object(alive: list[ObjectVersion]) -> bool:
 def _forget_later(
     plan: Plan, left: list[tuple[bytes, ObjectVersion]], before: Mapping[bytes, ObjectVersion]
 ) -> None:
-    """Queue the rows that from now on only say "removed", and did not before."""
+    """Queue the rows that have just become tombstones for garbage collection."""
     alone = len(left) == 1
     for key, version in left:
         if key not in plan.rows:
@@ -337,12 +349,14 @@ def _bury(plan: Plan, history: History, before: set[bytes], after: set[bytes]) -
     plan.rows.update({rowkeys.buried_row(key): b"\x01" for key in after - before})
 
 
-# --- data and what it becomes part of
+# --- pending data, uploads and parts
 
 
 def _with_its_data(plan: Plan, key: bytes, version: ObjectVersion) -> ObjectVersion:
-    """A version that is new here ends the state in which its data could be given up; where that
-    was given up before, the version is void."""
+    """Mark the data of a newly received version as committed, so that it can no longer be aborted.
+
+    If the data was already aborted, mark the version as aborted instead.
+    """
     bucket = BucketId(key[2:34])
     kept = True
     if version.kind is Kind.BLOCKS:
@@ -356,7 +370,10 @@ def _with_its_data(plan: Plan, key: bytes, version: ObjectVersion) -> ObjectVers
 
 
 def _done(plan: Plan, bucket: BucketId, data: DataId, owner: bytes) -> bool:
-    """Data became part of `owner` (an object's prefix, a part's row); False: it was given up."""
+    """Mark pending data as part of `owner`, an object prefix or the key of a part row.
+
+    Return False if the data was already aborted.
+    """
     row = rowkeys.pending_row(bucket, data)
     old = plan.get(row)
     if old is not None and Pending.decode(old).state is PendingState.REMOVED:
@@ -370,7 +387,7 @@ def _done(plan: Plan, bucket: BucketId, data: DataId, owner: bytes) -> bool:
 
 
 def _completed(plan: Plan, bucket: BucketId, key: bytes, version: ObjectVersion) -> bool:
-    """An upload became a version, whose row has this key; False: it was aborted."""
+    """Mark an upload as completed by the version in row `key`. Return False if it was aborted."""
     row = rowkeys.upload_row(bucket, rowkeys.object_name_of(key), stamp_of(key).id)
     old = plan.get(row)
     state = UploadState.OPEN if old is None else Upload.decode(old).state
@@ -386,7 +403,7 @@ def _completed(plan: Plan, bucket: BucketId, key: bytes, version: ObjectVersion)
 
 
 def _void(plan: Plan, objects: dict[bytes, History], prefix: bytes, id_: bytes) -> None:
-    """The version of this id has lost its data: it never had a quorum."""
+    """Abort the version with this id. It never reached a quorum, and its data has been removed."""
     history = objects.setdefault(prefix, History(plan.view, prefix))
     for key, _ in plan.view.with_prefix(prefix):
         if stamp_of(key).id == id_ and (value := history.value(key)) is not None:
@@ -433,8 +450,11 @@ def _page_changed(plan: Plan, key: bytes, new: bytes | None) -> None:
 
 
 def _block_ref_changed(plan: Plan, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Queue the block where this was its last live reference, or where one that never came here
-    is deleted: its file may have come, and the crash of this node have taken the reference."""
+    """Queue the block for resync if a deletion leaves it without live references.
+
+    This includes the deletion of a reference that this node never stored: the block file may have
+    arrived while a crash lost the reference.
+    """
     was_deleted = old is not None and BlockRef.decode(old).deleted
     deleted = new is None or BlockRef.decode(new).deleted
     if not deleted:
@@ -476,8 +496,11 @@ def _upload_changed(
 
 
 def _part_changed(plan: Plan, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Only the newest row of a part number stays; the others go with their data, in a cluster once
-    it is sure that the newest won't turn out void (core/workers/cascade.py)."""
+    """Keep only the newest row of a part number, and delete the others with their data.
+
+    In a cluster the deletion waits until the newest row can no longer be aborted (see
+    core/workers/table/cascade.py).
+    """
     bucket = BucketId(key[2:34])
     was = Part.decode(old) if old else None
     now = Part.decode(new) if new else None

@@ -1,8 +1,8 @@
-"""The short way of apply.py for nearly all small writes and deletions. Pure.
+"""The fast path of apply.py, which handles nearly all small writes and deletions. Pure.
 
-A write is plain where each of its versions has no blocks, owes nothing to a ballot, and is the
-first of its key or removes the only one there is. Then no versions need to be weighed against each
-other, nor decoded. tests/core/table/test_plain_writes.py holds the two ways against each other.
+A write qualifies if each of its versions has no blocks, was not decided by Paxos, and either is the
+first version of its key or supersedes the only existing one. Versions then need not be decoded or
+compared. tests/core/table/test_plain_writes.py checks that both paths give the same result.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, counter_row, inli
 from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Change, Update
 from garage_lite.core.table.write_batch import Plan
 
-# Up to Python 3.11 a member costs as much to look up in its class as a call.
+# Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
 _OBJECT: Final = Table.OBJECT
 _MARKER: Final = Kind.DELETE_MARKER
 _INLINE: Final = Kind.INLINE
@@ -25,8 +25,11 @@ _ALL: Final = Floor.ALL
 
 
 def plan_plainly(plan: Plan, changes: Sequence[Change]) -> bool:
-    """Fill an empty plan's rows; False: the write is not plain, and the rows are of no use. Raises
-    StorageFailed."""
+    """Fill an empty batch with the rows for `changes`.
+
+    Return False if the write does not qualify; the caller must then discard the batch's rows.
+    Raises StorageFailed.
+    """
     bucket = BucketId(changes[0].key[2:34] if changes else b"")
     met: set[bytes] = set()
     its_bytes = None
@@ -39,7 +42,8 @@ def plan_plainly(plan: Plan, changes: Sequence[Change]) -> bool:
         if key == its_bytes:
             its_bytes = None
             continue
-        if key[0] >= FIRST_LOCAL_TABLE:  # the newest stamp rides along until it is durable
+        # Writes carry the newest-timestamp row until it is durable.
+        if key[0] >= FIRST_LOCAL_TABLE:
             plan.rows[key] = value or None
             continue
         prefix = key[:-STAMP_BYTES]

@@ -1,9 +1,10 @@
-"""When the versions came that a replica has of the keys written lately. Pure.
+"""Records when the versions of recently written keys arrived at this replica. Pure.
 
-A write without a ballot may come to a replica after one that was stamped higher. Whether that one
-had ended before the write began is what decides if both may stand as they are; so it is asked what
-was here at that moment, not when the message came. Kept in memory and bounded: what is forgotten is
-taken for old.
+A blind write may arrive after a write with a higher timestamp. Both keep their timestamps unless
+the higher one had completed before the blind write began. The replica must therefore know what it
+stored when the write began, not when the message arrived.
+
+The record is kept in memory and is bounded. A version whose entry was evicted is assumed to be old.
 """
 
 from __future__ import annotations
@@ -18,19 +19,20 @@ STEPS_MAX: Final = 8
 class _Step(NamedTuple):
     came_us: int
     name: bytes
-    """Of the version that came and was above all before it."""
+    """Name of a version that was the newest when it arrived."""
     before: int
-    """The highest clock until then."""
+    """The highest clock value before it arrived."""
 
 
 class Arrivals:
-    """By the start that an object key's rows have in common; times are this node's own."""
+    """Arrival times by object prefix, measured on this node's clock."""
 
     def __init__(self) -> None:
         self._steps: OrderedDict[bytes, list[_Step]] = OrderedDict()
 
     def came(self, prefix: bytes, name: bytes, before: int, now_us: int) -> None:
-        """A version above all there were, the highest of which had the clock `before`."""
+        """Record the arrival of a new newest version. `before` is the previous highest clock
+        value."""
         steps = self._steps.pop(prefix, [])
         steps.append(_Step(now_us, name, before))
         del steps[:-STEPS_MAX]
@@ -39,11 +41,14 @@ class Arrivals:
             self._steps.popitem(last=False)
 
     def was_highest(self, prefix: bytes, name: bytes) -> bool:
-        """Whether a version was above all there were when it came, from whomever."""
+        """Return whether the version was the newest when it arrived, from any sender."""
         return any(step.name == name for step in self._steps.get(prefix, ()))
 
     def highest_at(self, prefix: bytes, then_us: int, now: int) -> int:
-        """No clock above this was there `then_us`; `now`: the highest that is there now."""
+        """Return an upper bound on the clock values that were stored at time `then_us`.
+
+        `now` is the highest clock value stored now.
+        """
         for step in self._steps.get(prefix, ()):
             if step.came_us > then_us:
                 return step.before

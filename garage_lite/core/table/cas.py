@@ -1,23 +1,28 @@
-"""How versions of an object are decided by ballot, beside those written without one.
+"""Compare-and-set on object versions and global bucket names, as functions for CASPaxos.
 
-A write without a ballot (blind) stamps with its clock and reads nothing; it stands once a quorum
-had it *on time*. A conditional write is decided on the newest version that a quorum knows:
+This module is pure; core/paxos.py plans the messages.
 
-- its stamp is the successor of the newest known, not the clock: what it did not see is after it;
-- where that version is a blind write not yet settled, its choice (when it is refused: an empty
-  choice) settles that one, and says so to its writer by a note;
-- a blind write that was late somewhere is finished by a ballot: is it settled, or the newest, it
-  stands; else a new version, successor of the newest, replaces it and names it.
+Object versions. Conditional writes coexist with blind writes. A blind write takes its timestamp
+from the clock and reads nothing. Its order is final once a quorum has received it on time, that is,
+before any write with a higher timestamp. A conditional write is decided on the newest version that
+a quorum knows:
 
-`settled` is set only when that is so for good: by the writer after a quorum on time, or with a
-choice that says so. Pure: core/ballot.py plans the messages.
+- Its timestamp is the successor of the newest known one, not a clock reading. Every write that it
+  did not see is therefore ordered after it.
+- If the newest version is a blind write whose order is not final, the chosen proposal finalizes it
+  and leaves a note for its writer. A rejected conditional write proposes an empty value for this
+  purpose.
+- A blind write that was late on some replica is finished by a Paxos round. It stands if it is
+  already final or is the newest version. Otherwise a successor of the newest version replaces it
+  and refers to it.
 
-How global names are decided by ballot: the register of a name is its alias row. Pure.
+`order_final` is set only when the order can no longer change: by the writer after a quorum received
+the write on time, or by a chosen proposal.
 
-Every change of a name goes by a ballot, each is stamped above the one it was decided on, and the
-row keeps the newest: so of what was ever proposed the chosen one alone can be newest. Along with
-the alias a replica tells of the bucket that it leads to, without which nobody can say whether the
-name is taken.
+Global names. The register of a name is its alias row. Every change goes through Paxos and gets a
+higher timestamp than the value it was decided on, and the merge keeps the newest value. Of all
+proposals, only the chosen one can therefore be the newest. A replica returns the target bucket's
+row with the alias, because both are needed to determine whether the name is taken.
 """
 
 from __future__ import annotations
@@ -56,25 +61,28 @@ from garage_lite.core.table.schema import Update, View, merge_rows
 
 SUCCESSOR_MAX: Final = 0xFFFF
 FORGOT_LEAD_US: Final = 3_600_000_000
-"""How far the clocks of two writers may be apart (as hlc.MAX_LEAD_US)."""
+"""Maximum clock skew between two writers (the same as hlc.MAX_LEAD_US)."""
 
 Check = Callable[[Sequence[ObjectVersion], ObjectVersion], None]
-"""(survivors, newest first, the version as it would be) -> raises a CallerError to refuse it."""
+"""The condition of a compare-and-set. It receives the live versions (newest first) and the proposed
+version, and raises a CallerError to reject the write."""
 
 
 def name_of(row_key: bytes) -> bytes:
-    """The name of an object row among those of its key."""
+    """Return the suffix that identifies an object row among the rows of its key."""
     return row_key[-STAMP_BYTES:]
 
 
 def is_late(stamp: Stamp, others: Iterable[Stamp]) -> bool:
-    """Whether a blind write comes after something that was stamped no lower. Successors have the
-    clock of what they were decided on, so equal clocks count."""
+    """Return whether a blind write arrived after a write with an equal or higher clock value.
+
+    Equal values count because a successor has the clock value of the version it was decided on.
+    """
     return any(other.clock >= stamp.clock for other in others)
 
 
 def successor_of(versions: Iterable[Stamp], id_: VersionId) -> Stamp:
-    """The stamp that comes right after the newest of `versions`."""
+    """Return the timestamp that immediately follows the newest of `versions`."""
     newest = max(versions, default=None)
     if newest is None:
         return Stamp(0, 1, id_)
@@ -84,7 +92,7 @@ def successor_of(versions: Iterable[Stamp], id_: VersionId) -> Stamp:
 
 
 def versions_in(rows: Mapping[bytes, bytes]) -> list[ObjectVersion]:
-    """The versions among the rows of one key, newest first."""
+    """Return the versions among the rows of one key, newest first."""
     keys = sorted(key for key in rows if key[0] == Table.OBJECT)
     return [ObjectVersion.decode(stamp_of(key), rows[key]) for key in keys]
 
@@ -96,14 +104,17 @@ def conditional(
     riders: Callable[[ObjectVersion], Rows] = lambda placed: (),
     conditions: Sequence[Condition] | None = None,
 ) -> Judge[ObjectVersion | CallerError]:
-    """A write of `version` (its stamp's id counts) that `check` may refuse.
+    """Return the Paxos change function that writes `version` unless `check` rejects it.
 
-    `prefix` is the key's object prefix; `riders(placed)` are rows to write with it. `conditions`
-    are more of the proposal's, given where others may write another version under this id: the
-    first that is chosen is the only one, and who comes after it is answered OperationAborted.
+    Only the id of the version's timestamp is used. `prefix` is the key's object prefix, and
+    `companion_rows(placed)` returns rows to write with the version.
 
-    Whoever finishes what is proposed here asks for the conditions again: so nothing is chosen in a
-    bucket that was found empty meanwhile.
+    `conditions` are extra preconditions of the proposal. Pass them when other writers may propose a
+    different version with the same id: the first one chosen wins, and later writers get
+    OperationAborted.
+
+    A proposer that finishes this proposal has its preconditions checked again, so nothing is chosen
+    in a bucket that a deletion has meanwhile found empty.
     """
     exists = bucket_exists(BucketId(prefix[2:34]))
     holding = ((int(exists.rule), exists.key, exists.value), *(conditions or ()))
@@ -134,10 +145,10 @@ def conditional(
 def finishing_blind(
     prefix: bytes, late: ObjectVersion, new_id: VersionId, riders: Rows = ()
 ) -> Judge[ObjectVersion]:
-    """The end of a blind write that was late: that version stands, or one that replaces it.
+    """Return the change function that resolves a late blind write by keeping or replacing it.
 
-    `late` has the floor that it may set once it stands. `new_id` may be its own where what belongs
-    to it is in `riders`, the rows of the replacement.
+    `late` must already say what it supersedes once it is final. `companion_rows` are written with
+    the replacement. `new_id` may be the late version's own id if they include its data.
     """
 
     def judge(known: Known, ballot: Ballot) -> Verdict[ObjectVersion]:
@@ -168,9 +179,10 @@ def removing(
     name: bytes,
     choose: Callable[[Sequence[ObjectVersion]], ObjectVersion | None],
 ) -> Judge[CallerError | None]:
-    """The removal of one version. `choose(survivors)` says of which (None: of none) or refuses.
+    """Return the change function that removes one version.
 
-    `name`, of no row, names the removal.
+    `choose(live_versions)` returns the version to remove, returns None to remove nothing, or raises
+    to reject the request. `name` identifies the removal and must not be the name of a row.
     """
 
     def judge(known: Known, ballot: Ballot) -> Verdict[CallerError | None]:
@@ -192,22 +204,26 @@ def removing(
 
 
 def undecided_rows(register: bytes, proposal: Proposal) -> list[bytes]:
-    """The UNDECIDED row that an acceptor of the proposal has, if it proposes anything."""
+    """Return the key of the UNDECIDED row that marks the accepted proposal, unless it is empty."""
     if proposal.rows:
         key, value = proposal.rows[0]
         if key[0] == Table.OBJECT and ObjectVersion.decode(stamp_of(key), value).removed:
-            # Its row is known already: as of a version above all others, so that readers look.
+            # Readers already know the removed row. Sort the marker above all versions so that they
+            # notice it.
             return [undecided_row(register + bytes(STAMP_BYTES))]
         return [undecided_row(key)]
-    # One that only settles something: as of a version below all others.
+    # The proposal only finalizes other writes. Sort its marker below all versions.
     return [undecided_row(register + b"\xff" * STAMP_BYTES)] if proposal.settles else []
 
 
 def met_by_ballot(
     get: Callable[[bytes], bytes | None], prefix: bytes, key: bytes, version: ObjectVersion
 ) -> dict[bytes, bytes | None]:
-    """How a replica's memory of ballots changes (None: drop the row) when a version comes to it
-    otherwise: what it accepted of that, or before, is decided. Raises StorageFailed."""
+    """Return the changes to the acceptor's rows when a chosen version arrives outside Paxos.
+
+    The version's proposal, and any accepted earlier, is then decided. A value of None deletes the
+    row. Raises StorageFailed.
+    """
     stored = None if version.ballot is None else get(ballot_row(prefix))
     if stored is None or version.ballot is None:
         return {}
@@ -222,15 +238,18 @@ def met_by_ballot(
 
 
 def must_settle(undecided: Iterable[bytes], current: bytes) -> bool:
-    """Whether a reader may not answer yet: one of the undecided rows (their keys) may be above the
-    current version's row (see `current_row`)."""
+    """Return whether a reader must resolve undecided proposals before it responds.
+
+    It must if any key in `undecided` may be newer than the current version's row (see
+    `current_row`).
+    """
     return any(key < current for key in undecided)
 
 
 def _stamp_known(
     known: Known, versions: Sequence[ObjectVersion], id_: VersionId, but: Stamp | None = None
 ) -> Stamp | None:
-    """The stamp under which a version of this id was chosen, if it was; not the stamp `but`."""
+    """Return the timestamp, other than `but`, under which a version with this id was chosen."""
     stamps = [each.stamp for each in versions] + [stamp_of(name) for name in known.notes]
     return next((stamp for stamp in stamps if stamp.id == id_ and stamp != but), None)
 
@@ -238,7 +257,7 @@ def _stamp_known(
 def _settled(
     prefix: bytes, known: Known, newest: Sequence[ObjectVersion]
 ) -> tuple[tuple[bytes, ...], Rows]:
-    """What a decision on the newest version settles: names, and the rows as they are then."""
+    """Return the names and updated rows that a decision on the newest version finalizes."""
     for version in newest:
         row = object_row(prefix, version.stamp)
         if not version.settled and name_of(row) not in known.notes:
@@ -247,8 +266,10 @@ def _settled(
 
 
 def current_row(register: bytes, answers: Sequence[Mapping[bytes, bytes]], rules: Rules) -> bytes:
-    """The key of the current version's row by what several replicas hold; where there is none,
-    one after all versions."""
+    """Return the key of the current version's row after merging the rows of several replicas.
+
+    If no version is live, return a key that sorts after all versions.
+    """
     rows: dict[bytes, bytes] = {}
     for answer in answers:
         for key, value in answer.items():
@@ -258,7 +279,10 @@ def current_row(register: bytes, answers: Sequence[Mapping[bytes, bytes]], rules
 
 
 def carried(known: Known) -> Rows:
-    """The newest version and what is above it: what is below has no say."""
+    """Return the rows that an accept must carry: the current version and any newer rows.
+
+    Older rows do not affect the decision.
+    """
     newest = survivors(versions_in(known.rows))[:1]
     rows = {}
     for key in known.uneven:
@@ -271,17 +295,17 @@ def carried(known: Known) -> Rows:
 
 
 VERSIONS: Final = Rules(merge_rows, carried)
-"""Of the registers that are the versions of one object key."""
+"""Rules for registers that hold the versions of one object key."""
 
 
 NAMES: Final = Rules(
     merge_rows, lambda known: tuple((key, known.rows[key]) for key in sorted(known.uneven))
 )
-"""Of the registers that are alias rows."""
+"""Rules for registers that are alias rows."""
 
 
 def rows_of_name(register: bytes, view: View) -> dict[bytes, bytes]:
-    """What a replica knows of a name: its alias row and the row of the bucket it leads to."""
+    """Return a replica's rows for a name: the alias row and the row of its target bucket."""
     rows: dict[bytes, bytes] = {}
     value = view.get(register)
     if value is not None:
@@ -295,20 +319,24 @@ def rows_of_name(register: bytes, view: View) -> dict[bytes, bytes]:
 
 
 class Named(NamedTuple):
-    """What a change makes of a name."""
+    """The rows that a change to a name writes."""
 
     alias: Update | None
-    """None: nothing, it stays as it is."""
+    """The new alias row, or None to leave the name unchanged."""
     others: Sequence[Update]
-    """Rows that become so with it."""
+    """Other rows to write with it."""
 
 
 Change = Callable[[Mapping[bytes, bytes]], Named]
-"""What a quorum knows of the name (`rows_of_name`) -> what to write. Raises a CallerError."""
+"""A function from a quorum's rows for the name (see `rows_of_name`) to the rows to write. It raises
+a CallerError to reject the change."""
 
 
 def naming(name: bytes, change: Change) -> Judge[Named | CallerError]:
-    """`change`, whose proposals are called `name`; the result is what was written."""
+    """Return the Paxos change function that applies `change` under the proposal name `name`.
+
+    Its result is the rows that were written.
+    """
     made: list[Named] = []
 
     def judge(known: Known, ballot: Ballot) -> Verdict[Named | CallerError]:

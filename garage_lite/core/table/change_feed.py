@@ -1,20 +1,20 @@
-"""Which rows changed last, so that who asks often is told only what is new. Pure."""
+"""A feed of recently changed rows, so that a polling peer receives only what is new. Pure."""
 
 from __future__ import annotations
 
 
 class Feed:
-    """Numbers the changes of rows from 1 on, and remembers the last of them."""
+    """Numbers row changes from 1 and remembers the most recent ones."""
 
     def __init__(self, rows_max: int) -> None:
-        """`rows_max`: of how many rows it remembers when they last changed."""
+        """`rows_max` is the number of rows whose last change is remembered."""
         self.number = 0
-        """Of the last change."""
+        """The number of the latest change."""
         self._rows_max = rows_max
         self._changes: dict[bytes, int] = {}
-        """Row key -> number of its last change, in the order of these numbers."""
+        """The number of each row's last change, by row key and in ascending order of number."""
         self._forgotten = 0
-        """The last change that is not among them."""
+        """The number of the latest change that was evicted."""
 
     def changed(self, key: bytes) -> None:
         self.number += 1
@@ -25,8 +25,10 @@ class Feed:
             self._forgotten = self._changes.pop(oldest)
 
     def since(self, number: int) -> list[bytes] | None:
-        """The rows that changed after the change of that number, each once; None: it is too long
-        ago to tell, or no change has this number."""
+        """Return the keys of the rows changed after change `number`, each once.
+
+        Return None if that change is too old or does not exist.
+        """
         if not self._forgotten <= number <= self.number:
             return None
         found: list[bytes] = []

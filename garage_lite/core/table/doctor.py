@@ -1,8 +1,8 @@
-"""What an offline check finds in the rows of a node: whether they can be read and fit together.
+"""Offline check that a node's rows can be decoded and are consistent with each other.
 
-Streams through all rows once, in order; what a row needs elsewhere it looks up. Says in words
-which object of which bucket is hurt. Must not know where rows and blocks are kept, nor what other
-nodes hold: what is missing here may be there.
+The check streams through all rows once, in order, and looks up the rows that each one refers to.
+Its findings name the affected bucket and object. It must not know where rows and blocks are stored,
+or what other nodes store; data that is missing here may exist there.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ from garage_lite.core.table.metrics import NAMES
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
 _ALIASES_MAX: Final = 10_000
-"""Buckets that are told by their names; more are told by their ids."""
+"""Maximum number of buckets reported by name. Further buckets are reported by id."""
 _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
-"""No node takes a new stamp that is further ahead of its clock."""
+"""Nodes reject a new timestamp that is further ahead of their clock than this."""
 
 Decoder = Callable[[bytes, bytes], Any]
 _DECODERS: Final[Mapping[int, Decoder]] = {
@@ -80,56 +80,60 @@ _UNFINISHED: Final[Mapping[int, Callable[[Any], Counters]]] = {
     Table.PART: lambda part: Counters(parts=1, part_bytes=part.size),
     Table.PENDING: lambda pending: Counters(pending=int(pending.state < PendingState.DONE)),
 }
-"""What a row adds to its bucket's counters, as apply.py counts it."""
+"""What a row adds to its bucket's counters. This must match apply.py."""
 
 
 class Rows(Protocol):
-    """The rows of a node."""
+    """Read access to a node's rows."""
 
     def get(self, key: bytes) -> bytes | None:
-        """Raises DamagedRow when that can't be told."""
+        """Return a row's value. Raises DamagedRow if damage makes the value unknown."""
         ...
 
     def with_prefix(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
-        """Those whose key without its table's suffix is `prefix`, ascending. Raises as `get`."""
+        """Return the rows whose key, without its table's suffix, is `prefix`, in ascending order.
+
+        Raises the same errors as `get`.
+        """
         ...
 
     def scan(self, start: bytes, end: bytes | None) -> Iterator[tuple[list[bytes], list[bytes]]]:
-        """Those that can be read, ascending, in batches; never raises."""
+        """Yield the readable rows in ascending batches. Never raises."""
         ...
 
 
 class Place(Enum):
-    """Where a block is that an object needs."""
+    """The local status of a block that an object needs."""
 
     HERE = "here"
     MISSING = "missing"
     CORRUPT = "corrupt"
     ELSEWHERE = "elsewhere"
-    """It is other nodes' to keep."""
+    """The block is assigned to other nodes."""
 
 
 class Checked(NamedTuple):
-    """What `check_rows` found beside its findings."""
+    """The results of `check_rows` other than its findings."""
 
     rows: Mapping[str, int]
-    """By table."""
+    """Number of rows by table name."""
     counters: list[tuple[bytes, bytes]]
-    """Counter rows of buckets and of K2V partition keys as they should be, where they are not."""
+    """Corrected counter rows for the buckets and K2V partition keys whose counters are wrong."""
     wanted: list[BlockHash]
-    """Blocks that objects need and that are not here, the first of them."""
+    """Blocks that objects need but that are missing or corrupt here, up to WANTED_MAX."""
     newest_stamp: int
-    """Microseconds; 0: none."""
+    """The newest version timestamp in microseconds, or 0 if there is none."""
 
 
 WANTED_MAX: Final = 100_000
-"""Blocks named for a look; the rest is found by `repair blocks` on the running node."""
+"""Maximum number of blocks reported for resync. `repair blocks` on the running node finds the
+rest."""
 
 
 def check_rows(
     rows: Rows, place_of_block: Callable[[BlockHash], Place], now_us: int, findings: Findings
 ) -> Checked:
-    """Run through all rows; see the module."""
+    """Check all rows and add every problem to `findings`."""
     check = _Check(rows, place_of_block, findings)
     for keys, values in rows.scan(b"", None):
         for key, value in zip(keys, values, strict=True):
@@ -150,13 +154,13 @@ class _Check:
         self._newer = Newer()
         self._is_first = True
         self._held: dict[bytes, Counters] = {}
-        """What the rows of each bucket add up to."""
+        """The counters of each bucket, recomputed from its rows."""
         self._counters: dict[bytes, Counters] = {}
         self._newest = 0
         self._wanted: dict[BlockHash, None] = {}
         self._right: list[tuple[bytes, bytes]] = []
         self._items = b""
-        """What the keys of the K2V items begin with that are being counted."""
+        """The key prefix of the K2V items being counted."""
         self._counts = Counts()
 
     def row(self, key: bytes, value: bytes) -> None:
@@ -199,7 +203,7 @@ class _Check:
         self._counts = self._counts.plus(counts_of(item))
 
     def _end_items(self) -> None:
-        """Compare what a partition key's items are counted as with what they are."""
+        """Compare the stored counters of a K2V partition key with its actual items."""
         if not self._items:
             return
         row, counts = k2v_counter_row(self._items), self._counts
@@ -207,7 +211,7 @@ class _Check:
             stored = self._rows.get(row)
             said = Counts() if stored is None else Counts.decode(stored)
         except StorageFailed:
-            return  # of what can't be read itself more is told elsewhere
+            return  # An unreadable row is reported elsewhere.
         if said != counts:
             own = k2v_partition_key_of(row).decode("utf-8", "backslashreplace")
             where = f"{self._bucket(row[2:34])}/{own}"
@@ -252,7 +256,8 @@ class _Check:
             self._hurt(key, f"{version.parts - parts} of its {version.parts} parts are missing")
 
     def _check_pages(self, key: bytes, bucket: BucketId, data: DataId, size: int) -> None:
-        """`size`: plain bytes of the data; encrypted it is longer."""
+        """Check the block-list pages of data with plaintext size `size`. Encrypted data is
+        longer."""
         end = 0
         for row, value in self._rows.with_prefix(pages_prefix(bucket, data)):
             blocks = decode_page(value) if value else []

@@ -1,9 +1,9 @@
-"""What a replica has promised not to let happen: that data or an upload which was given up becomes
-part of something. Pure.
+"""Fences, which stop aborted data or uploads from being committed. Pure.
 
-Giving up is two steps. A replica that holds the fence refuses whatever would undo it, from writers
-and from repairs alike; one that holds the opposite refuses the fence. So of the two at most one
-finds a quorum, and a reader who meets the other at a replica or two can tell that it never will.
+An abort has two steps, and the fence is the first. A replica that has the fence rejects the
+matching commit, whether it comes from a writer or from read repair. A replica that has the commit
+rejects the fence. At most one of the two can therefore reach a quorum, and a reader that finds the
+other on a few replicas can determine that it never will.
 """
 
 from __future__ import annotations
@@ -29,8 +29,11 @@ Get = Callable[[bytes], bytes | None]
 
 
 def fence_against(row: Update, get: Get) -> PendingState | UploadState | None:
-    """FENCED or REMOVED (of data or of an upload) where a row that is new here would undo it, or
-    is void here: whoever takes it for alive must not believe that this replica does too."""
+    """Return the FENCED or REMOVED state of the data or upload that `row` would newly commit.
+
+    Return None if there is no conflict. A version that is already aborted here also yields REMOVED,
+    so that a sender that considers it live does not count this replica as agreeing.
+    """
     table = row.key[0]
     if table == Table.OBJECT and is_without_blocks(row.value):
         return None
@@ -54,14 +57,19 @@ def fence_against(row: Update, get: Get) -> PendingState | UploadState | None:
 
 
 def refusal(fence: PendingState | UploadState) -> Fenced:
-    """What this replica tells whoever would undo it. REMOVED comes only after a quorum of fences,
-    so one that holds it speaks for all."""
+    """Return the error for a write that conflicts with `fence`.
+
+    REMOVED is written only after a quorum has the fence, so one replica that has it can reject the
+    write for all.
+    """
     return GivenUp() if fence in (PendingState.REMOVED, UploadState.REMOVED) else Fenced()
 
 
 def is_contested(change: Change, view: View) -> bool:
-    """Whether it is a fence against what this replica has accepted in a ballot, which may be chosen
-    already: then it refuses the fence, by whatever way that comes."""
+    """Return whether the change is a fence against a Paxos proposal that this replica accepted.
+
+    The proposal may already be chosen, so the replica rejects the fence however it arrives.
+    """
     if not isinstance(change, Update) or change.key[0] not in (Table.PENDING, Table.UPLOAD):
         return False
     fence = _data if change.key[0] == Table.PENDING else _upload

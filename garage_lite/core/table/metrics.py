@@ -1,6 +1,6 @@
-"""What is done with the rows of each table, counted under the names of Garage's tables.
+"""Per-table metrics, labelled with Garage's table names.
 
-Must not know how rows are stored or sent.
+This module must not know how rows are stored or sent.
 """
 
 from __future__ import annotations
@@ -31,46 +31,47 @@ NAMES: Final[Mapping[int, str]] = {
     Table.K2V_COUNTER: "k2v_index_counter_v2",
     Table.BLOCK_REF: "block_ref",
 }
-"""Garage's where there is such a table in Garage. The other tables are this node's own."""
+"""Metric label of each table. It is Garage's name if Garage has such a table."""
 _LABELS: Final[Mapping[int, Labels]] = {table: (name,) for table, name in NAMES.items()}
 
 
 class TableCounts:
-    """One for the node."""
+    """The table metrics of one node."""
 
     def __init__(self) -> None:
         self.gets = Histogram("table_name")
         self.puts = Histogram("table_name")
         self.updates = Counter("table_name")
-        """Rows of this node that were added or changed."""
+        """Rows added or changed on this node."""
         self.removals = Counter("table_name")
-        """Rows of this node that were dropped."""
+        """Rows dropped on this node."""
         self.sent = Counter("table_name", "to")
         self.received = Counter("table_name", "from")
-        """Rows that travelled so that two nodes come to hold the same."""
+        """Rows exchanged with peers to bring replicas into sync."""
 
     def got(self, table: int, seconds: float) -> None:
-        """Rows of `table` were read, wherever they are."""
+        """Record a local or remote read of `table`."""
         labels = _LABELS.get(table)
         if labels is not None:
             self.gets.observe(int(seconds * 1_000_000), labels)
 
     def put(self, tables: Iterable[int], seconds: float) -> None:
-        """Rows of `tables` were written together, wherever they go."""
+        """Record one local or remote write to `tables`."""
         took_us = int(seconds * 1_000_000)
         for table in tables:
             if table in _LABELS:
                 self.puts.observe(took_us, _LABELS[table])
 
     def changed(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
-        """Rows of this node were; None: dropped."""
+        """Count rows changed on this node. A value of None is a removal."""
         for key, value in rows:
             labels = _LABELS.get(key[0])
             if labels is not None:
                 (self.removals if value is None else self.updates).add(labels)
 
     def travelled(self, counter: Counter, peer: NodeId, rows: Iterable[Sequence[Any]]) -> None:
-        """`counter`: `sent` or `received`; each of `rows` begins with its key."""
+        """Count transferred rows in `counter` (`sent` or `received`). Each row starts with its
+        key."""
         end = peer.hex()[:16]
         for row in rows:
             counter.add((NAMES.get(row[0][0], "unknown"), end))

@@ -1,9 +1,11 @@
-"""What must hold where a write is applied: small conditions that travel with it. Pure.
+"""Preconditions that are sent with a write and checked by each replica. Pure.
 
-Each replica evaluates them on its own rows right before it applies the write, with nothing in
-between. One that refuses answers with the error and applies nothing; so of two writes that exclude
-each other at most one finds a quorum. A replica that has not met the row in question can't object;
-what it has accepted of a ballot whose end it does not know it has met: it may be chosen already.
+A replica evaluates them on its own rows and applies the write in one atomic step. If one fails, the
+replica returns the error and applies nothing. Of two mutually exclusive writes, at most one can
+therefore reach a quorum.
+
+A replica that does not have the row in question cannot reject the write. A Paxos proposal that it
+has accepted counts as present while its outcome is unknown, because it may already be chosen.
 """
 
 from __future__ import annotations
@@ -39,36 +41,40 @@ from garage_lite.core.table.schema import View
 
 
 class Rule(IntEnum):
-    """What of the row at `Check.key`."""
+    """The condition that the row at `Precondition.key` must satisfy."""
 
     BUCKET_EXISTS = 1
-    """It is a bucket that is not deleted, nor about to be. NoSuchBucket, BucketClosing."""
+    """The bucket is neither deleted nor being deleted. Fails with NoSuchBucket or BucketClosing."""
     STILL_WRITING = 2
-    """It is pending data that was not given up: neither fenced nor removed. Unavailable."""
+    """The pending data is neither fenced nor removed. Fails with Unavailable."""
     NOT_DONE = 3
-    """It is pending data that has not become part of anything. OperationAborted."""
+    """The pending data has not become part of a version or upload. Fails with OperationAborted."""
     UPLOAD_OPEN = 4
-    """It is an upload that takes parts and may be completed. NoSuchUpload."""
+    """The upload accepts parts and may be completed. Fails with NoSuchUpload."""
     NOT_COMPLETED = 5
-    """It is an upload that was not completed. NoSuchUpload."""
+    """The upload has not been completed. Fails with NoSuchUpload."""
     NOT_REPLACED = 6
-    """Of the parts under that prefix, none is newer than the one of its number in `Check.value`
-    (`_PART_BYTES` of each part row's key, one after another). OperationAborted."""
+    """No part under the prefix is newer than the part of the same number in `Precondition.value`,
+    which concatenates `_PART_BYTES` bytes of each part row's key. Fails with OperationAborted."""
     COMPLETABLE = 7
-    """It is an open upload, or has become the version of stamp `Check.value` (its text), which may
-    be written once more. NoSuchUpload."""
+    """The upload is open, or was completed as the version whose timestamp (as text) is
+    `Precondition.value`. That version may be written again. Fails with NoSuchUpload."""
     NOT_LISTED = 8
-    """There are no part lists under that prefix: the upload was not completed. NoSuchUpload."""
+    """No part lists exist under the prefix, so the upload has not been completed. Fails with
+    NoSuchUpload."""
     VERSIONING_KNOWN = 9
-    """The bucket's versioning was not changed after `Check.value` (microseconds, 8 bytes), which is
-    what the writer acts on. VersioningChanged."""
+    """The bucket's versioning has not changed since the state that the writer acts on.
+    `Precondition.value` is that state's timestamp (microseconds, 8 bytes). Fails with
+    VersioningChanged."""
     CLOSING_NOT = 10
-    """It is a bucket that is not deleted, and its closing of `Check.value` (its name, then states
-    of one byte each) has come to none of those. NoSuchBucket, OperationAborted."""
+    """The bucket is not deleted, and a given deletion attempt is in none of the given phases.
+    `Precondition.value` is the attempt's id followed by one byte per phase. Fails with NoSuchBucket
+    or OperationAborted."""
 
 
 _NOT_BECOME: Final = (Rule.NOT_DONE, Rule.NOT_COMPLETED, Rule.NOT_LISTED)
-"""That data or an upload has not become a version; their keys end with its id."""
+"""Preconditions that pending data or an upload has not become a version. Their keys end with its
+id."""
 
 
 class Check(NamedTuple):
@@ -78,8 +84,10 @@ class Check(NamedTuple):
 
 
 def check_all(checks: Sequence[Check], view: View, *, alone: bool) -> None:
-    """Raises the error of the first rule that does not hold. `alone`: this is the only replica,
-    so a row that is not here does not exist."""
+    """Raise the error of the first precondition that fails.
+
+    `single_node` means that this is the only replica, so a row that is missing here does not exist.
+    """
     for check in checks:
         if check.rule is Rule.VERSIONING_KNOWN:
             _check_versioning(check, view)
@@ -95,8 +103,10 @@ def check_all(checks: Sequence[Check], view: View, *, alone: bool) -> None:
 
 
 def is_undecided(key: bytes, view: View) -> bool:
-    """Whether it is not known here if the data or upload, whose key ends with its id, becomes a
-    version: a ballot may have chosen that already."""
+    """Return whether an undecided Paxos proposal would turn the data or upload into a version.
+
+    Such a proposal may already be chosen. `key` must end with the id of the data or upload.
+    """
     id_, start = key[-VERSION_ID_BYTES:], undecided_row(key[:_IN_BUCKET_BYTES])
     batches = view.scan(start, after_prefix(start))
     return any(stamp_of(undecided).id == id_ for keys, _ in batches for undecided in keys)
@@ -127,7 +137,7 @@ def _check_row(check: Check, row: bytes | None, alone: bool) -> None:
 
 
 def _check_versioning(check: Check, view: View) -> None:
-    """By whichever of the two rows that say it has come here."""
+    """Check both the bucket state row and the bucket row, since either may have arrived first."""
     if _is_changed(check, view.get(check.key), view.get(_BUCKETS + check.key[2:])):
         raise VersioningChanged
 
@@ -142,7 +152,7 @@ def _is_changed(check: Check, state: bytes | None, row: bytes | None) -> bool:
 
 @functools.lru_cache(maxsize=16)
 def _bucket(bucket: BucketId, row: bytes) -> Bucket:
-    """Each write in a cluster asks for it."""
+    """Decode a bucket row. The result is cached because every write in a cluster needs it."""
     return Bucket.decode(bucket, row)
 
 
@@ -170,15 +180,16 @@ def _check_parts(check: Check, view: View) -> None:
     for keys, values in view.scan(check.key, after_prefix(check.key)):
         for key, value in zip(keys, values, strict=True):
             end = _part_end(key)
-            if value and end < listed.get(end[:2], b""):  # the newest of a number comes first
+            # The newest row of a part number sorts first.
+            if value and end < listed.get(end[:2], b""):
                 raise OperationAborted
 
 
 _IN_BUCKET_BYTES: Final = 34
-"""Of a row's key: table, partition, bucket."""
+"""Length of the table, partition and bucket at the start of a row key."""
 _PART_BYTES: Final = 12
-"""Of a part row's key: its number, the clock of its stamp, and of its id what tells two of one
-microsecond apart. Ten thousand of them are kept with a proposal."""
+"""Bytes that identify a part row: its number, its clock value, and enough of its id to distinguish
+two parts written in the same microsecond. A proposal may store 10,000 of them."""
 _BUCKETS: Final = everywhere_row(Table.BUCKET, b"")
 _GIVEN_UP = (PendingState.FENCED, PendingState.REMOVED)
 
@@ -188,12 +199,14 @@ def bucket_exists(bucket: BucketId) -> Check:
 
 
 def closing_not(bucket: BucketId, attempt: bytes, *states: Closing) -> Check:
-    """For what decides the end of an attempt to delete a bucket."""
+    """Return the precondition for the write that decides the outcome of a bucket deletion
+    attempt."""
     return bucket_exists(bucket)._replace(rule=Rule.CLOSING_NOT, value=attempt + bytes(states))
 
 
 def versioning_known(bucket: Bucket) -> Check:
-    """For what removes versions by the bucket's versioning."""
+    """Return the precondition for a write that removes versions based on the bucket's
+    versioning."""
     return _versioning_known(bucket.id, bucket.versioning.stamp_us)
 
 
@@ -203,10 +216,11 @@ def _versioning_known(bucket: BucketId, known_us: int) -> Check:
 
 
 def parts_not_replaced(prefix: bytes, part_rows: Iterable[bytes]) -> Check:
-    """`part_rows`: keys of the rows that count, one of each number."""
+    """Return the precondition that no part in `part_rows` (one row key per number) was replaced."""
     return Check(Rule.NOT_REPLACED, prefix, b"".join(map(_part_end, part_rows)))
 
 
 def _part_end(key: bytes) -> bytes:
     start = len(key) - SUFFIX_BYTES[Table.PART]
-    return key[start : start + 10] + key[start + 12 : start + 14]  # no part is a successor
+    # The successor counter is skipped because parts never use it.
+    return key[start : start + 10] + key[start + 12 : start + 14]

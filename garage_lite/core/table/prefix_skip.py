@@ -1,13 +1,13 @@
-"""What a replica leaves out of a listing that folds names into common prefixes. Pure.
+"""Lets a replica skip rows when a listing groups names into common prefixes. Pure.
 
-Listed are objects, or uploads that are open.
+This applies to listings of objects and of open uploads. For a common prefix, a listing only needs
+to know whether it contains a listed entry. A replica returns the prefix's rows up to the first one
+that proves this, judging by its own rows, and skips the rest.
 
-A listing needs to know of a common prefix only whether something in it is listed. A replica says
-the rows of the prefix up to the first that decides this as far as it can see, and leaves out the
-rest. Another replica may know that this row is removed: so what was left out by one is left out by
-the join of all (`reading.join`), and the rows that remain, which every replica could have said,
-come in runs. The reader of the runs decides anew; where a gap between two matters to it after all,
-it asks for the gap.
+Another replica may know that this row was removed. The merged result (`read_merge.merge_responses`)
+therefore omits whatever any replica skipped, and the remaining rows form runs that every replica
+covered. The listing evaluates the runs again, and reads the gap between two runs if it turns out to
+matter.
 """
 
 from __future__ import annotations
@@ -31,23 +31,24 @@ from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.table.read_merge import Answer, Gap, Joined
 
 FOLDED: Final = (Table.OBJECT, Table.UPLOAD)
-"""Tables that can be listed so."""
+"""The tables that support common-prefix skipping."""
 _IN_BUCKET_BYTES: Final = 34
-"""Of a row's key: table, partition, bucket."""
+"""Length of the table, partition and bucket at the start of a row key."""
 
 
 class Fold(NamedTuple):
-    """How names fold: into what ends with the first delimiter past the prefix they share."""
+    """How a listing groups names. A common prefix ends with the first delimiter that follows the
+    listing's prefix."""
 
     prefix_bytes: int
     delimiter: bytes
-    """Not empty."""
+    """Never empty."""
     versions: bool
-    """Of objects: whether delete markers and old versions are listed, too."""
+    """Whether a listing of objects includes delete markers and noncurrent versions."""
 
 
 class Run(NamedTuple):
-    """Of the keys from `first` on and before `past`, all rows there are."""
+    """All rows with keys from `first` to `past` (exclusive)."""
 
     first: bytes
     keys: list[bytes]
@@ -56,11 +57,13 @@ class Run(NamedTuple):
 
 
 class FoldedRows:
-    """What one replica answers, from its rows in order. After each `feed` the caller looks at
-    `done` and `resume`: rows before `resume` no longer matter."""
+    """Builds one replica's response from its rows in ascending order.
+
+    After each `feed` the caller checks `done` and `resume`. Rows before `resume` can be skipped.
+    """
 
     def __init__(self, fold: Fold, start: bytes, most: int) -> None:
-        """`most`: rows to answer with, one at least."""
+        """`most` is the maximum number of rows in the response, at least one."""
         self.resume = start
         self.done = False
         self._fold = fold
@@ -71,15 +74,16 @@ class FoldedRows:
         self._rows: dict[bytes, bytes] = {}
         self._gaps: list[Gap] = []
         self._stem = b""
-        """What the rows of the name being read have in common."""
+        """The key prefix shared by the rows of the current name."""
         self._group: bytes | None = None
-        """What the rows of its common prefix have in common."""
+        """The key prefix shared by the rows under that name's common prefix."""
         self._newer = Newer()
         self._decided = False
-        """Whether the older versions of the name decide nothing."""
+        """Whether the older versions of the current name can be ignored."""
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        """Take the next rows. Raises StorageFailed on bytes that are no row of the table."""
+        """Consume the next rows. Raises StorageFailed if a value is not a valid row of the
+        table."""
         for key, value in zip(keys, values, strict=True):
             if key < self.resume:
                 continue
@@ -93,7 +97,7 @@ class FoldedRows:
                 return
 
     def _decides(self, key: bytes, value: bytes) -> bool:
-        """Whether, for all that is known here, the common prefix of the row is listed."""
+        """Return whether the row proves, on this replica, that its common prefix is listed."""
         stem = key[: -self._suffix]
         if stem != self._stem:
             self._stem = stem
@@ -120,15 +124,19 @@ class FoldedRows:
         return stem[:_IN_BUCKET_BYTES] + escape(name[: cut + len(self._fold.delimiter)])
 
     def answer(self, undecided: Sequence[bytes]) -> Answer:
-        """`undecided`: of the whole range, as it was before the first row was read."""
+        """Return the response. `undecided` must cover the whole range and predate the first row
+        read."""
         reach = next(reversed(self._rows)) if self.done else None
         within = (key for key in undecided if reach is None or key <= reach)
         return Answer(self._rows, reach, tuple(within), gaps=tuple(self._gaps))
 
 
 def runs_of(joined: Joined[Any], start: bytes, end: bytes) -> list[Run]:
-    """What the answers about `start` up to `end` (excluded) say together: at least one run, the
-    first from `start` on, ascending. Between two is what one of the answers left out."""
+    """Split the merged result for `start` to `end` (exclusive) into ascending runs.
+
+    There is at least one run, and the first begins at `start`. Between two runs lies a range that
+    some replica skipped.
+    """
     past = end if joined.reach is None else joined.reach + b"\x00"
     keys = sorted(joined.rows)
     runs: list[Run] = []

@@ -1,8 +1,8 @@
-"""What several replicas' answers to one read say together. Pure.
+"""Merges the responses of several replicas to one read. Pure.
 
-Replicas answer with all they hold, tombstones too; what removes a row may be known to one of them
-alone, so it is only after the join that anything is left out. Whoever was found to lack a row, or
-to hold less of it, is named with what it lacks, for the read to repair.
+Replicas return everything they store, including tombstones. Only one of them may know that a row
+was removed, so rows are filtered only after the merge. The result also lists the rows that each
+replica lacks or has in an older state, for read repair.
 """
 
 from __future__ import annotations
@@ -30,58 +30,60 @@ Name = TypeVar("Name")
 
 
 class Gap(NamedTuple):
-    """Rows that an answer about a range leaves out."""
+    """Rows that a replica skipped in its response to a range read."""
 
     after: bytes
-    """The key of a row; those after it are meant"""
+    """The key of a returned row. The gap begins after it."""
     common: int
-    """which start with as many of its bytes."""
+    """Length of the prefix of `after` that all keys in the gap share."""
 
     def holds(self, key: bytes) -> bool:
         return key > self.after and key[: self.common] == self.after[: self.common]
 
 
 class Answer(NamedTuple):
-    """What one replica answers."""
+    """One replica's response to a read."""
 
     rows: dict[bytes, bytes]
     reach: bytes | None
-    """Of the rows asked for, all up to this key are here (others may be, too); None: all."""
+    """The response has all requested rows up to this key, and possibly more. None means that it has
+    all requested rows."""
     undecided: tuple[bytes, ...] = ()
-    """Keys of object rows that it has accepted in a ballot and knows no end of."""
+    """Keys of object rows that the replica accepted in Paxos and whose outcome it does not know."""
     inline: tuple[tuple[bytes, bytes], ...] = ()
-    """Inline rows of versions among the rows: as many as it was asked for."""
+    """Inline rows of the returned versions, as far as they were requested."""
     gaps: tuple[Gap, ...] = ()
-    """What it leaves out of the range, ascending: no two with the same start in common."""
+    """The skipped parts of the range, in ascending order. No two have the same prefix."""
 
     def says_as(self, other: Answer) -> bool:
-        """Inline bytes never differ, so they don't count."""
+        """Return whether two responses agree. Inline data is ignored because it never differs."""
         return self[:3] == other[:3] and self.gaps == other.gaps
 
 
 class Joined(NamedTuple, Generic[Name]):
     rows: dict[bytes, bytes]
-    """In no order; with rows that are tombstones, without those that another row explains away."""
+    """The merged rows, unordered. Tombstones are included; superseded versions are not."""
     reach: bytes | None
-    """Up to where all answers reach."""
+    """The key up to which all responses are complete."""
     lacking: dict[Name, list[Update]]
-    """By replica: what it lacks or holds less of."""
+    """For each replica, the rows that it lacks or has in an older state."""
     undecided: frozenset[bytes] = frozenset()
-    """Keys of object rows that may be chosen and are not here, up to the reach."""
+    """Keys of object rows, up to `covered_to`, that may be chosen but are not in `rows`."""
     inline: Mapping[bytes, bytes] = MappingProxyType({})
-    """What came of inline rows."""
+    """The inline rows of all responses."""
     gaps: tuple[Gap, ...] = ()
-    """What any of the answers left out, up to the reach, ascending; no row is in one of them."""
+    """The gaps of all responses, up to `covered_to`, in ascending order. No row lies in a gap."""
     holders: frozenset[Name] = frozenset()
-    """Replicas that hold something of what is undecided."""
+    """The replicas that have accepted any of the undecided rows."""
 
 
 def join(answers: Mapping[Name, Answer], start: bytes | None = None) -> Joined[Name]:
-    """What the answers (one at least) say together.
+    """Merge one or more responses.
 
-    `start`: where the range begins that they are about, which may be among the versions of a key;
-    None: they are about rows that were named, or all versions of a key. Of a range, all rows
-    beyond the reach are left out, for one replica may know more than the others had room to say.
+    For a range read, `start` is the start of the range, which may lie among the versions of a key.
+    It is None for a read of specific rows or of all versions of a key. A range is cut off where the
+    shortest response ends, because a replica may know of later rows that did not fit in its
+    response.
     """
     cut = start is not None
     start = start or b""
@@ -112,7 +114,7 @@ def join(answers: Mapping[Name, Answer], start: bytes | None = None) -> Joined[N
 
 
 def _gaps(answers: Iterable[Answer], least: bytes | None) -> tuple[Gap, ...]:
-    """What any of them left out, up to the reach."""
+    """Return the union of the responses' gaps, up to the key `least`."""
     widest: dict[bytes, Gap] = {}
     for answer in answers:
         for gap in answer.gaps:
@@ -156,8 +158,11 @@ def _lacks(answer: Answer, joined: Mapping[bytes, bytes]) -> list[Update]:
 
 
 def _explained(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, bytes]:
-    """Take away versions that are below a floor. Those of the key that `start` is within stay:
-    a version before it may replace the one that has the floor."""
+    """Remove the superseded versions from `rows`.
+
+    If `start` lies among the versions of a key, that key's versions are kept, because a version
+    before `start` may replace the superseding one.
+    """
     by_name: dict[bytes, list[bytes]] = {}
     for key in rows:
         if key[0] == Table.OBJECT and key[:-STAMP_BYTES] >= start:
@@ -172,7 +177,7 @@ def _explained(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, bytes]:
 
 
 def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:
-    """The keys of the inline rows that go with the object rows among these."""
+    """Yield the keys of the inline rows that belong to the object rows in `rows`."""
     for key, value in rows.items():
         if key[0] == Table.OBJECT:
             version = ObjectVersion.decode(stamp_of(key), value)
@@ -181,8 +186,10 @@ def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:
 
 
 def rows_of_version(row: Update) -> tuple[bytes, bytes]:
-    """The range of rows that were written with an object row and must come with it: its inline
-    bytes, its part lists. Two empty keys where there are none."""
+    """Return the key range of the rows that must accompany an object row.
+
+    These are its inline data or its part lists. If it has neither, return two empty keys.
+    """
     if row.key[0] == Table.OBJECT:
         version = ObjectVersion.decode(stamp_of(row.key), row.value)
         bucket = BucketId(row.key[2:34])
@@ -196,6 +203,9 @@ def rows_of_version(row: Update) -> tuple[bytes, bytes]:
 
 
 def highest_counters(values: Iterable[bytes | None]) -> Counters:
-    """Counters as a whole from those of the replicas: each counts what it has met."""
+    """Return the field-wise maximum of the replicas' counters.
+
+    Each replica counts only the rows that it has received.
+    """
     counted = [Counters.decode(value) for value in values if value is not None]
     return Counters(*map(max, zip(*counted, strict=True))) if counted else Counters()

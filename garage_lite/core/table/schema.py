@@ -1,9 +1,11 @@
-"""How rows of each table merge. Values are the encoded rows of core/model.
+"""The merge function of each table. Values are the encoded rows of core/model.
 
-A table's merge takes two encodings of one row and gives the encoding of their join; it is
-commutative, associative and idempotent, so replicas that have met the same updates in any order
-hold the same bytes. Rows that never change once written (inline bytes, pages, part lists) join
-to the greater bytes: equal by design, and never a disagreement by accident.
+A merge takes two encodings of one row and returns the encoding of their join. It is commutative,
+associative and idempotent, so replicas that have received the same updates in any order store the
+same bytes.
+
+Immutable rows (inline data, block-list pages, part lists) merge to the greater byte string. Their
+values should always be equal, and this rule makes replicas converge even if they are not.
 """
 
 from __future__ import annotations
@@ -25,15 +27,18 @@ from garage_lite.core.model.uploads import Part, Upload
 
 
 class Update(NamedTuple):
-    """A row to join into what the replicas hold. In a local table: to put there as it is."""
+    """A row to merge into the stored one. In a local table it overwrites the stored row."""
 
     key: bytes
     value: bytes
 
 
 class Removal(NamedTuple):
-    """A row to drop: only for rows whose absence another row explains (pending data that became
-    part of a version, inline bytes of a removed version, pages eaten by a cascade)."""
+    """A row to delete without leaving a tombstone.
+
+    Use it only where another row accounts for the absence: pending data that became part of a
+    version, the inline data of a removed version, or block-list pages deleted by a cascade.
+    """
 
     key: bytes
 
@@ -42,17 +47,19 @@ Change = Update | Removal
 
 
 class View(Protocol):
-    """Rows as one reader or writer sees them; synchronous."""
+    """A synchronous view of the rows, as seen by one reader or writer."""
 
     def get(self, key: bytes) -> bytes | None: ...
 
     def with_prefix(self, prefix: bytes, most: int | None = None) -> list[tuple[bytes, bytes]]:
-        """The rows (with `most`: the first of them) whose key without its table's suffix is
-        `prefix`, ascending."""
+        """Return the rows whose key, without its table's suffix, is `prefix`, in ascending order.
+
+        If `most` is given, return only that many of the first rows.
+        """
         ...
 
     def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
-        """Rows from `start` up to `end` (excluded), ascending, in batches."""
+        """Yield the rows from `start` to `end` (exclusive) in ascending batches."""
         ...
 
 
@@ -138,24 +145,25 @@ _MERGES: Final[dict[int, Callable[[bytes, bytes, bytes], bytes]]] = {
 
 FIRST_LOCAL_TABLE: Final = 0x80
 EMPTY_IS_REMOVED: Final = frozenset({Table.PAGE, Table.PART_LIST, Table.PART})
-"""Tables whose rows end as the empty value: it wins every merge, so that no replica brings an
-older row back, and readers never see it."""
+"""Tables whose tombstone is the empty value. It wins every merge, so no replica can resurrect an
+older row. Readers never see it."""
 
 
 def is_local(key: bytes) -> bool:
-    """Whether a row belongs to this node alone: never merged, never sent."""
+    """Return whether the row is local to this node. Local rows are never merged or sent."""
     return key[0] >= FIRST_LOCAL_TABLE
 
 
 def is_everywhere(key: bytes) -> bool:
-    """Whether every node holds the row (bucket, alias, key, token, setting)."""
+    """Return whether the row is in the catalog (buckets, aliases, access keys, tokens, settings),
+    which every node stores."""
     return key[0] < Table.OBJECT
 
 
 def merge_rows(key: bytes, old: bytes | None, new: bytes) -> bytes:
-    """The join of a stored row (None: there is none) and an update of it.
+    """Merge an update into a stored row. `old` is None if no row is stored.
 
-    Raises StorageFailed on bytes that are no row of the table.
+    Raises StorageFailed if either value is not a valid row of the table.
     """
     if old is None or old == new or is_local(key):
         return new

@@ -1,9 +1,12 @@
-"""When a row that only says "removed" may be forgotten. Pure.
+"""Rules for garbage-collecting tombstones. Pure.
 
-It may once every owner in every active layout holds it: then no older row is left that it would
-have to remove, and none can come back, for it is older than any message may be. All owners are
-asked to hold it, then all are told to drop exactly that value. An owner of which nothing was heard
-for DEAD_MS is not waited for; all others must agree on that, and remember that it missed it.
+A tombstone may be dropped once every replica in every active layout version stores it. No older row
+is then left for it to suppress, and none can arrive later, because the tombstone is older than any
+message in flight. All replicas are first sent the tombstone, and then instructed to drop exactly
+that value.
+
+A replica that has been silent for DEAD_MS is not waited for. All other replicas must agree that it
+is dead, and must record that it missed the collection.
 """
 
 from __future__ import annotations
@@ -19,8 +22,8 @@ from garage_lite.core.table.schema import EMPTY_IS_REMOVED, Update
 
 DEAD_MS: Final = 10 * 86_400_000
 TURN_US: Final = 3_600_000_000
-"""Owners take their turns: the first of a partition at once, each next one so much later, by when
-it mostly finds nothing left to do."""
+"""Delay between the replicas of a partition. The first collects a tombstone at once and each
+further one this much later, when there is usually nothing left to do."""
 RETRY_US: Final = 600_000_000
 _FIRST: Final = b"\x01"
 _AGAIN: Final = b"\x02"
@@ -28,7 +31,7 @@ _KEY_AT: Final = 10
 
 
 def says_only_removed(key: bytes, value: bytes) -> bool:
-    """Whether a row is nothing but the memory of a removal."""
+    """Return whether the row only records a removal."""
     match key[0]:
         case Table.OBJECT:
             version = ObjectVersion.decode(stamp_of(key), value)
@@ -46,26 +49,28 @@ def says_only_removed(key: bytes, value: bytes) -> bool:
 
 
 def due_before(now_us: int) -> tuple[bytes, bytes]:
-    """The range of the queue's rows that are due."""
+    """Return the key range of the queue entries that are due."""
     start = bytes((Table.TOMBSTONE,))
     return start, local_row(Table.TOMBSTONE, (now_us + 1).to_bytes(8, "big"))
 
 
 def row_of(todo: bytes) -> bytes:
-    """The key of the row that a queue row's key means."""
+    """Return the key of the tombstone that a queue entry refers to."""
     return todo[_KEY_AT:]
 
 
 def not_yet(todo: bytes, value: bytes, turn: int) -> list[Update]:
-    """The queue row put off, if it is not this node's turn, the `turn`th of the owners; else
-    nothing."""
+    """Return the updates that postpone a queue entry until this node's turn, or none if it is due.
+
+    `turn` is this node's position among the replicas.
+    """
     if value != _FIRST or turn == 0:
         return []
     return _put_off(todo, int.from_bytes(todo[2:_KEY_AT], "big") + turn * TURN_US)
 
 
 def try_again(todo: bytes, now_us: int) -> list[Update]:
-    """The queue row put off for a while."""
+    """Return the updates that postpone a queue entry by RETRY_US."""
     return _put_off(todo, now_us + RETRY_US)
 
 

@@ -1,22 +1,23 @@
-"""The versions of one object key, read no further than a decision needs. Pure.
+"""Reads only as many versions of an object key as a decision needs. Pure.
 
 A key may have 100,000 versions, and a PUT, a GET or a page of a listing must not read them all.
-What it decides on is decided just as well on some of the rows:
+These rows are enough for any decision:
 
-- the newest ones, down to the current version (rows are in that order);
-- those that other rows depend on, however far away: null versions (a floor of a suspended bucket
-  reaches them), floors, and versions that stand in another's place. They are few: a floor removes
-  what is below it at once. One with TOP or more rows above it has a BURIED row, local and written
-  in the record that buries it, by which it is found without reading those;
-- those that are named: a version's id tells its stamp, and the stamp its row.
+- The newest rows, down to the current version. Rows sort newest first.
+- The rows that take part in a dependency, at any depth: null versions (which a write to a suspended
+  bucket supersedes), versions that supersede others, and versions that replace another. They are
+  few, because superseded rows are removed at once. Such a row with TOP or more rows above it has an
+  entry in the deep-version index, so it is found without reading those rows. The entry is local and
+  is written in the record that pushes the row to that depth.
+- The rows requested by version id. The id gives the timestamp, and the timestamp gives the row key.
 
-All other rows neither change nor are changed, so `survivors` and `below_floor` say the same of
-these rows as of all. (tests/core/table/test_history.py holds it against that plain definition.)
+The remaining rows neither affect other rows nor are affected by them. The live and the superseded
+versions therefore come out the same for this subset as for all rows.
+tests/core/table/test_history.py checks this against the naive definition.
 
-Versions of many keys, looked up by their ids in one question. Pure.
-
-Who empties a bucket lists its versions and deletes them by id, a thousand at a time; where it never
-had versioning all of those are "null". One question for each would be many round trips.
+The module also looks up versions of many keys by id in one request. A client that empties a bucket
+lists its versions and deletes them by id, a thousand at a time; in a bucket that never had
+versioning, every id is "null". One request per version would cost many round trips.
 """
 
 from __future__ import annotations
@@ -38,27 +39,30 @@ from garage_lite.core.table.read_merge import Answer, Joined
 from garage_lite.core.table.schema import View
 
 TOP: Final = 4
-"""So many of the newest rows are read at first, and need no BURIED row. Decoding one costs about
-as much as a bloom filter's answer."""
+"""Number of newest rows that are always read, and so need no entry in the deep-version index.
+Decoding a row costs about as much as a bloom filter lookup."""
 _MORE: Final = 8
 
 
 def weighs(version: ObjectVersion) -> bool:
-    """Whether rows far from it may depend on this one, or it on them."""
+    """Return whether distant rows may depend on this version, or it on them."""
     return version.null or version.floor is not Floor.NONE or version.replaces is not None
 
 
 class History:
-    """Some rows of an object key as they are now: the newest, and what else was asked for."""
+    """A partly loaded version history of one key: the newest rows, and others on request."""
 
     def __init__(self, view: View, prefix: bytes) -> None:
-        """`prefix`: see `rowkeys.object_prefix`. Raises StorageFailed, as all methods do."""
+        """Load the newest rows under `prefix` (see `rowkeys.object_prefix`).
+
+        This and all other methods may raise StorageFailed.
+        """
         self.prefix = prefix
         self.top = TOP
         self.complete = False
-        """Whether all rows of the key are here."""
+        """Whether all rows of the key are loaded."""
         self.stale: list[bytes] = []
-        """BURIED rows met whose object row is gone."""
+        """Entries of the deep-version index that were found to have no object row."""
         self._view = view
         self._rows: dict[bytes, bytes] = {}
         self._versions: dict[bytes, ObjectVersion] = {}
@@ -67,11 +71,11 @@ class History:
         self._read(TOP)
 
     def reaches(self, key: bytes) -> bool:
-        """Whether all rows newer than `key`'s, and that itself, are here if they exist."""
+        """Return whether every existing row from the newest down to `key` is loaded."""
         return self.complete or key <= self._last
 
     def value(self, key: bytes) -> bytes | None:
-        """A row's value; from now on it is among the rows."""
+        """Return the value of a row, loading it if necessary."""
         if key not in self._rows and not self.reaches(key):
             found = self._view.get(key)
             if found is not None:
@@ -80,28 +84,28 @@ class History:
 
     @property
     def rows(self) -> list[tuple[bytes, bytes]]:
-        """Newest first."""
+        """The loaded rows, newest first."""
         return sorted(self._rows.items())
 
     @property
     def versions(self) -> dict[bytes, ObjectVersion]:
-        """The rows by key, in no order."""
+        """The loaded versions by row key, unordered."""
         return self._versions
 
     @property
     def is_empty(self) -> bool:
-        """Whether the key has no rows: then there is nothing to weigh a new one against."""
+        """Whether the key has no rows, so that a new version needs no comparison."""
         return self.complete and not self._rows
 
     def read_until(self, enough: Callable[[], bool]) -> None:
-        """Read further down until it is enough, or all is here."""
+        """Load older rows until `enough()` is true or all rows are loaded."""
         most = self.top
         while not (self.complete or enough()):
             most *= _MORE
             self._read(most)
 
     def read_buried(self) -> None:
-        """Take the rows that others depend on."""
+        """Load the rows listed in the deep-version index."""
         if self.complete or self._has_buried:
             return
         self._has_buried = True
@@ -116,8 +120,10 @@ class History:
             self.complete = True
 
     def buried(self, versions: Iterable[tuple[bytes, ObjectVersion]]) -> set[bytes]:
-        """Which of these rows of the key (newest first, none missing as far as this reaches) need
-        a BURIED row."""
+        """Return the keys of the rows in `versions` that need an entry in the deep-version index.
+
+        `versions` must be newest first, with no row missing in the contiguously loaded range.
+        """
         return {
             key
             for place, (key, version) in enumerate(versions)
@@ -141,7 +147,7 @@ class History:
 def history_for(
     view: View, prefix: bytes, named: Iterable[bytes] | None, down_to: bytes = b""
 ) -> History:
-    """As much of a history as `rows_that_decide` needs, and all down to the row `down_to`."""
+    """Load the history that `rows_that_decide` needs, and every row down to `down_to`."""
     history = History(view, prefix)
     if not history.complete:
         history.read_until(lambda: bool(_alive(history)) and history.reaches(down_to))
@@ -155,10 +161,10 @@ def history_for(
 def rows_that_decide(
     view: View, prefix: bytes, named: Iterable[bytes] | None = None
 ) -> list[tuple[bytes, bytes]]:
-    """Rows of an object key, newest first, on which its current version is decided: all down to
-    it. With `named` (row keys, maybe none) also whether those, and the null version, survive.
+    """Return the rows of an object key from the newest down to its current version.
 
-    Raises StorageFailed.
+    If `named` is given (row keys, possibly empty), also return the rows that determine whether
+    those versions and the null version are live. Raises StorageFailed.
     """
     return history_for(view, prefix, named).rows
 
@@ -172,9 +178,12 @@ Rows = list[tuple[bytes, bytes]]
 
 
 def held(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]) -> Answer:
-    """A replica's answer: all rows of each object prefix, and the object rows of `keys`. Where it
-    can't tell that in brief (many versions, an open ballot, no more room) it names a row of the
-    object among the undecided, which no version has. Raises StorageFailed."""
+    """Return a replica's response with all rows under `prefixes` and the object rows `keys`.
+
+    An object is left out if it has many versions, has an undecided proposal, or no longer fits in
+    the response. The response signals this by listing as undecided a row key of that object that no
+    version has. Raises StorageFailed.
+    """
     rows: dict[bytes, bytes] = {}
     untold: list[bytes] = []
     room = ROWS_ANSWER_BYTES_MAX
@@ -193,8 +202,10 @@ def held(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]) -> Answer
 
 
 def told(joined: Joined[NodeId], prefixes: Sequence[bytes]) -> dict[bytes, Rows]:
-    """By object prefix the rows that were asked for, newest first; without the objects of which
-    any replica could not tell."""
+    """Group the requested rows by object prefix, newest first.
+
+    Objects that any replica left out of its response are omitted.
+    """
     found: dict[bytes, Rows] = {prefix: [] for prefix in prefixes}
     for key, value in sorted(joined.rows.items()):
         found.setdefault(key[:-STAMP_BYTES], []).append((key, value))

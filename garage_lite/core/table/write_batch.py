@@ -1,4 +1,4 @@
-"""The record that is being put together from changes and what they bring along. Pure."""
+"""Accumulates a write and its derived changes into one WAL record. Pure."""
 
 from __future__ import annotations
 
@@ -16,17 +16,18 @@ from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.table.schema import View
 
 CASCADE_DELAY_MS: Final = BLOCK_DELETE_DELAY_MS // 2
-"""How long the data of a version that was removed is left to those who read it at other nodes;
-those who read it at this one hold a lease."""
+"""How long the data of a removed version is kept for readers on other nodes. Readers on this node
+hold a lease instead."""
 FENCE_DELAY_MS: Final = 30_000
-"""How long whoever fenced something has to remove it."""
+"""How long the node that set a fence has to complete the removal."""
 TOMBSTONE_DELAY_MS: Final = 25 * 3_600_000
-"""A day, and longer than any message may live: after it no replica can bring an older row back."""
+"""How long a tombstone is kept: a day plus more than the lifetime of any message. After that, no
+replica can resurrect an older row."""
 
 
 @dataclass(slots=True)
 class Plan:
-    """The record being put together; reads see it over the view."""
+    """A WAL record under construction. Reads see its rows on top of the view."""
 
     view: View
     now_ms: int
@@ -34,7 +35,7 @@ class Plan:
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
     counters: dict[BucketId, Counters] = field(default_factory=dict)
     by_prefix: dict[bytes, list[bytes]] = field(default_factory=dict)
-    """Bloom prefix -> keys among `rows` that the changes themselves named."""
+    """The keys in `rows` that the changes named directly, by bloom prefix."""
 
     def put(self, key: bytes, value: bytes | None) -> None:
         suffix = rowkeys.SUFFIX_BYTES.get(key[0])
@@ -48,7 +49,11 @@ class Plan:
     def siblings(
         self, prefix: bytes, before: Sequence[tuple[bytes, bytes]]
     ) -> list[tuple[bytes, bytes]]:
-        """The rows under a bloom prefix as they will be, ascending; `before`: as they are."""
+        """Return the rows under a bloom prefix as they will be after this batch, in ascending
+        order.
+
+        `before` holds those rows as they are now.
+        """
         rows = dict(before)
         for key in self.by_prefix.get(prefix, ()):
             value = self.rows[key]
@@ -65,7 +70,7 @@ class Plan:
         self.counters[bucket] = change
 
     def cascade(self, bucket: BucketId, removed: bytes, kind: bytes, cause: bytes) -> None:
-        """`cause`: key of the row that went, or whose state says that the thing goes."""
+        """Queue a cascade. `cause` is the key of the row whose deletion or state triggers it."""
         if self.alone and kind == CascadeKind.FENCE:
             return
         due_us = 0
@@ -77,7 +82,7 @@ class Plan:
         self.rows[rowkeys.cascade_row(bucket, removed, kind, due_us)] = cause
 
     def drop_data(self, bucket: BucketId, kind: Kind, key: bytes) -> None:
-        """Of the version whose row has this key."""
+        """Delete the data of the version in row `key`."""
         version = rowkeys.stamp_of(key).id
         if kind is Kind.INLINE:
             self.rows[rowkeys.inline_row(bucket, version)] = None
@@ -87,8 +92,10 @@ class Plan:
             self.cascade(bucket, version, CascadeKind.PARTS, key)
 
     def end(self, key: bytes) -> None:
-        """The row only says "removed" from now on; where it could come back from no other
-        replica it goes."""
+        """Queue a tombstone for garbage collection.
+
+        A single node deletes the row at once, because no other replica could resurrect it.
+        """
         if self.alone:
             self.rows[key] = None
         else:

@@ -1,8 +1,8 @@
-"""Where a node listens and how a peer is named: parsing only, nothing is resolved or opened.
+"""Parses listen addresses and peer names. Nothing is resolved or opened.
 
 "[::]:3901"  "127.0.0.1:3900"  "node.example:3901"     a TcpAddress
 "/run/garage/s3.sock"                                  a UnixAddress
-"<64 hex digits>@node.example:3901"                    a Peer: who, and where
+"<64 hex digits>@node.example:3901"                    a Peer: node id and address
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 @dataclass(frozen=True)
 class TcpAddress:
     host: str
-    """An IP address without brackets, or a name to resolve."""
+    """An IP address without brackets, or a host name."""
     port: int
 
     def __str__(self) -> str:
@@ -35,7 +35,7 @@ Address = TcpAddress | UnixAddress
 
 @dataclass(frozen=True)
 class Peer:
-    """A node that can be called: its public key, and an address it is said to have."""
+    """A node's public key and an address at which it is expected to be reachable."""
 
     node: NodeId
     address: Address
@@ -45,7 +45,7 @@ class Peer:
 
 
 def parse_tcp_address(text: str) -> TcpAddress:
-    """`host:port` or `[ipv6]:port`. ValueError in plain words otherwise."""
+    """Parse `host:port` or `[ipv6]:port`. Raises ValueError with a user-facing message."""
     host, colon, port = text.rpartition(":")
     if not colon or not host:
         raise ValueError(f"{text!r} is no address; expected host:port, for example [::]:3901")
@@ -61,7 +61,8 @@ def parse_tcp_address(text: str) -> TcpAddress:
 
 
 def parse_address(text: str) -> Address:
-    """A TCP address, or a Unix socket's absolute path (optionally after `unix:`)."""
+    """Parse a TCP address, or the absolute path of a Unix socket with an optional `unix:`
+    prefix."""
     path = text.removeprefix("unix:")
     if path.startswith("/"):
         return UnixAddress(path)
@@ -69,7 +70,7 @@ def parse_address(text: str) -> Address:
 
 
 def parse_peer(text: str) -> Peer:
-    """`<64 hex digits>@<address>`. ValueError in plain words otherwise."""
+    """Parse `<64 hex digits>@<address>`. Raises ValueError with a user-facing message."""
     name, at, address = text.partition("@")
     if not at:
         raise ValueError(f"{text!r} is no peer; expected <64 hex digits>@<host>:<port>")

@@ -1,9 +1,11 @@
-"""Sealed boxes: what the frames of a link are made of.
+"""Authenticated encryption for the frames of a link.
 
-A box is its plain bytes and a tag of TAG_BYTES. Each has its number, the nonce, and opens under
-that alone. libsodium works on our buffers in place, through the functions that PyNaCl itself
-calls: PyNaCl's own bindings copy every box three times, which doubles the cost of sealing. It lets
-other threads run meanwhile.
+A box is the encrypted plaintext plus a tag of TAG_BYTES. Each box has a sequence number as its
+nonce and can be opened only with that nonce.
+
+libsodium works directly on our buffers, through the same low-level functions that PyNaCl calls.
+PyNaCl's own bindings copy every box three times, which doubles the cost of encryption. The calls
+release the GIL.
 """
 
 from __future__ import annotations
@@ -20,24 +22,25 @@ _NONCES: Final = 1 << 8 * NONCE_BYTES
 _AES_NONCE_BYTES: Final = 12
 
 _Work = Callable[[Any, Any, int, bytes, bytes], int]
-"""(to, from, bytes from there, nonce, key), by pointers; 0 if all is well."""
+"""A libsodium function of (destination pointer, source pointer, source length, nonce, key). It
+returns 0 on success."""
 
 
 class Cipher(NamedTuple):
-    """How boxes are sealed and opened."""
+    """An authenticated cipher that seals and opens boxes."""
 
     name: str
-    """Of TAG_BYTES at most."""
+    """At most TAG_BYTES long."""
     seal: _Work
     open: _Work
 
     def key(self, key: bytes) -> bytes:
-        """One of its own, from another cipher's."""
+        """Derive this cipher's key from the key of the previous cipher."""
         return hashlib.sha256(key + self.name.encode()).digest()
 
 
 class Nonces:
-    """The numbers of a direction's boxes."""
+    """The nonce counter for one direction of a link."""
 
     __slots__ = ("_next",)
 
@@ -69,11 +72,11 @@ def _open_by_aes(plain: Any, box: Any, size: int, nonce: bytes, key: bytes) -> i
 
 
 SALSA: Final = Cipher("xsalsa20poly1305", lib.crypto_secretbox_easy, lib.crypto_secretbox_open_easy)
-"""NaCl's own, whose tag comes first: fast on any machine."""
+"""NaCl's secretbox, which puts the tag first. It is fast on any machine."""
 AES: Final = Cipher("aes256gcm", _seal_by_aes, _open_by_aes)
-"""Three times as fast where the processor has instructions for it, and not to be had elsewhere."""
+"""Three times as fast on processors with AES instructions, and unavailable on others."""
 
 
 def ciphers() -> list[Cipher]:
-    """Those of this machine, the fastest first."""
+    """Return the ciphers that this machine supports, fastest first."""
     return [AES, SALSA] if lib.crypto_aead_aes256gcm_is_available() else [SALSA]

@@ -1,10 +1,13 @@
-"""Whether this node's wall clock may stamp writes: decided by what it shows and by the peers.
+"""Decides whether this node's wall clock may be used to timestamp writes. No I/O.
 
-A board without a battery starts in the past, and a wrong stamp is for ever: so a time before the
-program was built, or before the newest stamp this node has written down, counts for nothing until
-a peer shows about the same; a node without peers takes it after GRACE_US, and says so. Peers that
-doubt their own clock have no vote. Against one peer alone a plausible clock keeps its word, for
-nobody knows which of the two is wrong; against the median of several it doesn't. Pure.
+A board without a battery boots with a time in the past, and a wrong timestamp is permanent. A time
+before the program was built, or before the newest timestamp that this node has stored, is therefore
+not trusted until a peer reports about the same time. A node without peers accepts it after
+GRACE_US, with a warning.
+
+Peers that distrust their own clocks are ignored. A plausible clock is still used if it disagrees
+with a single peer, because either could be wrong. It is not used if it is far from the median of
+several peers.
 """
 
 from __future__ import annotations
@@ -14,26 +17,27 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 SKEWED_US: Final = 10_000_000
-"""Worth a warning."""
+"""Skew that causes a warning."""
 INSANE_US: Final = 3_600_000_000
-"""As far as others follow its stamps (hlc.MAX_LEAD_US): beyond, this node holds its writes."""
+"""Skew beyond which this node holds back writes. It is the furthest that other nodes follow its
+timestamps (hlc.MAX_LEAD_US)."""
 GRACE_US: Final = 60_000_000
 
 
 class ClockState(Enum):
     GOOD = "good"
     SKEWED = "skewed"
-    """Usable; somebody should look."""
+    """The clock is usable, but an administrator should check it."""
     WAITING = "waiting"
-    """Writes are held until a peer agrees, or the grace is over."""
+    """Writes are held back until a peer confirms the time or the grace period ends."""
     INSANE = "insane"
-    """Writes are held."""
+    """Writes are held back."""
 
 
 class Judgement(NamedTuple):
     state: ClockState
     reason: str = ""
-    """One sentence for people, where the state is not GOOD."""
+    """A user-facing sentence, set unless the state is GOOD."""
 
     @property
     def may_stamp(self) -> bool:
@@ -41,8 +45,11 @@ class Judgement(NamedTuple):
 
 
 def judge(now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int) -> Judgement:
-    """`floor_us`: the time can't be before that. `skews_us`: how far the clocks of the peers that
-    trust theirs are ahead of this one. `waited_us`: since the start."""
+    """Assess this node's wall clock.
+
+    `floor_us` is the earliest plausible time. `skews_us` holds how far each peer that trusts its
+    own clock is ahead of this node. `waited_us` is the time since startup.
+    """
     plausible = now_us >= floor_us - SKEWED_US
     if not skews_us:
         if plausible:
@@ -68,7 +75,7 @@ def judge(now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int) -
 
 
 def nearest_median(values: Sequence[int]) -> int:
-    """The median; of the two middle ones of an even number, the one nearer to zero."""
+    """Return the median. For an even count, return whichever middle value is nearer to zero."""
     ordered = sorted(values)
     middle = ordered[(len(ordered) - 1) // 2 : len(ordered) // 2 + 1]
     return min(middle, key=abs)

@@ -1,24 +1,27 @@
-"""The box stream: what follows the handshake, one each way. Authenticated, in order, unlimited.
+"""The box stream that follows the handshake: authenticated, ordered frames, one stream per
+direction.
 
     frame = header 34 B, body
     header = secretbox(nonce n,     length u16 big-endian, the body's 16-byte tag)
     body   = secretbox(nonce n + 1, plain), without its tag
 
-Secure Scuttlebutt's box stream, with bodies of up to 65,535 bytes instead of 4,096: in Python a
-call into libsodium costs more than 4 KiB of its work, so whatever is ready in one turn of the
-event loop goes into one frame. A header that says length 0 and tag 0 is the goodbye; an end
-without it is a cut. A flipped bit, a replayed, dropped or reordered frame fails its tag.
+This is Secure Scuttlebutt's box stream, of unlimited length, with bodies of up to 65,535 bytes
+instead of 4,096. In Python, the overhead of a libsodium call exceeds the cost of encrypting 4 KiB,
+so all data that is ready in one event loop iteration goes into one frame. A header with length 0
+and an all-zero tag is the goodbye. A stream that ends without it was truncated. A flipped bit, or a
+replayed, dropped or reordered frame, fails authentication.
 
-Nodes send wide frames to each other, once the peer has told that it opens them: a block then comes
-in four frames instead of seventeen. A header of length 0 whose tag is the name of a cipher says
-that from here on there are only such:
+A node switches to wide frames once the peer has announced support for them. A block then needs four
+frames instead of seventeen. The switch is a header of length 0 whose tag is the name of a cipher.
+All later frames have this format:
 
     frame = length of the box u32 big-endian, box(nonce n, plain)
 
-under a key that is SHA-256 of the key before and the cipher's name. A box whose length was changed
-on its way does not open. An empty one is the goodbye.
+Their key is the SHA-256 of the previous key and the cipher's name. A box whose length was altered
+in transit fails to open. An empty box is the goodbye.
 
-Whoever has much to seal or open may do it off the event loop, one job of a direction at a time.
+Callers may seal or open large amounts of data off the event loop, with one job per direction at a
+time.
 """
 
 from __future__ import annotations
@@ -38,8 +41,8 @@ WIDE_BODY_BYTES_MAX: Final = 256 * KIB
 WIDE_HEADER_BYTES: Final = 4
 RECEIVE_BYTES_MIN: Final = 8 * KIB
 RECEIVE_BYTES_MAX: Final = 192 * KIB
-"""Received and not yet opened, of one link: three frames, so that one can be opened while the
-next arrive. A link on which only small frames come keeps to a small buffer."""
+"""Maximum buffered ciphertext per link. It holds three frames, so that one can be opened while the
+next ones arrive. A link that receives only small frames keeps a small buffer."""
 WIDE_RECEIVE_BYTES_MAX: Final = WIDE_BODY_BYTES_MAX + 64 * KIB
 _LENGTH_BYTES: Final = HEADER_BYTES - 2 * TAG_BYTES
 _GOODBYE: Final = bytes(TAG_BYTES)
@@ -50,7 +53,7 @@ class WireDamaged(NodeError):
 
 
 class FrameSender:
-    """Plain bodies in, frames out."""
+    """Encrypts plaintext bodies into frames."""
 
     def __init__(self, key: bytes, nonce: bytes) -> None:
         self._key = key
@@ -61,12 +64,12 @@ class FrameSender:
         self.body_bytes_max = BODY_BYTES_MAX
 
     def widen(self, cipher: Cipher) -> None:
-        """From the next body on, frames are wide, and bodies may be."""
+        """Switch to wide frames, which allow larger bodies, starting with the next body."""
         self._wanted = cipher
         self.body_bytes_max = WIDE_BODY_BYTES_MAX
 
     def seal(self, body: Buffer) -> bytearray:
-        """The frame of a body of 1 to `body_bytes_max` bytes."""
+        """Return the frame for a body of 1 to `body_bytes_max` bytes."""
         length = len(body)
         if not 0 < length <= self.body_bytes_max:
             raise ValueError(f"a frame's body is 1 to {self.body_bytes_max} bytes")
@@ -76,7 +79,8 @@ class FrameSender:
             return self._wide_frame(body)
         header_nonce = self._nonces.take()
         frame = bytearray(HEADER_BYTES + length)
-        # The body's box is its tag, then its content: the tag lands where the header will be.
+        # The body's box is its tag followed by its ciphertext. The tag is written where the header
+        # will go.
         at = HEADER_BYTES - TAG_BYTES
         self._seal(frame, at, body, self._nonces.take())
         header = length.to_bytes(_LENGTH_BYTES, "big") + frame[at:HEADER_BYTES]
@@ -84,7 +88,7 @@ class FrameSender:
         return frame
 
     def goodbye(self) -> bytearray:
-        """The last thing to send."""
+        """Return the frame that ends the stream."""
         return self._wide_frame(b"") if self._wide else self._sign(_GOODBYE)
 
     def _wide_frame(self, body: Buffer) -> bytearray:
@@ -101,7 +105,7 @@ class FrameSender:
         return sign
 
     def _sign(self, tag: bytes) -> bytearray:
-        """A header without a body."""
+        """Return a header without a body."""
         frame = bytearray(HEADER_BYTES)
         self._seal(frame, 0, bytes(_LENGTH_BYTES) + tag, self._nonces.take())
         return frame
@@ -113,11 +117,12 @@ class FrameSender:
 
 
 class FrameReceiver:
-    """Bytes in as they come, plain bodies out.
+    """Decrypts a stream of received bytes into plaintext bodies.
 
-    Write into `room()`, say how much with `received`, then take bodies while there are any. Only
-    whole frames are opened, in place; between `ready` and the last `open_ready` nothing but
-    `room` and `received` may be called, from whatever thread.
+    Write into `room()`, report the byte count with `received`, then call `open_ready` while
+    `has_complete_unit` is true. Only complete frames are opened, directly from the buffer. Until
+    the last `open_ready` has returned, no method other than `room` and `received` may be called
+    from any thread.
     """
 
     def __init__(self, key: bytes, nonce: bytes) -> None:
@@ -129,19 +134,20 @@ class FrameReceiver:
         self._start = 0
         self._end = 0
         self._length = 0
-        """Of what follows the header that was opened; 0 before."""
+        """Length of the body that follows the last opened header, or 0 if a header is expected
+        next."""
         self._tag = b""
         self.ended = False
-        """The peer said goodbye."""
+        """Whether the peer has sent its goodbye."""
 
     @property
     def held(self) -> int:
-        """Bytes received and not yet opened."""
+        """The number of bytes received but not yet opened."""
         return self._end - self._start
 
     @property
     def can_go_on(self) -> bool:
-        """Whether `open_ready` has something to do: the next header or body is whole."""
+        """Whether the next header or body is complete, so that `open_ready` can make progress."""
         return self.held >= self._wanted
 
     @property
@@ -149,21 +155,24 @@ class FrameReceiver:
         return self._length or (WIDE_HEADER_BYTES if self._wide else HEADER_BYTES)
 
     def room(self) -> memoryview:
-        """Where the next bytes may be written; empty when frames must be opened first."""
+        """Return the free part of the buffer. It is empty if frames must be opened first."""
         return memoryview(self._buffer)[self._end :]
 
     def received(self, count: int) -> None:
-        """`count` bytes were written into the room."""
+        """Record that `count` bytes were written into the view from `room`."""
         self._end += count
 
     def make_room(self) -> None:
-        """Move what is left to the front, in a bigger buffer if the next frame needs one. Not
-        while a view of the room is in use."""
+        """Move the unread bytes to the front of the buffer, and grow the buffer if the next frame
+        requires it.
+
+        Do not call this while a view from `room` is in use.
+        """
         most = WIDE_RECEIVE_BYTES_MAX if self._wide else RECEIVE_BYTES_MAX
         crowded = self._end == len(self._buffer) or self._length > len(self._buffer)
         grows = crowded and len(self._buffer) < most
         if not (grows or self._start):
-            return  # on a slow line a frame comes in hundreds of pieces
+            return  # avoid copying: on a slow link a frame arrives in hundreds of pieces
         left = self._buffer[self._start : self._end]
         if grows:
             self._buffer = bytearray(most)
@@ -171,8 +180,11 @@ class FrameReceiver:
         self._start, self._end = 0, len(left)
 
     def open_ready(self) -> list[bytearray]:
-        """The bodies that are complete now. WireDamaged on a forged, replayed or missing frame,
-        or data after the goodbye; the receiver is of no use after that."""
+        """Open the complete frames and return their bodies.
+
+        Raises WireDamaged for a forged, replayed or missing frame, or for data after the goodbye.
+        The receiver is then unusable.
+        """
         bodies: list[bytearray] = []
         end = self._end
         while not self.ended and end - self._start >= self._wanted:
@@ -187,7 +199,7 @@ class FrameReceiver:
         return bodies
 
     def feed(self, data: Buffer) -> list[bytearray]:
-        """Write `data` and open what is complete, as much as it takes."""
+        """Consume all of `data` and return the bodies of the frames that it completes."""
         bodies: list[bytearray] = []
         view = memoryview(data).cast("B")
         while True:
@@ -230,7 +242,8 @@ class FrameReceiver:
         start, self._start = self._start, self._start + length
         if self._wide:
             return self._open(self._buffer, start, length)
-        # The header before it is used up: the body's tag goes there, and the box is whole.
+        # The preceding header has been consumed, so write the body's tag over it to form a
+        # contiguous box.
         at = start - TAG_BYTES
         if at < 0:
             padded = bytearray(self._tag) + self._buffer[start : start + length]

@@ -1,18 +1,18 @@
-"""The Secret Handshake: two nodes that share a network key prove who they are to each other.
+"""The Secret Handshake, which mutually authenticates two nodes that share a network key.
 
-Dominic Tarr, "Designing a Secret Handshake", 2015, on libsodium. K is the network key (the
-cluster's rpc_secret), A and B the long-term Ed25519 keys of client and server, a and b fresh
-X25519 keys; x.y is their shared secret, hmac is HMAC-SHA-512 cut to 32 bytes, box is
-XSalsa20-Poly1305 under a key used once, with a nonce of zeros.
+It follows Dominic Tarr, "Designing a Secret Handshake", 2015, and uses libsodium. K is the network
+key (the cluster's rpc_secret). A and B are the long-term Ed25519 keys of the client and the server,
+and a and b are ephemeral X25519 keys. x.y is the shared secret of two keys. hmac is HMAC-SHA-512
+truncated to 32 bytes. box is XSalsa20-Poly1305 with a single-use key and a zero nonce.
 
     1  client -> server   64 B   hmac_K(ap) ap
     2  server -> client   64 B   hmac_K(bp) bp
     3  client -> server  112 B   box[sha256(K a.b a.B)](H)    H = sign_A(K Bp sha256(a.b)) Ap
     4  server -> client   80 B   box[sha256(K a.b a.B A.b)](sign_B(K H sha256(a.b)))
 
-The client must know Bp; the server learns Ap. Who lacks K learns nothing, not even B's key, and
-costs the server one HMAC. Whatever is wrong is one error, `HandshakeFailed`: a stranger must not
-learn which check failed.
+The client must know Bp, and the server learns Ap. A client without K learns nothing, not even B's
+key, and costs the server one HMAC. Every failure raises the same error, `HandshakeFailed`, so that
+an unauthenticated peer cannot learn which check failed.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class HandshakeFailed(NodeError):
 
 
 class Step(Enum):
-    """What a side waits for."""
+    """The message that one side of the handshake expects next."""
 
     CLIENT_HELLO = "1"
     SERVER_HELLO = "2"
@@ -83,12 +83,14 @@ NEXT: Final = {
     Step.SERVER_HELLO: Step.SERVER_PROOF,
     Step.SERVER_PROOF: Step.DONE,
 }
-"""The whole state table: a good message moves on, anything else to FAILED."""
+"""The complete state table. A valid message advances the state, and anything else leads to
+FAILED."""
 
 
 @dataclass(frozen=True)
 class SessionKeys:
-    """What both sides hold at the end: one box stream each way, and who is at the other end."""
+    """The result of a handshake: the peer's identity, and a key and nonce for each direction's box
+    stream."""
 
     peer: NodeId
     send_key: bytes = field(repr=False)
@@ -98,12 +100,15 @@ class SessionKeys:
 
 
 class Handshake:
-    """One side. Send what `opening` holds, then feed `receive` messages of exactly `expected`
-    bytes and send what it returns, until `step` is DONE; then take `keys`.
+    """One side of a handshake.
 
-    `secret` is the 64-byte Ed25519 key (seed, public), `seed` 32 fresh random bytes, `server` the
-    public key the client wants to meet, None on the server's side. A server may know `others`,
-    network keys besides the first; `network_key` is the one that its client holds.
+    Send `opening` first. Then pass `receive` messages of exactly `expected` bytes and send what it
+    returns, until `step` is DONE. The result is in `keys`.
+
+    `secret` is the 64-byte Ed25519 key (seed, public key), and `seed` is 32 fresh random bytes.
+    `server` is the public key that the client expects, or None on the server. A server may accept
+    additional network keys in `others`, and `network_key` is then set to the one that the client
+    used.
     """
 
     def __init__(
@@ -131,11 +136,11 @@ class Handshake:
 
     @property
     def expected(self) -> int:
-        """Bytes of the next message."""
+        """The length of the next message in bytes."""
         return EXPECTED_BYTES[self.step]
 
     def receive(self, message: bytes) -> bytes:
-        """Check one message and return the answer to it (maybe empty). HandshakeFailed."""
+        """Verify one message and return the reply, which may be empty. Raises HandshakeFailed."""
         handler = {
             Step.CLIENT_HELLO: self._on_client_hello,
             Step.SERVER_HELLO: self._on_server_hello,
@@ -148,7 +153,7 @@ class Handshake:
         try:
             answer = handler(message)
         except (CryptoError, ValueError, RuntimeError) as error:
-            # libsodium refuses forged boxes and signatures, and points of small order.
+            # libsodium rejects forged boxes, forged signatures and points of small order.
             raise HandshakeFailed from error
         self.step = NEXT[step]
         return answer
@@ -204,7 +209,8 @@ class Handshake:
         return b""
 
     def _agree(self, mixed_with_server: bytes) -> None:
-        """K, a.b and a.B: what both have once the hellos are exchanged."""
+        """Start the transcript with K, a.b and a.B, which both sides have after the hello
+        messages."""
         shared = crypto_scalarmult(self._own_ephemeral_secret, self._peer_ephemeral)
         self._transcript = self.network_key + shared + mixed_with_server
 

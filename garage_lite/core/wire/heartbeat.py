@@ -1,9 +1,11 @@
-"""Pings on one link: how far the peer is, how wrong its clock is, whether the link is dead.
+"""Tracks the pings on one link to estimate round-trip time and clock skew, and to detect a dead
+link.
 
-The round trip is the median of the last pings, and never less than the time that an unanswered
-one has been out: who orders nodes by it leaves a silent one alone soon. The peer's clock is
-compared as NTP does (RFC 5905, section 8): its reading against the middle of the round trip, of
-the quickest of the last pings. Must not know sockets; times are microseconds.
+The round-trip estimate is the median of recent pings, but never less than the age of an outstanding
+ping. Callers that rank nodes by it therefore soon avoid an unresponsive node. Clock skew is
+measured as in NTP (RFC 5905, section 8): the peer's reading is compared with the midpoint of the
+round trip, using the fastest recent ping. This module must not use sockets. Times are in
+microseconds.
 """
 
 from __future__ import annotations
@@ -15,14 +17,14 @@ from typing import Final
 SAMPLES: Final = 11
 SKEW_SAMPLES: Final = 5
 FAILURES_MAX: Final = 2
-"""Pings in a row without an answer; then the link is dead."""
+"""Number of consecutive unanswered pings after which the link is dead."""
 JUMP_US: Final = 1_000_000
-"""Wall and monotonic clock parting by more than this between two pings: the wall clock was set,
-and older comparisons mean nothing."""
+"""If the wall clock and the monotonic clock diverge by more than this between two pings, the wall
+clock was set and earlier skew samples are discarded."""
 
 
 class Pulse:
-    """The pings of one link. At most one is out at a time."""
+    """The ping state of one link. At most one ping is outstanding at a time."""
 
     def __init__(self) -> None:
         self._round_trips: deque[int] = deque(maxlen=SAMPLES)
@@ -35,8 +37,10 @@ class Pulse:
         self._out_since_us = now_us
 
     def answered(self, now_us: int, wall_us: int, peer_wall_us: int) -> None:
-        """The answer is here at `now_us` (monotonic) and `wall_us`; the peer's wall clock showed
-        `peer_wall_us` when it answered."""
+        """Record a response that arrived at `now_us` (monotonic clock) and `wall_us` (wall clock).
+
+        `peer_wall_us` is the peer's wall clock at the time that it responded.
+        """
         if self._out_since_us is None:
             return
         round_trip = max(now_us - self._out_since_us, 0)
@@ -50,12 +54,12 @@ class Pulse:
         self._skews.append((round_trip, peer_wall_us - (wall_us - round_trip // 2)))
 
     def excused(self) -> None:
-        """An answer, but that the peer is too busy: it lives, and that is all it says."""
+        """Record a busy response. It shows that the peer is alive but provides no sample."""
         self._out_since_us = None
         self.failures = 0
 
     def failed(self) -> None:
-        """No answer in time."""
+        """Record a ping that timed out."""
         self._out_since_us = None
         self.failures += 1
 
@@ -64,13 +68,13 @@ class Pulse:
         return self.failures >= FAILURES_MAX
 
     def round_trip_us(self, now_us: int) -> float:
-        """Infinite where unknown."""
+        """Return the estimated round-trip time, or infinity if it is unknown."""
         usual = float(median(self._round_trips)) if self._round_trips else float("inf")
         waited = 0 if self._out_since_us is None else now_us - self._out_since_us
         return max(usual, waited)
 
     @property
     def skew_us(self) -> int | None:
-        """How far the peer's wall clock is ahead of this node's; off by half a round trip at
-        most. None where unknown."""
+        """How far the peer's wall clock is ahead of this node's, or None if unknown. The error is
+        at most half a round trip."""
         return min(self._skews)[1] if self._skews else None

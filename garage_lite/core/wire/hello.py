@@ -1,8 +1,8 @@
-"""What two nodes tell each other first on a new link, and with every ping. Parsing only.
+"""Encodes and parses the hello message on a new link, and the node status sent with every ping.
 
-A greeting is a map, so that later versions can add to it; what a reader does not know it skips.
-`facts` are small things that parts of a node tell every peer all the time (its name, its disks'
-room): by name, any value, FACTS_BYTES_MAX together.
+A hello is a map, so that later versions can add fields. Readers skip unknown fields. `facts` maps
+names to small values of any type that a node's components continually publish to all peers, such as
+its host name and free disk space. Their total size is limited to FACTS_BYTES_MAX.
 """
 
 from __future__ import annotations
@@ -27,20 +27,22 @@ Facts = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Greeting:
-    """Who a node says it is, besides the key it has proved."""
+    """A node's description of itself, in addition to the key that the handshake authenticated."""
 
     boot: bytes
-    """16 random bytes, new at each start: two processes with one key have two."""
+    """16 random bytes generated at each start. They distinguish two processes that use the same
+    key."""
     serial: int
-    """Of this link, by the side that opened it; 0 in an answer."""
+    """The link's serial number, assigned by the side that opened it. It is 0 in a response."""
     addresses: tuple[TcpAddress, ...]
-    """At which it can be reached, as far as it knows."""
+    """The addresses at which the node believes that it is reachable."""
     port: int
-    """On which it listens, wherever that is; 0 if it does not."""
+    """The port that the node listens on, at whichever address. It is 0 if the node does not
+    listen."""
     facts: Facts = field(default_factory=dict)
 
     def told(self) -> dict[str, Any]:
-        """As it travels."""
+        """Return the wire representation."""
         return {
             "boot": self.boot,
             "serial": self.serial,
@@ -51,7 +53,7 @@ class Greeting:
 
 
 def read_greeting(raw: Any) -> Greeting:
-    """Raises WireDamaged."""
+    """Parse a hello. Raises WireDamaged."""
     match raw:
         case {
             "boot": bytes() as boot,
@@ -71,7 +73,7 @@ def read_greeting(raw: Any) -> Greeting:
 
 
 def read_welcome(payload: Any) -> Greeting:
-    """Of the answer to a greeting. Raises WireDamaged."""
+    """Parse the response to a hello. Raises WireDamaged."""
     match payload:
         case [greeting, str() | None, *_]:
             return read_greeting(greeting)
@@ -79,7 +81,7 @@ def read_welcome(payload: Any) -> Greeting:
 
 
 def read_facts(raw: Any) -> Facts:
-    """Raises WireDamaged if they are too many."""
+    """Validate a peer's `facts`. Raises WireDamaged if they are not a map or are too large."""
     if not isinstance(raw, dict) or not all(isinstance(name, str) for name in raw):
         raise WireDamaged("a peer tells facts that are no map")
     packed: bytes = msgpack.packb(raw, use_bin_type=True)

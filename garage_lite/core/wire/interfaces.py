@@ -1,7 +1,8 @@
-"""The addresses of this machine, and which of them to tell peers. Parsing only.
+"""Parses this machine's IP addresses and selects those to advertise to peers. No I/O.
 
-Linux shows them in two files: /proc/net/fib_trie (IPv4: a leaf line `|-- a.b.c.d`, then its
-`/32 host LOCAL`) and /proc/net/if_inet6 (32 hex digits, then interface, length, scope, flags).
+Linux lists the addresses in two files. /proc/net/fib_trie has IPv4 addresses as a leaf line
+`|-- a.b.c.d` followed by `/32 host LOCAL`. /proc/net/if_inet6 has IPv6 addresses as 32 hex digits
+followed by interface, prefix length, scope and flags.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _GLOBAL_SCOPE: Final = "00"
 
 
 def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
-    """The machine's IP addresses but for loopback and link-local ones; what can't be read is
+    """Return the machine's IP addresses, except loopback and link-local ones. Unparsable lines are
     skipped."""
     hosts: list[str] = []
     leaf = ""
@@ -42,9 +43,15 @@ def told_addresses(
     machine: Sequence[str],
     link_host: str | None,
 ) -> tuple[TcpAddress, ...]:
-    """Where peers should dial this node: `public` as configured, else the address it listens on,
-    else (it listens on all of them) the machine's within `subnet`, else the one by which it talks
-    to the peer (`link_host`)."""
+    """Return the addresses at which peers should dial this node.
+
+    The first of these that applies is used:
+
+    - the configured `public` address
+    - the bound address, unless it is a wildcard
+    - the machine's addresses within `subnet`
+    - the local address of the link to the peer (`link_host`)
+    """
     if public is not None:
         return (public,)
     if not isinstance(bound, TcpAddress):

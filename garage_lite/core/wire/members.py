@@ -1,8 +1,9 @@
-"""Which node keys belong to the cluster: decided by people, the same on every node in the end.
+"""The set of node keys that belong to the cluster, as a CRDT that administrators edit. No I/O.
 
-One entry a key, (version, standing). An act of an administrator writes the next version; of two
-entries the later wins, and of equal ones the removal. So entries merge in any order, and what a
-partition hides arrives when it heals. Whoever is admitted is trusted to say who else is. Pure.
+Each key has one entry, (version, status). An administrator's change writes the next version. The
+higher version wins a merge, and a removal wins a tie. Entries can therefore merge in any order, and
+changes made during a network partition arrive when it heals. Every admitted node is trusted to
+report which other nodes are admitted.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.wire.frames import WireDamaged
 
 MEMBERS_MAX: Final = 1024
-"""Keys that were ever admitted by name or removed; some forty bytes each."""
+"""Maximum number of keys that were ever explicitly admitted or removed. Each takes about forty
+bytes."""
 VERSION_MAX: Final = 1 << 53
 
 
@@ -27,20 +29,20 @@ class Standing(IntEnum):
 
 
 class Mode(Enum):
-    """Who may be a peer."""
+    """The policy that determines which nodes may be peers."""
 
     SECRET = "secret"
-    """Whoever holds the cluster's secret and was not removed."""
+    """Any node that has the cluster secret and has not been removed."""
     EXPLICIT = "explicit"
-    """Whoever was admitted by name."""
+    """Only nodes that were admitted by id."""
     RESTORED = "restored"
-    """The same, on a node that a recovery kit brought back. The kit may be older than the other
-    nodes: until one of them has told who is admitted, the secret must do."""
+    """Like EXPLICIT, on a node restored from a recovery kit. The kit may predate the other nodes,
+    so the secret is sufficient until one of them has sent the member list."""
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The entries."""
+    """The version and status of each node key."""
 
     entries: dict[NodeId, tuple[int, Standing]] = field(default_factory=dict)
 
@@ -49,14 +51,17 @@ class Members:
         return None if entry is None else entry[1]
 
     def admits(self, node: NodeId, mode: Mode, configured: Iterable[NodeId] = ()) -> bool:
-        """Whether that key may be a peer. A removal beats the configuration."""
+        """Return whether `node` may be a peer. A removal overrides the configuration."""
         standing = self.standing(node)
         if standing is not None:
             return standing is Standing.ADMITTED
         return mode is Mode.SECRET or node in configured
 
     def with_standing(self, node: NodeId, standing: Standing) -> Members:
-        """After an administrator's act; the same if nothing changes. Raises InvalidArgument."""
+        """Return the members with a node's status changed, or `self` if it is unchanged.
+
+        Raises InvalidArgument if a new key would exceed MEMBERS_MAX.
+        """
         version, before = self.entries.get(node, (0, None))
         if before is standing:
             return self
@@ -65,8 +70,11 @@ class Members:
         return Members({**self.entries, node: (version + 1, standing)})
 
     def merge(self, other: Members) -> Members:
-        """Commutative, associative, idempotent, up to MEMBERS_MAX entries: beyond, what this node
-        does not know yet stays unknown."""
+        """Merge two member lists. This is commutative, associative and idempotent up to MEMBERS_MAX
+        entries.
+
+        Beyond that limit, keys that this node does not yet know are ignored.
+        """
         merged = dict(self.entries)
         for node, entry in sorted(other.entries.items()):
             if node in merged:
@@ -76,12 +84,12 @@ class Members:
         return self if merged == self.entries else Members(merged)
 
     def told(self) -> list[Any]:
-        """As it travels and is stored."""
+        """Return the representation that is sent and stored."""
         return [[node, version, int(s)] for node, (version, s) in sorted(self.entries.items())]
 
 
 def read_members(raw: Any) -> Members:
-    """What `told` gave. Raises WireDamaged."""
+    """Parse the output of `to_wire`. Raises WireDamaged."""
     if not isinstance(raw, list) or len(raw) > MEMBERS_MAX:
         raise WireDamaged("a list of members is too long or no list")
     entries: dict[NodeId, tuple[int, Standing]] = {}

@@ -1,28 +1,30 @@
-"""Many calls on one connection: chunks, what they may say when, and how much may wait.
+"""Multiplexes RPCs on one connection: the chunk format, its state machine and flow control.
 
-A frame's body is a run of whole chunks:
+A frame's body is a sequence of complete chunks:
 
     chunk = id u32, kind u8, length u16 (big-endian), payload
 
-A length of 65,535 stands for all that is left of a wide frame, which holds more than it can tell.
+A length of 65,535 means the rest of a wide frame, which can hold more than the field can express.
 
-Both ends call on one connection: who opened it numbers its calls 1, 3, 5..., the other 2, 4, 6...,
-so an id tells whose call it is. A call is a message (PART*, then LAST, or OPEN when a stream
-follows), then DATA* and END; the answer looks the same, or is an ERROR. A stream's sender may
-have WINDOW_BYTES under way that its receiver has not granted again by CREDIT, which it does in
-steps of a quarter, for a grant costs a frame; where NARROW stands for OPEN it is less, both ways.
-CANCEL ends a call from either side. Chunks of
-a call that is over are late, not wrong, and are dropped.
+Both ends make calls on the same connection. The side that opened it uses the ids 1, 3, 5..., and
+the other side uses 2, 4, 6..., so an id identifies the caller. A request is a message (PART*, then
+LAST, or OPEN if a stream follows), and a stream is DATA* followed by END. A response has the same
+form, or is an ERROR. Either side can end a call with CANCEL. Chunks for a finished call are late
+rather than invalid, and are dropped.
 
-Messages are positional, and nodes of two versions talk to each other during an upgrade: members
-that a message has after those that are known are ignored, in questions and answers. So a newer
-version may only add at the end what an older one may pass over; what must be understood gets an
-endpoint of its own, which the older one refuses.
+A stream's sender may have up to WINDOW_BYTES in flight. The receiver replenishes the window with
+CREDIT, a quarter at a time, because each grant costs a frame. NARROW in place of OPEN selects a
+smaller window for both directions.
 
-Every quantity is bounded: a message, the calls a peer may have open, the bytes of all waiting
-messages and of all incoming streams' windows (`Budget`, shared by the connections of a node). A
-peer over a bound that it can't know is refused that call; one that breaks a rule it knows loses
-the connection.
+Messages are positional, and nodes of two versions communicate during an upgrade. Unknown trailing
+fields are ignored in both requests and responses. A newer version may therefore only append fields
+that an older one can safely ignore. Anything that must be understood needs a new endpoint, which
+the older version rejects.
+
+Every quantity is bounded: the size of a message, the calls that a peer may have open, and the total
+bytes of buffered messages and of incoming stream windows (`ReceiveBudget`, shared by all
+connections of a node). If a peer exceeds a limit that it cannot know, that call is refused. If it
+violates a rule that it does know, the connection is closed.
 """
 
 from __future__ import annotations
@@ -40,23 +42,24 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WireDamaged
 
 PROTOCOL: Final = b"garage-lite rpc 1"
-"""The first frame each side sends; another one means a version that can't be talked to."""
+"""The first frame that each side sends. Any other value means an incompatible version."""
 
 CHUNK: Final = struct.Struct(">IBH")
 CHUNK_BYTES_MAX: Final = BODY_BYTES_MAX - CHUNK.size
-"""Payload of one chunk, but for the last of a wide frame: it fills a frame. Smaller ones would let
-nothing through sooner, for what is urgent waits for the frame that is being sent anyway, and each
-is work for both ends."""
+"""Maximum payload of a chunk, except for the last chunk of a wide frame. It fills a whole frame.
+Smaller chunks would not reduce latency, because urgent data waits for the frame being sent anyway,
+and every chunk costs CPU time at both ends."""
 _THE_REST: Final = 65_535
 MESSAGE_BYTES_MAX: Final = 4 * MIB
-"""A listing of 10,000 buckets fits; what is bigger goes as a stream."""
+"""Large enough for a listing of 10,000 buckets. Anything larger is sent as a stream."""
 WINDOW_BYTES: Final = MIB + 128 * KIB
-"""A block of the default size fits without a grant: over a link of 200 ms each grant that a sender
-waits for costs as much as a megabyte at 40 Mbps."""
+"""A block of the default size fits without a grant. On a 200 ms link, each grant that a sender
+waits for costs as much time as sending a megabyte at 40 Mbps."""
 NARROW_WINDOW_BYTES: Final = 256 * KIB
-"""For streams of which a node must take many: 10 Mbps over a link of 200 ms, or a small block."""
+"""The window for streams that a node must accept many of. It allows 10 Mbps on a 200 ms link, or
+one small block."""
 CALLS_MAX: Final = 256
-"""Calls one peer may have open at this node at once; a caller lets more wait."""
+"""Maximum concurrent calls from one peer to this node. The caller queues any further calls."""
 
 
 class Kind(IntEnum):
@@ -72,21 +75,21 @@ class Kind(IntEnum):
 
 
 PART, LAST, DATA = Kind.PART, Kind.LAST, Kind.DATA
-"""For the way of every call: Python 3.11 takes long to find the member of an enum."""
+"""Aliases for the hot path, because enum member lookup is slow in Python 3.11."""
 WINDOWS: Final = {Kind.OPEN: WINDOW_BYTES, Kind.NARROW: NARROW_WINDOW_BYTES}
-"""What a message is followed by: a stream of that window."""
+"""The window size for each kind of message that is followed by a stream."""
 _MESSAGE: Final = (Kind.PART, Kind.LAST, *WINDOWS)
 STREAM_KINDS: Final = (Kind.DATA, Kind.END)
 _KINDS: Final = {kind.value: kind for kind in Kind}
 
 
 class Half(IntEnum):
-    """Where the incoming half of a call stands."""
+    """The state of the incoming half of a call."""
 
     MESSAGE = 1
     STREAM = 2
     WAITING = 3
-    """All of it is here; the call itself is not over."""
+    """The incoming half is complete, but the call has not finished."""
 
 
 NEXT: Final = {
@@ -97,14 +100,17 @@ NEXT: Final = {
     (Half.STREAM, Kind.DATA): Half.STREAM,
     (Half.STREAM, Kind.END): Half.WAITING,
 }
-"""The state table. CREDIT, CANCEL and ERROR may come at any time; all else is WireDamaged."""
+"""The state table. CREDIT, CANCEL and ERROR are valid in any state. Anything else raises
+WireDamaged."""
 
 
 @dataclass(slots=True)
 class Event:
-    """What a chunk meant: `kind` LAST, OPEN or NARROW (the whole message is in `payload`), DATA,
-    END, CREDIT (`amount`), CANCEL, ERROR, or PART for a call that must be refused for lack of
-    room."""
+    """The result of processing a chunk.
+
+    `kind` is LAST, OPEN or NARROW (with the complete message in `payload`), DATA, END, CREDIT (with
+    `amount`), CANCEL or ERROR. PART means that the call must be refused for lack of capacity.
+    """
 
     call: int
     kind: Kind
@@ -113,7 +119,8 @@ class Event:
 
 
 BUSY: Final = "Busy"
-"""The error of a call that was refused for lack of room; nothing of it was done."""
+"""The error code for a call that was refused for lack of capacity. No part of the call was
+executed."""
 
 
 class PeerFailed(NodeError):
@@ -126,8 +133,11 @@ class PeerFailed(NodeError):
 
 
 class Budget:
-    """Bytes of messages that may wait, and of streams' windows, all connections of a node
-    together. Each has its own: peers that send blocks keep no question waiting."""
+    """The bytes available for buffered messages and for stream windows, shared by a node's
+    connections.
+
+    The two limits are separate, so that peers sending blocks do not hold up other requests.
+    """
 
     def __init__(self, messages: int, windows: int) -> None:
         self._messages = messages
@@ -153,14 +163,14 @@ class _Incoming:
         self.parts: list[Buffer] = []
         self.size = 0
         self.reserved = 0
-        """Of the budget, for the stream's window."""
+        """Bytes reserved from the budget for the stream's window."""
         self.window = window
         self.dropped = False
-        """Refused: the rest of the message is read and thrown away."""
+        """Whether the call was refused. The rest of its message is then read and discarded."""
 
 
 class Inbox:
-    """The receiving end of a connection's calls. Feed it frame bodies, take events."""
+    """The receiving side of a connection's calls. It turns frame bodies into events."""
 
     def __init__(self, opener: bool, budget: Budget) -> None:
         self._own_parity = 1 if opener else 0
@@ -169,11 +179,12 @@ class Inbox:
         self._theirs = 0
 
     def expect(self, call: int, window: int = WINDOW_BYTES) -> None:
-        """This side opens a call; its answer will come, and a stream of that window."""
+        """Register an outgoing call, so that its response and a stream with the given window are
+        accepted."""
         self._calls[call] = _Incoming(window)
 
     def close(self, call: int) -> None:
-        """The call is over; whatever still comes for it is late."""
+        """Finish a call and release its budget. Any further chunks for it are dropped."""
         incoming = self._calls.pop(call, None)
         if incoming is not None:
             self._budget.give(incoming.size, incoming.reserved)
@@ -187,12 +198,14 @@ class Inbox:
         return call % 2 == self._own_parity
 
     def grant(self, call: int, amount: int) -> None:
-        """`amount` bytes of the stream were consumed; the peer is being told so by CREDIT."""
+        """Extend the window after `amount` bytes of the stream were consumed. The caller sends the
+        CREDIT."""
         if call in self._calls:
             self._calls[call].window += amount
 
     def feed(self, body: Buffer) -> list[Event]:
-        """The events of one frame body. WireDamaged if it breaks a rule."""
+        """Process one frame body and return its events. Raises WireDamaged on a protocol
+        violation."""
         events: list[Event] = []
         view = memoryview(body)
         at, end = 0, len(view)
@@ -209,7 +222,7 @@ class Inbox:
             if call == 0 or meant is None:
                 raise WireDamaged
             piece = view[at : at + length]
-            # What may wait keeps its frame; so no frame is kept for a splinter.
+            # A buffered view keeps its whole frame alive, so small payloads are copied.
             payload = piece if meant is DATA and 2 * length >= end else piece.tobytes()
             event = self._take(call, meant, payload)
             at += length
@@ -242,7 +255,7 @@ class Inbox:
     def _take_control(
         self, call: int, incoming: _Incoming, kind: Kind, payload: Buffer
     ) -> Event | None:
-        """What the state table does not allow: it must be what may come at any time."""
+        """Handle a chunk that is not in the state table. It must be CREDIT, CANCEL or ERROR."""
         if kind is Kind.CREDIT and len(payload) == 4:
             return Event(call, kind, amount=int.from_bytes(payload, "big"))
         if kind is Kind.CANCEL or kind is Kind.ERROR:
@@ -252,7 +265,8 @@ class Inbox:
 
     def _admit(self, call: int) -> _Incoming:
         if self._theirs >= 2 * CALLS_MAX:
-            raise WireDamaged  # it goes on although the calls above the limit were refused
+            # the peer keeps opening calls although those over the limit were refused
+            raise WireDamaged
         incoming = self._calls[call] = _Incoming()
         self._theirs += 1
         return incoming
@@ -294,19 +308,21 @@ def chunk(call: int, kind: Kind, payload: Buffer = b"") -> bytes:
 
 
 def chunk_head(call: int, kind: Kind, size: int) -> bytes:
-    """What comes before `size` bytes of payload. Nothing may follow more than CHUNK_BYTES_MAX."""
+    """Return the header for a payload of `size` bytes. A payload over CHUNK_BYTES_MAX must end its
+    frame."""
     return CHUNK.pack(call, kind, size if size <= CHUNK_BYTES_MAX else _THE_REST)
 
 
 def pack_request(endpoint: str, priority: int, payload: Any, trace: bytes = b"") -> bytes:
-    """`trace`: for which span it is made, see core/tracing.py."""
+    """Encode a request. `trace` identifies the calling span (see core/tracing.py)."""
     return pack_payload([endpoint, priority, payload, trace])
 
 
 def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
-    """Endpoint, priority, payload, trace. WireDamaged if it is none."""
+    """Decode a request into endpoint, priority, payload and trace. Raises WireDamaged if it is
+    invalid."""
     match unpack_payload(message):
-        # On the way of every call, and class patterns are slower than isinstance.
+        # This is on the hot path, and class patterns are slower than isinstance.
         case [endpoint, priority, payload, trace, *_] if (
             isinstance(endpoint, str)
             and isinstance(priority, int)
@@ -318,13 +334,14 @@ def unpack_request(message: Buffer) -> tuple[str, int, Any, bytes]:
 
 
 def pack_payload(payload: Any) -> bytes:
-    """Any message. ValueError, TypeError or OverflowError if it can't be put in bytes."""
+    """Encode a message. Raises ValueError, TypeError or OverflowError if it cannot be
+    serialised."""
     packed: bytes = msgpack.packb(payload, use_bin_type=True)
     return packed
 
 
 def unpack_payload(message: Buffer) -> Any:
-    """The value of any message. WireDamaged if the bytes are none."""
+    """Decode a message. Raises WireDamaged if it is invalid."""
     try:
         return msgpack.unpackb(message, raw=False, strict_map_key=False)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
@@ -332,7 +349,7 @@ def unpack_payload(message: Buffer) -> Any:
 
 
 def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """An error, cut to fit one chunk."""
+    """Encode an error, truncated to fit in one chunk."""
     return pack_payload([code[:64], message[:1000], status])
 
 

@@ -1,12 +1,14 @@
-"""What a node knows of its peers, and what to do about them next: facts and time in, plans out.
+"""A node's address book of peers and its dial schedule, as pure state with time passed in.
 
-A `PeerBook` holds, for each node, the addresses it is said to have and how fresh each is; when to
-dial it again; when it was last seen. Nodes tell each other their books (`gossip`, `merge`): ages
-travel instead of dates, so that no clock has to be right. An address is as fresh as the last time
-anybody was linked to its node there or heard it from that node itself; the freshest few are kept,
-the same on every node. Two nodes that dial each other at once get two links; `preferred` is the
-one that both of them keep. Must not know sockets, nor who is admitted. Times are monotonic
-milliseconds.
+For each node, a `PeerBook` holds the reported addresses and their freshness, the time of the next
+dial, and when the node was last seen. Nodes exchange their books (`gossip`, `merge`). They send
+ages instead of timestamps, so no clock has to be correct.
+
+An address is as fresh as the last time that any node had a link to it or received it from its
+owner. Only the freshest few are kept, and they are the same on every node. Two nodes that dial each
+other simultaneously get two links, and `preferred_link` selects the one that both keep.
+
+This module must not know about sockets or admission. Times are monotonic milliseconds.
 
     gossip = [ [node id, ms since it was seen, [[address, ms since it was good], ...]], ... ]
 """
@@ -23,76 +25,78 @@ from garage_lite.core.wire.address import Address, TcpAddress, parse_tcp_address
 from garage_lite.core.wire.frames import WireDamaged
 
 ADDRESSES_MAX: Final = 8
-"""Of one node, besides those that were configured: LAN and public, IPv4, IPv6 and a name, and
-what is left of the last move."""
+"""Maximum addresses per node, not counting configured ones. It covers LAN and public addresses,
+IPv4, IPv6, a host name, and leftovers from the last address change."""
 PEERS_MAX: Final = 256
-"""As many as links may be open."""
+"""The same as the maximum number of open links."""
 HOST_CHARS_MAX: Final = 253
 """The longest DNS name."""
 FORGET_MS: Final = 10 * 24 * 3_600_000
-"""Not seen by anybody for this long: the node is no longer told of, nor dialled."""
+"""A node that no peer has seen for this long is no longer gossiped or dialled."""
 DIAL_FIRST_MS: Final = 500
 DIAL_MAX_MS: Final = 60_000
 RELAYED_MS: Final = 120_000
-"""Between dials of a node that is linked through another one."""
+"""Interval between direct dials of a node that is linked through a relay."""
 YIELD_MS: Final = 1_500
-"""The node with the greater id lets the other dial first, so that they seldom dial at once."""
+"""The node with the greater id waits this long before dialling, so that simultaneous dials are
+rare."""
 
 
 class Source(IntEnum):
-    """Where an address comes from, the most trusted first."""
+    """The origin of an address, most trusted first."""
 
     CONFIGURED = 0
-    """bootstrap_peers, `node connect`, discovery: kept for ever."""
+    """From bootstrap_peers, `node connect` or discovery. Such addresses are kept forever."""
     TOLD = 1
-    """By the node itself, or it was linked to there."""
+    """Reported by the node itself, or used for a link to it."""
     GOSSIPED = 2
-    """By another node, or by this one before its restart."""
+    """Reported by another node, or saved by this node before a restart."""
 
 
 @dataclass(slots=True)
 class Place:
-    """One address of a node."""
+    """The state of one address of a node."""
 
     source: Source
     good_ms: int
-    """When it last was known to be good."""
+    """When the address was last known to work."""
     failures: int = 0
-    """Dials from here since it last worked from here."""
+    """Failed dials from this node since its last successful one."""
 
 
 @dataclass(slots=True)
 class Known:
-    """One node."""
+    """The addresses and dial state of one peer."""
 
     places: dict[Address, Place] = field(default_factory=dict)
     seen_ms: int | None = None
-    """When anybody last had a link to it."""
+    """When any node last had a link to this peer."""
     linked: frozenset[Address] | None = None
-    """While this node has a link to it: the addresses that are good by that."""
+    """The addresses that the current link confirms, or None if there is no link."""
     relayed: bool = False
-    """Whether that link goes through another node: it is still dialled, now and then."""
+    """Whether the link goes through a relay. The peer is then still dialled occasionally."""
     attempts: int = 0
     dial_at_ms: int = 0
     dialing: bool = False
 
 
 class PeerBook:
-    """All that `me` knows of the others."""
+    """Everything that the node `me` knows about its peers."""
 
     def __init__(self, me: NodeId) -> None:
         self._me = me
         self.nodes: dict[NodeId, Known] = {}
 
-    # --- what is learnt
+    # --- learning addresses
 
     def learn(
         self, node: NodeId, address: Address, source: Source, now_ms: int, age_ms: int = 0
     ) -> bool:
-        """`node` is said to have `address`, good `age_ms` ago. Whether that is news.
+        """Record that `node` was reachable at `address` `age_ms` ago. Return whether the address is
+        new.
 
-        News makes the node dialled soon. Nothing is learnt of this node itself, nor of more than
-        PEERS_MAX others unless they are configured.
+        A new address schedules a dial soon. Addresses of this node itself are ignored. At most
+        PEERS_MAX peers are kept, unless they are configured.
         """
         if node == self._me:
             return False
@@ -121,7 +125,8 @@ class PeerBook:
         return known
 
     def _make_room(self, source: Source) -> bool:
-        """Drop the unlinked node that nobody has seen for longest; false if all must stay."""
+        """Evict the unlinked node that has gone unseen the longest. Return whether a node may be
+        added."""
         droppable = [
             (known.seen_ms if known.seen_ms is not None else -1, node)
             for node, known in self.nodes.items()
@@ -135,7 +140,7 @@ class PeerBook:
     def linked(
         self, node: NodeId, addresses: Iterable[Address], now_ms: int, relayed: bool = False
     ) -> None:
-        """There is a link to it now, and by that these addresses are good."""
+        """Record that a link to `node` is up and confirms these addresses."""
         known = self.nodes.setdefault(node, Known())
         known.linked = frozenset(addresses)
         if relayed and not known.relayed:
@@ -147,7 +152,8 @@ class PeerBook:
                 known.places[address].good_ms = now_ms
 
     def lost(self, node: NodeId, now_ms: int, fraction: float) -> None:
-        """The last link to it is gone. `fraction` (0 to 1, random) spreads the first dials."""
+        """Record that the last link to `node` closed. `fraction` (random, 0 to 1) adds jitter to
+        the first dial."""
         known = self.nodes.get(node)
         if known is None or known.linked is None:
             return
@@ -168,7 +174,7 @@ class PeerBook:
     # --- dialling
 
     def due(self, now_ms: int) -> list[NodeId]:
-        """Whom to dial now."""
+        """Return the nodes to dial now."""
         return [
             node
             for node, known in self.nodes.items()
@@ -176,22 +182,24 @@ class PeerBook:
         ]
 
     def next_due_ms(self) -> int | None:
-        """When `due` next has somebody, as far as is known now."""
+        """Return the time of the next scheduled dial, if any."""
         return min((k.dial_at_ms for k in self.nodes.values() if self._waits(k)), default=None)
 
     @staticmethod
     def _waits(known: Known) -> bool:
-        """A node without a known address may still be reached through another one."""
+        """Return whether a peer needs a dial. One without a known address may still be reachable
+        through a relay."""
         if known.linked is not None:
             return known.relayed and not known.dialing and bool(known.places)
         return not known.dialing
 
     def has_tried_all(self) -> bool:
-        """Whether every known node is linked, or was dialled in vain."""
+        """Return whether every known node is linked or has had a failed dial."""
         return all(known.linked is not None or known.attempts for known in self.nodes.values())
 
     def addresses(self, node: NodeId) -> list[Address]:
-        """In the order in which to try them: what failed least, then what was good last."""
+        """Return a node's addresses in dial order: fewest failures first, then most recently
+        working."""
         known = self.nodes.get(node)
         if known is None:
             return []
@@ -205,7 +213,7 @@ class PeerBook:
         self.nodes[node].dialing = True
 
     def reached(self, node: NodeId, address: Address) -> None:
-        """A dial there worked."""
+        """Record a successful dial to `address`."""
         known = self.nodes.get(node)
         if known is not None:
             known.dialing = False
@@ -215,9 +223,12 @@ class PeerBook:
     def failed(
         self, node: NodeId, tried: Collection[Address] | None, now_ms: int, fraction: float
     ) -> None:
-        """All of `tried` were in vain, or (None) the node was reached and did not want to. The
-        next dial is after a pause that doubles each time, of which `fraction` (0 to 1, random)
-        chooses a point in the second half; it is short if an address was learnt meanwhile."""
+        """Record a failed dial and schedule the next one with exponential backoff.
+
+        `tried` holds the addresses that failed, or is None if the node was reached but rejected the
+        link. `fraction` (random, 0 to 1) selects a point in the second half of the backoff
+        interval. The delay is short if a new address was learned in the meantime.
+        """
         known = self.nodes.get(node)
         if known is None:
             return
@@ -234,16 +245,18 @@ class PeerBook:
         known.dial_at_ms = now_ms + int(pause * (0.5 + fraction / 2))
 
     def hurry(self, node: NodeId, now_ms: int) -> None:
-        """Dial it now, whatever failed before."""
+        """Schedule an immediate dial and reset the backoff."""
         known = self.nodes.get(node)
         if known is not None:
             known.attempts, known.dial_at_ms = 0, now_ms
 
-    # --- telling others
+    # --- gossip
 
     def gossip(self, now_ms: int, only: Collection[NodeId] | None = None) -> list[Any]:
-        """What others should know: the nodes that somebody has seen (of them `only` those), and
-        their addresses."""
+        """Return the gossip for peers: the nodes that have been seen, with their addresses.
+
+        If `only` is given, other nodes are left out.
+        """
         told = []
         for node in sorted(self.nodes if only is None else self.nodes.keys() & set(only)):
             known = self.nodes[node]
@@ -260,9 +273,11 @@ class PeerBook:
         return told
 
     def merge(self, gossip: Any, now_ms: int, may: Callable[[NodeId], bool]) -> set[NodeId]:
-        """Join what a peer tells, of nodes that `may` be known. The nodes of which there was news,
-        which is to be told on. Raises WireDamaged if it is no gossip or too much of it; then
-        nothing was learnt."""
+        """Merge a peer's gossip about the nodes for which `is_allowed` is true.
+
+        Return the nodes with new information, which should be gossiped on. Raises WireDamaged if
+        the gossip is invalid or too large, in which case nothing is merged.
+        """
         news: set[NodeId] = set()
         for node, seen_age_ms, places in read_gossip(gossip):
             if node == self._me or not may(node) or seen_age_ms > FORGET_MS:
@@ -278,15 +293,18 @@ class PeerBook:
                 known.seen_ms = seen_ms if known.seen_ms is None else max(known.seen_ms, seen_ms)
         return news
 
-    # --- forgetting
+    # --- expiry
 
     def forget(self, node: NodeId) -> None:
-        """It is removed from the cluster."""
+        """Drop a node that was removed from the cluster."""
         self.nodes.pop(node, None)
 
     def forget_the_lost(self, now_ms: int, kept: Collection[NodeId]) -> list[NodeId]:
-        """Drop the nodes that nobody has seen for FORGET_MS, except `kept` and configured ones.
-        A node that was never seen is dropped once it was dialled often in vain."""
+        """Drop and return the nodes that have gone unseen for FORGET_MS, except `kept` and
+        configured ones.
+
+        A node that was never seen is dropped after many failed dials.
+        """
         gone = []
         for node, known in self.nodes.items():
             if known.linked is not None or node in kept or _is_configured(known):
@@ -304,7 +322,8 @@ def _is_configured(known: Known) -> bool:
 
 
 def _make_place(known: Known, good_ms: int) -> bool:
-    """Room for one more address, at the cost of the stalest one if that is staler."""
+    """Make room for one more address by evicting the stalest one, if that is older. Return whether
+    there is room."""
     others = [
         (place.good_ms, str(address), address)
         for address, place in known.places.items()
@@ -320,7 +339,7 @@ def _make_place(known: Known, good_ms: int) -> bool:
 
 
 def read_gossip(gossip: Any) -> list[tuple[NodeId, int, list[tuple[TcpAddress, int]]]]:
-    """The parts of a gossip. Raises WireDamaged."""
+    """Parse a gossip message. Raises WireDamaged."""
     if not isinstance(gossip, list) or len(gossip) > 2 * PEERS_MAX:
         raise WireDamaged("a peer's gossip is too long or no list")
     return [_read_node(each) for each in gossip]
@@ -343,7 +362,7 @@ def _read_place(raw: Any) -> tuple[TcpAddress, int]:
 
 
 def read_address(text: Any) -> TcpAddress:
-    """An address that a peer tells. Raises WireDamaged."""
+    """Parse an address received from a peer. Raises WireDamaged."""
     if not isinstance(text, str) or len(text) > HOST_CHARS_MAX + 8:
         raise WireDamaged("a peer tells an address that is too long or no text")
     try:
@@ -356,15 +375,17 @@ def read_address(text: Any) -> TcpAddress:
 
 
 class LinkName(NamedTuple):
-    """A link as both of its ends name it."""
+    """The identity of a link, which is the same at both ends."""
 
     relayed: bool
     opener: NodeId
     serial: int
-    """Counts the links that its opener opened since its start."""
+    """The number of links that the opener has opened since it started."""
 
 
 def preferred(links: Sequence[LinkName]) -> LinkName:
-    """The one of several live links between the same two nodes that carries the calls: a direct
-    one; then one that the node with the smaller id opened; then the newest."""
+    """Select which of several live links between two nodes carries their calls.
+
+    Prefer a direct link, then one opened by the node with the smaller id, then the newest.
+    """
     return min(links, key=lambda link: (link.relayed, link.opener, -link.serial))

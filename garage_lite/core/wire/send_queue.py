@@ -1,8 +1,9 @@
-"""The sending end of a connection's calls: what goes into the next frame.
+"""The sending side of a connection's calls: schedules the chunks that go into the next frame.
 
-Strict priority between levels, turns within a level: a ping overtakes a block, and ten blocks share
-the line. Pieces of one call never overtake each other. Nothing is cut into
-chunks before it is its turn, so that what becomes urgent meanwhile still goes first.
+Scheduling is by strict priority between levels and round-robin within a level. A ping therefore
+overtakes a block, and ten blocks share the bandwidth. The data of one call is never reordered. Data
+is split into chunks only when its turn comes, so that more urgent data queued in the meantime is
+still sent first.
 """
 
 from __future__ import annotations
@@ -26,23 +27,23 @@ from garage_lite.core.wire.mux import (
 )
 
 URGENT: Final = 0x20
-"""Pings, layout."""
+"""Priority of pings and layout updates."""
 NORMAL: Final = 0x40
-"""Metadata, and what a person waits for."""
+"""Priority of metadata and of anything that a user is waiting for."""
 BULK: Final = 0x60
-"""Blocks of clients' requests."""
+"""Priority of blocks for client requests."""
 BACKGROUND: Final = 0x80
-"""Resync, repair."""
+"""Priority of resync and repair."""
 
 TURN_BYTES: Final = 16 * KIB
-"""Of what one call may have when others of its level wait, so that a short message need not wait
-for a long one's frame. Blocks, of which none is short, have a frame each; where a frame has less
-room than this it goes as it is."""
+"""Maximum bytes that one call sends per turn while others of its priority wait, so that a short
+message does not wait for a whole frame of a long one. Blocks are never short and get a whole frame
+each. A frame with less free space than this is sent as it is."""
 _FOLLOWED_BY: Final = {0: Kind.LAST} | {window: kind for kind, window in WINDOWS.items()}
 
 
 class _Lane:
-    """What waits of one call: (kind of its last chunk, bytes) in order."""
+    """The queued data of one call, as (kind of the final chunk, bytes) pairs in order."""
 
     __slots__ = ("call", "credit", "complete", "pieces", "priority", "queued", "started")
 
@@ -54,11 +55,15 @@ class _Lane:
         self.queued = False
         self.started = False
         self.complete = False
-        """Nothing will be added."""
+        """Whether the call's last piece has been queued."""
 
     def next_chunk(self, most: int, parts: list[Buffer]) -> int:
-        """Add what is next to `parts`, its head and its payload: `most` bytes of it at most, which
-        are returned. Pieces of a stream share a chunk, for each is work for the other end."""
+        """Append the next chunk's header and at most `most` payload bytes to `parts`. Return the
+        payload size.
+
+        Consecutive pieces of a stream share a chunk, because every chunk costs the receiver CPU
+        time.
+        """
         kind, piece = self.pieces.popleft()
         size = len(piece)
         place = len(parts)
@@ -79,23 +84,25 @@ class _Lane:
 
 
 class Outbox:
-    """Queues of one connection."""
+    """The send queues of one connection."""
 
     def __init__(self) -> None:
         self._lanes: dict[int, _Lane] = {}
         self._short: dict[int, Buffer] = {}
-        """Messages that go in one turn and that no stream follows, as most: they need no lane,
-        and their call's id waits for the turn."""
+        """Messages that fit in one turn and have no stream, which is the common case. They need no
+        `_CallQueue`, so the round-robin queue holds only their call id."""
         self._turns: defaultdict[int, deque[_Lane | int]] = defaultdict(deque)
         self._control: deque[bytes] = deque()
         self.waiting = 0
-        """Bytes of messages and streams not yet taken."""
+        """Queued bytes of messages and streams."""
         self.control_waiting = 0
-        """Bytes of grants, cancellations and errors not yet taken."""
+        """Queued bytes of grants, cancellations and errors."""
 
     def message(self, call: int, priority: int, payload: Buffer, window: int = 0) -> None:
-        """A request or an answer, whole; a stream of that `window` follows (0: none). ValueError if
-        it is too big."""
+        """Queue a complete request or response. Raises ValueError if it is too large.
+
+        `window` is the window of the stream that follows, or 0 if there is none.
+        """
         if len(payload) <= TURN_BYTES and not window:
             self._short[call] = payload
             self.waiting += len(payload)
@@ -107,7 +114,7 @@ class Outbox:
         self._put(lane, _FOLLOWED_BY[window], payload)
 
     def credit(self, call: int) -> int:
-        """Bytes of the call's stream that may be handed over now."""
+        """Return how many bytes of the call's stream may be queued now."""
         lane = self._lanes.get(call)
         return lane.credit if lane else 0
 
@@ -116,7 +123,7 @@ class Outbox:
             self._lanes[call].credit += amount
 
     def data(self, call: int, payload: Buffer) -> None:
-        """A piece of the call's stream, within its credit."""
+        """Queue a piece of the call's stream. It must not exceed the call's credit."""
         lane = self._lanes[call]
         if len(payload) > lane.credit:
             raise ValueError("more than the receiver granted")
@@ -124,15 +131,16 @@ class Outbox:
         self._put(lane, Kind.DATA, payload)
 
     def end(self, call: int) -> None:
-        """The call's stream is complete."""
+        """Queue the end of the call's stream."""
         self._put(self._lanes[call], Kind.END, b"")
 
     def grant(self, call: int, amount: int) -> None:
-        """Tell the peer that `amount` more bytes of its stream may come."""
+        """Queue a CREDIT that lets the peer send `amount` more bytes of its stream."""
         self._put_control(chunk(call, Kind.CREDIT, amount.to_bytes(4, "big")))
 
     def cancel(self, call: int) -> None:
-        """Give a call up: what waits is dropped, and the peer told if it knows of the call."""
+        """Cancel a call: drop its queued data, and notify the peer if any part of the call was
+        sent."""
         lane = self._lanes.get(call)
         never_left = call in self._short or (lane is not None and not lane.started)
         self.forget(call)
@@ -140,16 +148,16 @@ class Outbox:
             self._put_control(chunk(call, Kind.CANCEL))
 
     def error(self, call: int, payload: bytes) -> None:
-        """Answer with an error instead of whatever waits."""
+        """Respond with an error, dropping any data queued for the call."""
         self.forget(call)
         self._put_control(chunk(call, Kind.ERROR, payload))
 
     def unsent(self, call: int) -> bool:
-        """Whether something of the call still waits or is still to come."""
+        """Return whether the call has queued data or an unfinished stream."""
         return call in self._short or call in self._lanes
 
     def forget(self, call: int) -> None:
-        """The call is over: drop what waits of it."""
+        """Drop the queued data of a finished call."""
         self.waiting -= len(self._short.pop(call, b""))
         lane = self._lanes.pop(call, None)
         if lane is not None:
@@ -162,13 +170,15 @@ class Outbox:
 
     @property
     def level(self) -> int:
-        """The priority of what goes next: 0 for grants and the like, which go before all, and also
-        where nothing waits."""
+        """The priority of the next data to send. It is 0 for control chunks, which go first, and
+        for an empty queue."""
         return 0 if self._control else min(self._turns, default=0)
 
     def next_body(self, most: int = BODY_BYTES_MAX, last: int = BACKGROUND) -> bytes:
-        """The most urgent chunks, as many as fit in `most` bytes, of the priorities up to `last`;
-        empty if nothing such waits."""
+        """Return a frame body of at most `most` bytes, filled with the most urgent chunks.
+
+        Only priorities up to `last` are considered. The result is empty if no such data is queued.
+        """
         parts: list[Buffer] = []
         room = most
         while self._control and len(self._control[0]) <= room:

@@ -1,1 +1,12 @@
-"""What a node does by itself: one short loop for each pure plan, run by `runner`."""
+"""The background work of a node. Each worker is a short loop of bounded steps, run by
+`runtime/runner.py`.
+
+    registry         creates the workers and exposes operator commands
+    lifecycle        daily run of the bucket lifecycle rules
+    lifecycle_scan   expiration of one bucket's versions and uploads
+    snapshots        periodic metadata snapshots
+    loop_lag         event loop lag measurement
+    runtime/         the framework that runs workers and repairs
+    block/           workers that maintain blocks
+    table/           workers that maintain metadata tables
+"""

@@ -1,15 +1,13 @@
-"""Lets objects expire by their buckets' lifecycle rules, once a day.
+"""The worker that applies bucket lifecycle rules once a day.
 
-Each bucket is the work of the first node that holds its rows. A run begins with the day, goes on
-where it was after a restart, and takes its time. It deletes by clocks, so it trusts them little:
-the median of the nodes' clocks counts, and after a leap of the time, or when far more days than a
-few have passed since the last run, nothing expires for a day.
+Each bucket is processed by its first replica. A run starts at the beginning of the day, resumes
+after a restart, and is throttled.
 
-The time as far as it may be trusted with deletions: silent for a while after it has leapt.
-
-A clock that jumps a year ahead makes every object look old. Whether the time before or after a
-leap is the right one can't be told here; so nothing is judged by it until it has gone on evenly
-for as long as somebody may need to notice.
+Expiration deletes data based on the time, so the clock is not trusted blindly: a clock that jumps a
+year ahead makes every object look old. The worker uses the median of the nodes' clocks. After a
+jump it cannot determine which time is right, so nothing expires until the clock has run steadily
+for a day, which gives an operator time to notice. The same pause applies if many days have passed
+since the last run.
 """
 
 from __future__ import annotations
@@ -36,7 +34,8 @@ from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, State,
 log = logging.getLogger("garage_lite.core.workers.steady_clock")
 
 LEAP_US: Final = 3_600_000_000
-"""More than daylight saving, skews of peers that come and go, and corrections by NTP make up."""
+"""Threshold for a clock jump. It exceeds the effects of daylight saving time, of skewed peers
+joining and leaving, and of NTP corrections."""
 
 
 class SteadyClock:
@@ -46,7 +45,8 @@ class SteadyClock:
         monotonic_us: Callable[[], int],
         hold_us: int,
     ) -> None:
-        """`wall_us`: None while it is known to be wrong. `hold_us`: the silence after a leap."""
+        """`wall_us` returns None while the clock is known to be wrong. `pause_us` is the length of
+        the pause after a jump."""
         self.wall_us = wall_us
         self._monotonic_us = monotonic_us
         self._hold_us = hold_us
@@ -58,8 +58,11 @@ class SteadyClock:
         return self._monotonic_us() < self._silent_until_us
 
     def now_us(self) -> int | None:
-        """The wall clock, microseconds; None while it can't be trusted. To be asked often: a leap
-        between two calls is seen, one before the first is not."""
+        """Return the wall clock time in microseconds, or None while it cannot be trusted.
+
+        Call this often. A jump between two calls is detected, but a jump before the first call is
+        not.
+        """
         wall, monotonic = self.wall_us(), self._monotonic_us()
         if wall is None:
             self._seen = None
@@ -72,7 +75,7 @@ class SteadyClock:
         return None if self.is_silent else wall
 
     def hold(self, reason: str) -> None:
-        """Be silent for a while."""
+        """Stop reporting the time for `pause_us`, and log the reason."""
         log.warning("Nothing expires for now: %s", reason)
         self._silent_until_us = self._monotonic_us() + self._hold_us
 
@@ -81,21 +84,22 @@ POLL_SECONDS: Final = 60.0
 TRANQUILITY: Final = 2
 CHECKPOINT_US: Final = 60_000_000
 DAYS_MISSED_MAX: Final = 7
-"""A node that was off for longer, or whose clock is wrong since its start, waits for a day."""
+"""If more days have passed since the last run, the worker pauses for a day. The node was either
+off, or its clock has been wrong since it started."""
 _ROW: Final = "lifecycle"
 _NEVER: Final = -1
 
 
 class Run(NamedTuple):
-    """The last run, or the one under way."""
+    """Persistent state of the last or current run."""
 
     day: int = _NEVER
-    """Of the `Calendar`."""
+    """Day number according to the `Calendar`."""
     running: bool = False
     bucket: bytes = b""
-    """The bucket it is at; those with smaller ids are done."""
+    """The bucket being processed. Buckets with smaller ids are done."""
     row: bytes = b""
-    """The row there; empty: the first."""
+    """The row to resume from in that bucket. Empty means the first row."""
     expired: int = 0
     aborted: int = 0
 
@@ -109,7 +113,7 @@ class Run(NamedTuple):
 
 
 class LifecycleWorker:
-    """One step is some rows of one bucket."""
+    """Applies lifecycle rules. Each step processes some rows of one bucket."""
 
     name = "object lifecycle worker"
 
@@ -126,15 +130,15 @@ class LifecycleWorker:
         self._pace = Pace()
         self._run = Run.decode(rows.get(_ROW))
         self._looked = False
-        """Whether the time was compared with that of the run before the start."""
+        """Whether the time has been compared with that of the last run before this node started."""
         self._left: list[BucketId] | None = None
-        """Buckets of this run that are not done, the next one last."""
+        """Buckets that this run has not finished, in reverse order."""
         self._of_run = 0
         self._walk: tuple[BucketId, BucketWalk] | None = None
         self._checkpoint_us = 0
 
     def trust(self, wall_us: Callable[[], int | None]) -> None:
-        """Go by this clock; None from it: nothing expires."""
+        """Use this wall clock. While it returns None, nothing expires."""
         self._clock.wall_us = wall_us
 
     async def work(self) -> Step:
@@ -161,7 +165,7 @@ class LifecycleWorker:
         return Step(State.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
 
     async def _begin(self, day: int) -> bool:
-        if day < self._run.day:  # the clock was ahead at the last run
+        if day < self._run.day:  # the clock was ahead during the last run
             await self._keep(self._run._replace(day=day))
         if day <= self._run.day:
             return False
@@ -169,7 +173,7 @@ class LifecycleWorker:
         return True
 
     async def _go_on(self, now_ms: int) -> bool:
-        """One step; False: there is nothing more to do in this run."""
+        """Run one step. Return False if the run has nothing left to do."""
         if self._left is None:
             self._left = self._buckets()
             self._of_run = len(self._left)
@@ -203,13 +207,13 @@ class LifecycleWorker:
         self._run = self._run._replace(bucket=done + b"\x00", row=b"")
 
     def _buckets(self) -> list[BucketId]:
-        """Those with rules from where the run is on, the first one last."""
+        """Return the buckets with rules that the run has not passed yet, in reverse order."""
         buckets = self._directory.buckets()
         wanted = [one.id for one in buckets if _has_rules(one) and one.id >= self._run.bucket]
         return wanted[::-1]
 
     def _bucket(self, bucket_id: BucketId) -> Bucket | None:
-        """The bucket as it is now, if it is this node's to see to."""
+        """Return the bucket's current state if this node is responsible for it, otherwise None."""
         try:
             bucket = self._directory.bucket_by_id(bucket_id)
         except NoSuchBucket:
@@ -223,7 +227,7 @@ class LifecycleWorker:
         await self._rows.set(_ROW, run.encode())
 
     async def wait(self) -> None:
-        """Until the next day begins; but the clock is looked at meanwhile."""
+        """Sleep until the next day begins, but wake up regularly to check the clock."""
         seconds = POLL_SECONDS
         wall_us = self._clock.wall_us()
         if wall_us is not None and not self._clock.is_silent:
@@ -232,7 +236,7 @@ class LifecycleWorker:
         await asyncio.sleep(min(max(seconds, 0.01), POLL_SECONDS))
 
     def last_completed(self) -> str:
-        """The date of the last run, or "never"; while one is under way, the day before."""
+        """Return the date of the last run, or "never". During a run, return the previous day."""
         day = self._run.day - self._run.running
         if day <= _NEVER:
             return "never"

@@ -1,13 +1,11 @@
-"""One bucket's rows against its lifecycle rules, a bounded step at a time.
+"""Scans one bucket against its lifecycle rules in bounded steps, and deletes what has expired.
 
-Walks this node's own rows, which cost no network, and has what it finds deleted by
-store/expiry.py. A key with any number of versions is judged as its rows pass by.
+The scan reads this node's own rows, which needs no network traffic. Versions are evaluated as their
+rows stream by, so a key may have any number of them.
 
-Deletions that no client asked for: exactly the version that was judged, or nothing.
-
-What was judged was read from one replica and some time ago. So the current version is deleted on
-the condition that it is still the current one, and the others only after a quorum has said what is
-there by now.
+A deletion removes exactly the version that was evaluated, or nothing. The scan read that version
+from one replica some time ago. A current version is therefore deleted on the condition that it is
+still current, and other versions only after a quorum read has confirmed their state.
 """
 
 from __future__ import annotations
@@ -58,8 +56,11 @@ from garage_lite.core.tasks import side_by_side
 async def expire_current(
     objects: Objects, bucket: Bucket, judged: Sequence[tuple[bytes, ObjectVersion]]
 ) -> int:
-    """Delete keys as a client would, each if this version of it is current, with the same tags; how
-    many were."""
+    """Delete each key as a client would, if the given version is still current and has the same
+    tags.
+
+    Return the number of keys deleted.
+    """
     wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in judged]
     results = await objects.delete_many(bucket, wanted)
     return sum(not isinstance(result, CallerError) for result in results)
@@ -68,8 +69,10 @@ async def expire_current(
 async def remove_noncurrent(
     tables: Tables, bucket: BucketId, key: bytes, judged: Iterable[ObjectVersion]
 ) -> int:
-    """Remove versions of a key for good, those of them that are there, hidden by a newer one, with
-    the same tags; how many."""
+    """Permanently delete the given versions of a key, and return the number deleted.
+
+    A version is deleted only if it still exists, is noncurrent, and has the same tags.
+    """
     prefix = object_prefix(bucket, key)
     wanted = {version.stamp: version.registers for version in judged}
     rows = await tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
@@ -80,7 +83,8 @@ async def remove_noncurrent(
 
 
 async def remove_lone_marker(tables: Tables, bucket: BucketId, key: bytes, stamp: Stamp) -> bool:
-    """Remove a delete marker if it hides nothing and nothing is above it; whether it was so."""
+    """Remove a delete marker if it is the key's only live version. Return whether it was
+    removed."""
     prefix = object_prefix(bucket, key)
     alive = survivors(decoded(await tables.with_prefix(prefix)))
     if len(alive) != 1 or alive[0].stamp != stamp or alive[0].has_data:
@@ -99,11 +103,11 @@ async def _remove(tables: Tables, prefix: bytes, versions: Sequence[ObjectVersio
 
 STEP_ROWS: Final = 1000
 STEP_FINDINGS: Final = 100
-"""About so many rows are read, or deletions made, in one step."""
+"""Approximate limits on the rows read and the deletions made in one step."""
 
 
 class Store(NamedTuple):
-    """What the walk reads and deletes by."""
+    """The services that the scan uses to read and delete."""
 
     tables: Tables
     objects: Objects
@@ -111,19 +115,19 @@ class Store(NamedTuple):
 
 
 class Done(NamedTuple):
-    """What one step did."""
+    """The result of one step."""
 
     next: bytes | None
-    """From where to go on, after an error or a restart too: a key is judged from its newest
-    version on. None: this was the last row."""
+    """Row key to resume from, also after an error or a restart. Evaluation of a key restarts at its
+    newest version. None if the scan is complete."""
     expired: int = 0
-    """Versions, hidden or removed, and markers."""
+    """Number of versions hidden or deleted, plus delete markers removed."""
     aborted: int = 0
-    """Multipart uploads."""
+    """Number of multipart uploads aborted."""
 
 
 class _Key:
-    """The key whose versions are passing by."""
+    """Evaluation state of the key whose versions are being scanned."""
 
     def __init__(self, stem: bytes, name: bytes, judge: KeyJudge) -> None:
         self.stem = stem
@@ -142,7 +146,7 @@ class _Findings:
 
 
 def _common(first: bytes, last: bytes) -> bytes:
-    """How both begin; so do all that are between them."""
+    """Return the common prefix of two strings, which all strings between them also share."""
     at = 0
     while at < len(first) and first[at : at + 1] == last[at : at + 1]:
         at += 1
@@ -150,7 +154,7 @@ def _common(first: bytes, last: bytes) -> bytes:
 
 
 class BucketWalk:
-    """Of one bucket, with the rules it had at the beginning."""
+    """The lifecycle scan of one bucket, using the rules that the bucket had when the scan began."""
 
     def __init__(self, store: Store, bucket: Bucket, calendar: Calendar) -> None:
         self._store = store
@@ -167,18 +171,22 @@ class BucketWalk:
         }
         self._key: _Key | None = None
         self._at = b""
-        """The row among those of `_key` from which to go on."""
+        """The row of `_key` from which to continue."""
 
     def _start(self, table: Table, rules: Sequence[LifecycleRule]) -> bytes:
-        """What all rows have in common that a rule may be about; nothing if there is no rule."""
+        """Return the row key prefix shared by all rows that a rule may match, or empty bytes if
+        there are no rules."""
         if not rules:
             return b""
         prefixes = [rule.get("prefix", "").encode() for rule in rules]
         return in_bucket(table, self._bucket.id) + escape(_common(min(prefixes), max(prefixes)))
 
     async def step(self, at: bytes | None, now_ms: int) -> Done:
-        """Go on from where the step before said (None: from the first row). After an error what
-        that step found is looked for again."""
+        """Run one step from the position that the previous step returned, or from the start if `at`
+        is None.
+
+        After an error, the rows of the failed step are evaluated again.
+        """
         table = Table.UPLOAD if at is not None and at[0] == Table.UPLOAD else Table.OBJECT
         start = self._starts[table]
         if start:
@@ -277,7 +285,7 @@ class BucketWalk:
                 )
                 aborted += 1
             except NoSuchUpload:
-                continue  # it ended by itself meanwhile
+                continue  # completed or aborted concurrently
         return Done(next_row, aborted=aborted)
 
     def _is_due(self, key: bytes, upload: Upload, now_ms: int) -> bool:

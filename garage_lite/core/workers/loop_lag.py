@@ -1,5 +1,8 @@
-"""Looks every second by how much a timer of the event loop is late: the time in which a request
-would have waited for others' work. Shown among the workers and in the metrics."""
+"""Measures event loop lag once a second.
+
+The lag is how late a timer fires, which is how long a request would have waited for other work. It
+is shown in the worker list and in the metrics.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ _KEPT: Final = 60
 
 
 class LoopLag:
-    """Does no work: all is in the waiting for it."""
+    """A worker with no work. The measurement happens in `wait`."""
 
     name = "Event loop watch"
 

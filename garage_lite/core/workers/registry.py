@@ -1,4 +1,4 @@
-"""All the background workers of a node, and what an operator may ask of them."""
+"""Creates the background workers of a node and exposes the operator's commands for them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
 
 
 class Background:
-    """Made once per run; `start` after everything else, `stop` before the stores close."""
+    """The workers of one run. Call `start` after everything else has started, and `stop` before the
+    stores close."""
 
     def __init__(
         self,
@@ -48,7 +49,7 @@ class Background:
         scrub: bool,
         minute_of_day: Callable[[int], int],
     ) -> None:
-        """`minute_of_day(now_us)`: by the clocks of the place, for the hours of a bandwidth."""
+        """`minute_of_day(now_us)` returns the local time, which bandwidth schedules use."""
         tables = store.tables
         self.store = store
         self._layout = layout
@@ -65,7 +66,8 @@ class Background:
 
         blocks.throttle.rate = self.variables.rate(RESYNC_BANDWIDTH, minute)
         self.peer_rate = self.variables.rate(PEER_BANDWIDTH, minute)
-        """Bytes per second that may go to other nodes now; 0: no limit."""
+        """Returns the current limit for traffic to other nodes, in bytes per second. 0 means
+        unlimited."""
         for number in range(1, RESYNC_WORKERS_MAX + 1):
             self.runner.add(ResyncWorker(self.resync, number, self.variables))
         self.runner.add(self.scrub)
@@ -84,8 +86,11 @@ class Background:
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 
     def start(self) -> None:
-        """As soon as there is a layout. A node without one takes itself for alone, though peers
-        may be sending it rows: its workers would remove for good what takes a quorum to decide."""
+        """Start the workers as soon as there is a layout.
+
+        A node without a layout behaves as a single node, although peers may already be sending it
+        rows. Its workers would then permanently delete data whose deletion needs a quorum.
+        """
 
         def with_a_layout() -> None:
             if self._layout.lookup.ready:
@@ -95,24 +100,27 @@ class Background:
         with_a_layout()
 
     async def stop(self) -> None:
-        """Each worker ends the step it is in; late ones are cut off."""
+        """Let each worker finish its current step, and cancel those that take too long."""
         await self.runner.stop()
 
     def sync_tables(self) -> None:
-        """Make the rows of all places the same as those of all peers, now."""
+        """Start anti-entropy for all shards with all peers now."""
         self.sync.everything_now()
 
     def is_recovering(self) -> bool:
-        """Whether some reads are left to other nodes: rows may be missing here."""
+        """Return whether rows may be missing on this node, so that some reads are left to other
+        nodes."""
         return bool(self._recovering.left())
 
     def is_catching_up(self) -> bool:
-        """Whether rows or blocks that this node should hold are still coming: it counts in
-        quorums, and is no whole copy yet."""
+        """Return whether this node is still receiving rows or blocks that it should store.
+
+        Such a node counts in quorums but is not yet a complete replica.
+        """
         return self.sync.is_behind or self.resync.is_fetching
 
     def rebalance(self) -> None:
-        """Move every block to the directory where it belongs."""
+        """Start a worker that moves every block to the data directory where it belongs."""
         self.runner.add(RebalanceWorker(self.store, self.variables))
 
     async def _corrupt(self, block: BlockHash) -> None:

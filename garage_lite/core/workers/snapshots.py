@@ -1,7 +1,8 @@
-"""Takes a snapshot of the metadata now and then, and keeps the last few.
+"""Takes periodic snapshots of the metadata and keeps the most recent ones.
 
-When, is Garage's rule: the first half an interval after the start, the next ones an interval and
-up to a fifth of it later, so that the nodes of a cluster don't all copy at the same moment.
+The schedule is Garage's. The first snapshot is taken half an interval after startup. Later ones
+follow after one interval plus a random delay of up to a fifth of it, so that the nodes of a cluster
+do not all copy at the same time.
 """
 
 from __future__ import annotations
@@ -16,26 +17,29 @@ from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
 
 KEPT: Final = 2
 NAMED_BY_TIME: Final = "????-??-??T*Z"
-"""Of those that are removed when newer ones come: whoever gives one another name keeps it."""
+"""Name pattern of the snapshots that are pruned. A snapshot that the operator renames is kept."""
 POLL_SECONDS: Final = 60.0
 _SPREAD: Final = 5
-"""An interval is lengthened by up to one part in so many."""
+"""Jitter adds up to 1/N of the interval, where N is this value."""
 
 
 def snapshot_name(now_us: int) -> str:
-    """`2026-01-31T12-00-00.000000Z`: names in order of time, good for any file system. So fine
-    that two people who ask within one second get a snapshot each."""
+    """Return a snapshot name such as `2026-01-31T12-00-00.000000Z`.
+
+    Names sort by time and are valid on any file system. Microsecond precision gives two requests
+    within the same second separate snapshots.
+    """
     when = datetime.fromtimestamp(now_us // 1_000_000, UTC)
     return f"{when:%Y-%m-%dT%H-%M-%S}.{now_us % 1_000_000:06}Z"
 
 
 def lengthened(interval_us: int, chance: int) -> int:
-    """The time to the next snapshot. `chance`: a random byte."""
+    """Return the time until the next snapshot. `random_byte` determines the jitter."""
     return interval_us + interval_us * chance // (255 * _SPREAD)
 
 
 class SnapshotWorker:
-    """One step is one snapshot, if it is time."""
+    """Takes one snapshot per step, when one is due."""
 
     name = "Metadata snapshot worker"
 
@@ -50,7 +54,7 @@ class SnapshotWorker:
         self._taken = 0
 
     async def work(self) -> Step:
-        """Raises what the store raises; the runner tries again."""
+        """Take a snapshot if one is due. Errors of the store propagate, and the runner retries."""
         if self._clock.monotonic_us() < self._next_us:
             return IDLE
         await self._metadata.snapshot(snapshot_name(self._clock.now_us()))

@@ -1,1 +1,19 @@
-"""The admin port: operations in JSON, that the command line calls too, and a status page."""
+"""The admin port: the JSON Admin API, which the command line also calls, plus metrics, the status
+page and the manual.
+
+    service        HTTP server and request routing
+    operations     table of all Admin API operations
+    fan_out        runs an operation on several nodes
+    legacy_paths   paths of API versions 0 and 1
+    openapi        builds the OpenAPI document
+    domain_check   /check, for on-demand TLS certificates
+    metrics        the series of /metrics
+    prometheus     Prometheus text format
+    status_page    read-only HTML status page
+    manual         serves the manual
+    markdown       Markdown to HTML, for the manual
+    protocol/      context, request parsing, errors and authorization
+    handlers/      operations on the cluster, nodes, buckets, keys and tokens
+    health/        health monitoring, events, alerts and recovery kits
+    schemas/       OpenAPI schemas of requests and responses
+"""

@@ -1,6 +1,7 @@
-"""`/check?domain=`: whether a domain is served here, for proxies that get certificates on demand.
+"""`/check?domain=`: whether a domain is served here, for proxies that obtain certificates on
+demand.
 
-Anybody may ask, as in Garage: the answer tells no more than the domain itself would.
+As in Garage, no token is needed: the response reveals no more than a request to the domain would.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from garage_lite.web.site.host import bucket_name, domain_of
 
 
 async def checked(context: AdminContext, request: web.BaseRequest) -> str:
-    """The sentence for a domain that is served. Raises AdminError for any other."""
+    """Return the response text for a domain that is served. Raises AdminError for any other
+    domain."""
     if request.method not in ("GET", "HEAD"):
         raise WrongMethod("/check", "GET")
     asked = request.query.getall("domain", [])
@@ -26,7 +28,8 @@ async def checked(context: AdminContext, request: web.BaseRequest) -> str:
 
 
 async def is_served(context: AdminContext, text: str) -> bool:
-    """Whether the domain is a bucket's on the S3 port, or a website's. Raises QuorumNotReached."""
+    """Return whether the domain addresses a bucket on the S3 port, or a website. Raises
+    QuorumNotReached."""
     if ":" in text:
         return False  # a domain has no port
     try:

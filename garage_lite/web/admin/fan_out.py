@@ -1,9 +1,10 @@
-"""One operation on several nodes: who is meant, all asked at once, what each of them said.
+"""Runs one operation on several nodes concurrently and collects their responses.
 
-The answer is Garage's MultiResponse, `{"success": {id: answer}, "error": {id: message}}`: a node
-that is dead, slow or unwilling is named with its reason and spoils no other's answer. Nodes ask
-each other by the same JSON operations that the command line calls; who may ask is decided at the
-door (core/cluster/door.py): a peer once it has been greeted, a stranger that holds the secret.
+The result is Garage's MultiResponse, `{"success": {id: response}, "error": {id: message}}`. A node
+that is down, slow or rejects the call is listed with the reason and does not affect the other
+responses. Nodes call each other with the same JSON operations as the command line.
+core/net/mesh/authorization.py decides which callers are allowed: a peer after the hello exchange,
+or any other client that holds the RPC secret.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
 MESSAGE_CHARS_MAX: Final = 1000
-"""Of what another node says is wrong."""
+"""Maximum length of another node's error message."""
 
 
 def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
-    """The nodes that are meant by "self", "*" or the beginning of an id. Raises AdminError."""
+    """Return the nodes selected by "self", "*" or an id prefix. Raises AdminError."""
     if text == "self":
         return [context.facts.node]
     known = context.known
@@ -45,9 +46,12 @@ async def on_nodes(
     body: Any,
     seconds: float,
 ) -> dict[str, Any]:
-    """Operation `name` on each of `targets`: this node by `here`, others by a call that may take
-    `seconds`. Raises Malformed where `here` does, for no node would do what is asked, and what is
-    a bug of ours."""
+    """Run the operation `name` on each of `targets`.
+
+    This node runs `here`; other nodes are called with a timeout of `seconds`. A Malformed raised by
+    `here` propagates, because every node would reject the request. Exceptions that indicate a bug
+    propagate too.
+    """
 
     async def one(target: NodeId) -> tuple[bool, Any]:
         try:
@@ -70,7 +74,7 @@ async def on_nodes(
 async def _elsewhere(
     context: AdminContext, target: NodeId, name: str, body: Any, seconds: float
 ) -> tuple[bool, Any]:
-    """Whether another node did it, and what it said. Raises NodeError."""
+    """Call another node and return (success, result or error message). Raises NodeError."""
     if target not in context.up:
         return False, "The node is not connected."
     parameters = {"node": "self", "body": body}

@@ -1,7 +1,7 @@
-"""The paths of the Admin API's versions 0 and 1, as Garage 2 answers them.
+"""The paths of Admin API versions 0 and 1, as Garage 2 serves them.
 
-Those that mean the same as an operation of version 2 are that operation; of the others it says by
-name that they are gone. Knows no HTTP library.
+A path that is equivalent to a version 2 operation runs that operation. The other paths return an
+error that names the removed endpoint. This module does not depend on an HTTP library.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import Final, NamedTuple
 
 class OldPath(NamedTuple):
     name: str
-    """As versions 0 and 1 called it."""
+    """The endpoint's name in versions 0 and 1."""
     operation: str | None
-    """Of version 2; None: it is gone."""
+    """The equivalent version 2 operation, or None if the endpoint was removed."""
     members: tuple[tuple[str, str], ...] = ()
-    """Fields of the query and the members they are, where these differ."""
+    """Pairs of query parameter and operation parameter, for endpoints whose names differ."""
     shows_secret: bool = False
     gone_from: int = 1
-    """The version that Garage says it is gone from."""
+    """The API version that Garage names in its "no longer supported" error."""
 
 
 _GLOBAL: Final = (("id", "bucketId"), ("alias", "globalAlias"))
@@ -58,7 +58,7 @@ _PATHS: Final[dict[tuple[str, str, str], OldPath]] = {
     ),
 }
 _CONDITIONS: Final = ("id", "search", "globalAlias")
-"""Fields of the query that choose between operations, in this order."""
+"""Query parameters that select between operations, in order of precedence."""
 
 _GONE_IN_0: Final = frozenset(
     {
@@ -74,8 +74,10 @@ _GONE_IN_0: Final = frozenset(
 
 
 def old_path(version: int, method: str, path: str, query: Collection[str]) -> OldPath | None:
-    """What `path` (after /v0/ or /v1/) with fields of these names in its query is; None: there is
-    nothing."""
+    """Return the endpoint at `path` (the part after /v0/ or /v1/), or None if there is none.
+
+    `query` holds the names of the request's query parameters.
+    """
     for condition in (*(name for name in _CONDITIONS if name in query), ""):
         found = _PATHS.get((method, path, condition))
         if found is None:

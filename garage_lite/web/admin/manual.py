@@ -1,7 +1,7 @@
-"""The manual, as the node itself serves it at /manual/: the Markdown files beside this package.
+"""Serves the manual at /manual/ from the Markdown files next to this package.
 
-One HTML document a page, without scripts and without a request to anywhere. Must not know how
-Markdown is read.
+Each page is one HTML document with no scripts and no external resources. This module must not know
+how Markdown is parsed.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ CONTENT_SECURITY_POLICY: Final = (
 
 @cache
 def pages() -> dict[str, Path]:
-    """The files by page, such as `applications/restic`. Blocks for as long as the disk takes."""
+    """Return the Markdown files by page name, such as `applications/restic`. Blocks on disk I/O."""
     return {
         path.relative_to(DIRECTORY).with_suffix("").as_posix(): path
         for path in sorted(DIRECTORY.rglob(f"*{_SUFFIX}"))
@@ -60,7 +60,8 @@ def pages() -> dict[str, Path]:
 
 
 def manual_page(path: str) -> str | None:
-    """The document at a path below `PATH`; None where there is none. Blocks as `pages`."""
+    """Render the page at a path below `PATH`, or return None if there is none. Blocks on disk
+    I/O."""
     name = path.removeprefix(PATH) or FIRST_PAGE
     file = pages().get(name)
     if file is None:
@@ -76,8 +77,10 @@ def manual_page(path: str) -> str | None:
 
 
 def address(page: str, target: str) -> str | None:
-    """Where a link on a page leads: to another page, to a heading, or out into the world. None
-    for what is not served, such as a file of the source tree."""
+    """Resolve a link on `page` to the URL of another page, a heading or an external site.
+
+    Return None if the target is not served, such as a file in the source tree.
+    """
     if target.startswith(("https://", "http://", "#")):
         return target
     path, mark, heading = target.partition("#")

@@ -1,8 +1,8 @@
-"""Markdown as HTML: the part of it that our own pages use.
+"""Converts the subset of Markdown that the manual uses to HTML.
 
-Headings, paragraphs, lists, tables, fenced code; `code`, **strong** and [links](page.md) in a line.
-HTML in the text is shown as text: everything is escaped. Must not know where pages are kept, nor
-what a link leads to: that is the caller's to say.
+The supported blocks are headings, paragraphs, lists, tables and fenced code. The supported inline
+elements are `code`, **strong** and [links](page.md). Everything is escaped, so HTML in the source
+appears as text. This module must not know where pages are stored; the caller resolves links.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from html import escape
 from typing import Final
 
 Link = Callable[[str], str | None]
-"""The address for a link's target; None: it leads nowhere, and only its words are shown."""
+"""Maps a link's target to a URL. If it returns None, only the link's text is shown."""
 
 _HEADING: Final = re.compile(r"(#{1,4}) (.+)")
 _ITEM: Final = re.compile(r"(\d+\.|-) +")
@@ -23,18 +23,18 @@ _FENCE: Final = "```"
 
 
 def to_html(text: str, link: Link) -> str:
-    """The elements of a page, without a document around them."""
+    """Render a page as an HTML fragment."""
     return "\n".join(_blocks(text.splitlines(), link))
 
 
 def title_of(text: str) -> str:
-    """The words of the first heading, without its marks; "" where there is none."""
+    """Return the text of the first heading without markup, or "" if there is none."""
     found = re.search(r"^# (.+)$", text, re.M)
     return "" if found is None else found[1].replace("`", "")
 
 
 def anchor_of(heading: str) -> str:
-    """What a link to a heading says after its `#`, as GitHub makes it."""
+    """Return the URL fragment of a heading, as GitHub generates it."""
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
@@ -80,7 +80,7 @@ def _in_paragraph(line: str) -> bool:
 
 
 def _list(lines: Sequence[str], link: Link) -> str:
-    """Lines that are indented below an item are blocks of it."""
+    """Render a list. Lines indented below an item are nested blocks of that item."""
     items: list[list[str]] = []
     width = 0
     for line in lines:
@@ -101,7 +101,8 @@ def _list(lines: Sequence[str], link: Link) -> str:
 
 
 def _table(lines: Sequence[str], link: Link) -> str:
-    """The first row is the head, the second only rules it off. An empty head is left out."""
+    """Render a table. The first row is the header and the second is the separator. An empty header
+    is omitted."""
     rows = [_CELL_END.split(line.strip())[1:-1] for line in lines]
     head = ""
     if any(cell.strip() for cell in rows[0]):

@@ -1,9 +1,9 @@
-"""GET /metrics: Garage's series under Garage's names and labels, then our own as `garage_lite_*`.
+"""GET /metrics: Garage's series with Garage's names and labels, then the `garage_lite_*` series.
 
-Everything is counted where it happens or known already: nothing is scanned here, no disk is
-asked. What Garage has and this node has not (Merkle trees, insert queues) is shown as the zero it
-is, so that dashboards and alerts made for Garage work unchanged. Counters start at zero with the
-process, as everywhere.
+All values are counted where they occur or are already known, so a scrape scans nothing and does not
+access a disk. Series for parts of Garage that do not exist here (Merkle trees, insert queues) are
+reported as zero, so that dashboards and alerts written for Garage work unchanged. Counters start at
+zero when the process starts.
 """
 
 from __future__ import annotations
@@ -33,21 +33,22 @@ _VOLUMES: Final = {"data": "dataPartition", "metadata": "metadataPartition"}
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """What is shown besides what every operation can see."""
+    """Sources of metrics that are not in AdminContext."""
 
     replication_factor: int
     compression_level: int | None
     told: Callable[[], Mapping[str, Any]] = dict
-    """What peers are told of this node (cluster.py), the room on its disks among it."""
+    """Returns the status that this node sends to its peers (handlers/cluster.py), including its
+    disk space."""
     doors: dict[str, Requests] = field(default_factory=dict)
-    """The open doors' counts, by a name of `_DOORS`."""
+    """Request counters of the open listeners, keyed like `_LISTENERS`."""
     loop_lag: Histogram = field(default_factory=Histogram)
     memory_bytes: Callable[[], int] = lambda: 0
     dropped_spans: Counter = field(default_factory=lambda: Counter("why"))
 
 
 def metrics_text(context: AdminContext, measured: Measured) -> str:
-    """One answer, in Prometheus's text format."""
+    """Render all metrics in the Prometheus text format."""
     page = Exposition()
     _system(page, context, measured)
     _cluster(page, context)
@@ -143,7 +144,8 @@ def _role_labels(context: AdminContext, node: NodeId) -> Mapping[str, str]:
 
 
 def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
-    """Seconds since it was connected; None: never, since this node started."""
+    """Return the seconds since the node was last connected, or None if it has not been connected
+    since this node started."""
     if node in context.up:
         return 0
     peers = () if context.mesh is None else context.mesh.peers()
@@ -249,7 +251,7 @@ def _tables(page: Exposition, context: AdminContext) -> None:
         ("insert_queue_length", "Table insert queue length"),
     ):
         page.gauges(f"table_{name}", told, _by_table({}))
-    # Rows to forget and rows to follow are queued by time, whatever their table.
+    # The tombstone and cascade queues are ordered by time and shared by all tables.
     queued = {"tombstone": Table.TOMBSTONE, "cascade": Table.CASCADE}
     page.gauges(
         "table_gc_todo_queue_length",
@@ -293,7 +295,7 @@ def _by_table(rows: Mapping[int, int]) -> Iterator[Sample]:
 
 
 def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
-    """What only this server has; in seconds and bytes."""
+    """Add the metrics that are specific to Garage Lite. Units are seconds and bytes."""
     metadata, status = context.metadata, context.metadata.status()
     commits = metadata.commits
     name, told = "garage_lite_log_commit_duration", "Until records are durable in the metadata log"

@@ -1,7 +1,7 @@
-"""The OpenAPI document of the Admin API: of what operations.py does, as schemas.py describes it.
+"""Builds the OpenAPI document of the Admin API from operations.py and the schemas package.
 
-Served by each node, for generators of clients. Operations and schemas have the names that Garage's
-own document gives them. Pure.
+Every node serves the document for client generators. Operations and schemas have the same names as
+in Garage's document. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from garage_lite.web.admin.schemas.all import OBJECTS, OTHERS
 from garage_lite.web.admin.schemas.notation import Schema, member, object_schema, type_schema
 
 PATHS: Final = ("/v2/openapi.json", "/garage-admin-v2.json")
-"""Where a node serves it; the second is the name of Garage's file."""
+"""The paths at which the document is served. The second is the name of Garage's file."""
 
 
 class Described(NamedTuple):
     tag: str
     about: str
     answer: str
-    """What it answers; of one node, if it is asked of several."""
+    """The response type. For a per-node operation, this is the response of one node."""
     body: str | None = None
     body_needed: bool = True
 
@@ -236,12 +236,12 @@ _FIELDS: Final = {
     "key": "string; The object's key",
     "node": "string; A node's id or its beginning, `*` for all nodes, `self` for the one asked",
 }
-"""Fields of queries."""
+"""Types and descriptions of query parameters."""
 
 
 @cache
 def document() -> Schema:
-    """OpenAPI 3.1.0. Not to be changed by who gets it."""
+    """Return the OpenAPI 3.1.0 document. It is cached, so the caller must not modify it."""
     schemas = {name: object_schema(*described) for name, described in OBJECTS.items()} | OTHERS
     for name in OPERATIONS:
         schemas = {**_named(name), **schemas}
@@ -267,7 +267,8 @@ def document() -> Schema:
 
 
 def _named(name: str) -> dict[str, Schema]:
-    """Garage's names of what the operation takes and answers, where they are not its own."""
+    """Return the schemas that give an operation's request and response the names that Garage uses,
+    for types that are defined under another name."""
     described, per_node = DESCRIBED[name], OPERATIONS[name].per_node
     told = {"description": described.about}
     local = f"Local{name}Response" if per_node else f"{name}Response"
@@ -331,7 +332,7 @@ def _json(schema: Schema) -> dict[str, Any]:
 
 
 def _special_paths() -> Schema:
-    """Those without a token."""
+    """Return the paths that need no token."""
     text = {"text/plain": {"schema": type_schema("string")}}
     failed = {"description": "Refused", "content": _json(type_schema("ErrorResponse"))}
 

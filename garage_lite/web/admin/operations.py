@@ -1,9 +1,9 @@
-"""The operations of the Admin API v2: one table, called over HTTP and by the command line.
+"""The table of Admin API v2 operations, shared by the HTTP server and the command line.
 
-An operation takes the members of one JSON object and gives JSON. Those `per_node` take the
-target in `node` (an id's beginning, "*" or "self") and their own members in `body`, and answer
-`{"success": {id: answer}, "error": {id: message}}`. Names and shapes are Garage 2.5's. This
-module must not know how a request came in.
+An operation receives the members of one JSON object and returns JSON. A `per_node` operation
+receives its target in `node` (an id prefix, "*" or "self") and its own parameters in `body`. It
+returns `{"success": {id: response}, "error": {id: message}}`. Names and shapes are those of Garage
+2.5. This module must not know how a request arrived.
 """
 
 from __future__ import annotations
@@ -43,21 +43,22 @@ Run = Callable[[AdminContext, Fields], Awaitable[Any]]
 
 
 PEER_SECONDS: Final = 20.0
-"""Less than who asked waits (cli/run.py), so that a silent node is named."""
+"""Timeout of a call to another node. It is shorter than the client's own timeout
+(cli/shell/run.py), so that the response can name an unresponsive node."""
 SNAPSHOT_SECONDS: Final = 1800.0
-"""A whole copy, where snapshots go to another disk."""
+"""Long enough for a full copy, which is needed if snapshots are stored on another disk."""
 
 
 class BodyForm(Enum):
-    """Where the body of an HTTP request goes among the members."""
+    """How the body of an HTTP request maps to the operation's parameters."""
 
     NONE = "none"
     WHOLE = "whole"
-    """Its members are the operation's."""
+    """The members of the body are the parameters."""
     MEMBER = "member"
-    """It is the member `body`."""
+    """The body becomes the parameter `body`."""
     LIST = "list"
-    """It is a list of nodes: the member `nodes`."""
+    """The body is a list of nodes and becomes the parameter `nodes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,15 +66,15 @@ class Operation:
     run: Run
     method: str = "GET"
     query: tuple[str, ...] = ()
-    """Members that an HTTP request has in its URL."""
+    """Parameters that an HTTP request passes in its query string."""
     body: BodyForm = BodyForm.NONE
     per_node: bool = False
     peer_seconds: float = PEER_SECONDS
-    """Per node: for another node's answer."""
+    """For a per-node operation, the timeout of the call to another node."""
     list_member: str | None = None
-    """Per node: the body is a list, which the operation takes as this member."""
+    """For a per-node operation whose body is a list, the parameter that receives the list."""
     bearer_member: str | None = None
-    """An HTTP request's own bearer token is this member."""
+    """The parameter that receives the HTTP request's own bearer token."""
 
 
 def _post(run: Run, query: tuple[str, ...] = (), body: BodyForm = BodyForm.WHOLE) -> Operation:
@@ -165,11 +166,11 @@ _OF_SETTINGS: Final = frozenset(
     if one.run.__module__
     in {access_keys.__name__, buckets.__name__, objects.__name__, tokens.__name__}
 )
-"""Those that speak of buckets, access keys and tokens, which may have been made at another node."""
+"""Operations on buckets, access keys and tokens, which may have been created on another node."""
 
 
 def operation(name: str) -> Operation:
-    """Raises AdminError."""
+    """Look up an operation by name. Raises AdminError if there is none."""
     found = OPERATIONS.get(name)
     if found is not None:
         return found
@@ -177,14 +178,14 @@ def operation(name: str) -> Operation:
 
 
 def bound_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
-    """Each operation by name, as a function of its parameters: what the RPC port serves."""
+    """Return each operation by name as a function of its parameters, for the RPC port to serve."""
     return {name: partial(call, context, name) for name in OPERATIONS}
 
 
 async def call(context: AdminContext, name: str, parameters: Any) -> Any:
-    """Do one operation; `parameters` and the answer are JSON values (null means no members).
+    """Run one operation. `parameters` and the result are JSON values; null means no parameters.
 
-    Raises AdminError, and nothing else but what is a bug of ours.
+    Raises AdminError. Any other exception is a bug.
     """
     wanted = operation(name)
     if wanted.body is BodyForm.LIST:
@@ -194,7 +195,8 @@ async def call(context: AdminContext, name: str, parameters: Any) -> Any:
         if wanted.per_node:
             return await _on_nodes(context, name, wanted, fields)
         if name in _OF_SETTINGS:
-            # What this node knows may be looked at also without the others; changes need them.
+            # Reads may use the local catalog if the other nodes are unreachable. Changes still need
+            # those nodes.
             with contextlib.suppress(Unavailable):
                 await context.directory.look()
         return await wanted.run(context, fields)

@@ -1,8 +1,9 @@
-"""Prometheus's text format, version 0.0.4: what a scrape of /metrics reads.
+"""Writes the Prometheus text format, version 0.0.4, for /metrics.
 
 https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format
-Names and labels are given whole: counters get no `_total`, as Garage's have none. Must not know
-what is measured.
+
+Names and labels are written as given. Counters get no `_total` suffix, because Garage's have none.
+This module must not know what is measured.
 """
 
 from __future__ import annotations
@@ -14,16 +15,16 @@ from garage_lite.core.metrics import BOUNDS_US, OVERFLOW, Counter, Histogram, La
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 OVERFLOW_LABELS: Final = {"otel_metric_overflow": "true"}
-"""Garage's mark of the series that stands for all label sets beyond the bound."""
+"""Garage's label for the series that aggregates all label sets beyond the cardinality limit."""
 _BUCKETS: Final = (*(f"{bound / 1_000_000:g}" for bound in BOUNDS_US), "+Inf")
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 Sample = tuple[Mapping[str, str], float]
-"""Labels by name, and the value."""
+"""The labels by name, and the value."""
 
 
 class Exposition:
-    """One answer to a scrape, written series by series."""
+    """The response to one scrape, built one series at a time."""
 
     def __init__(self) -> None:
         self._lines: list[str] = []
@@ -33,20 +34,20 @@ class Exposition:
         return "\n".join([*self._lines, ""])
 
     def gauge(self, name: str, told: str, value: float | None) -> None:
-        """None: not known now, so the series has no sample."""
+        """Add a gauge. If `value` is None (currently unknown), the series has no sample."""
         self.samples(name, told, "gauge", [] if value is None else [({}, value)])
 
     def gauges(self, name: str, told: str, samples: Iterable[Sample]) -> None:
         self.samples(name, told, "gauge", samples)
 
     def number(self, name: str, told: str, value: int) -> None:
-        """A counter without labels."""
+        """Add a counter without labels."""
         self.samples(name, told, "counter", [({}, value)])
 
     def counter(
         self, name: str, told: str, counter: Counter, fixed: Mapping[str, str] | None = None
     ) -> None:
-        """`fixed`: labels that all its samples have."""
+        """Add a counter with labels. The `fixed` labels are added to every sample."""
         found = [(_named(counter.names, v, fixed), number) for v, number in counter.series()]
         self.samples(name, told, "counter", found)
 
@@ -69,7 +70,7 @@ class Exposition:
     def calls(
         self, name: str, told: str, histogram: Histogram, fixed: Mapping[str, str] | None = None
     ) -> None:
-        """The counter of what a histogram has the durations of."""
+        """Add a counter of the observations in `histogram`."""
         found = [
             (_named(histogram.names, values, fixed), sum(buckets))
             for values, buckets, _ in histogram.series()
@@ -77,7 +78,7 @@ class Exposition:
         self.samples(name, told, "counter", found)
 
     def requests(self, prefix: str, what: str, requests: Requests) -> None:
-        """The three series of a door."""
+        """Add a listener's request counter, error counter and duration histogram."""
         self.calls(f"{prefix}_request_counter", f"Number of {what}", requests.durations)
         errors = f"Number of {what} that resulted in errors"
         self.counter(f"{prefix}_error_counter", errors, requests.errors)

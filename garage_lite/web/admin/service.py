@@ -1,21 +1,17 @@
-"""What the admin port answers.
+"""The HTTP server of the admin port, on TCP or a Unix socket, and its request routing.
 
-    GET  /manual/...            the manual, for anybody
-    GET  /status                the status page, for anybody; also at / where there is no console
-    GET  /health                200 or 503 and a sentence, for load balancers
-    GET  /check                 whether a domain is served here, for who issues certificates
-    GET  /metrics               for Prometheus; open unless a token is configured for it
-    GET  /v2/openapi.json       what the operations take and answer, for generators of clients
-    *    /v2/<Operation>        JSON, for who has a token
-    *    /v1/..., /v0/...       the same operations under their old paths, as far as Garage has them
+    GET  /manual/...            the manual; public
+    GET  /status                the status page; public; also at / if there is no console
+    GET  /health                200 or 503 and one sentence, for load balancers
+    GET  /check                 whether a domain is served here, for certificate issuers
+    GET  /metrics               Prometheus metrics; public unless a token is configured for them
+    GET  /v2/openapi.json       the OpenAPI document, for client generators
+    *    /v2/<Operation>        the JSON API; requires a bearer token
+    *    /v1/..., /v0/...       the same operations under the legacy paths that Garage still serves
 
-A request is bounded in its body, its query, and the time it may take to arrive. Must not know what
-the operations do.
-
-The admin port: a door for HTTP, over TCP or a socket in the file system.
-
-Everything a connection can make grow is bounded: headers, time, the number of connections. What
-is answered is endpoint.py's, or the console's; must not know it.
+The number of connections is bounded, and so are a request's headers, query, body and time to
+arrive. `open_port` accepts any handler, so the console uses the same server. This module must not
+know what the operations do.
 """
 
 from __future__ import annotations
@@ -52,9 +48,9 @@ from garage_lite.web.http.tls import Certificate
 log = logging.getLogger("garage_lite.web.admin.endpoint")
 
 TRUSTED: Final = web.RequestKey("trusted", bool)
-"""Set in a request that needs no token: the console has checked who asks."""
+"""Set on a request that needs no token because the console has already authenticated it."""
 BODY_BYTES_MAX: Final = MIB
-"""A layout change of 256 nodes with all their tags fits."""
+"""Large enough for a layout change of 256 nodes with all their tags."""
 BODY_SECONDS_MAX: Final = 30
 QUERY_FIELDS_MAX: Final = 16
 
@@ -70,7 +66,7 @@ COMMON: Final = {
     "Server": "garage-lite",
 }
 _CORS: Final = {"Access-Control-Allow-Origin": "*"}
-"""As Garage: a page elsewhere may call the API, but only with the token in its hand."""
+"""As in Garage, pages of any origin may call the API, but they must send the token themselves."""
 _PREFLIGHT: Final = {
     **_CORS,
     "Allow": "OPTIONS,GET,POST",
@@ -81,7 +77,7 @@ _FOR_ALL: Final = frozenset(["/", "/status", "/health", "/check", "/metrics", *o
 
 
 class AdminEndpoint:
-    """Answers the requests of one admin port."""
+    """The request handler of one admin port."""
 
     def __init__(self, context: AdminContext) -> None:
         self._context = context
@@ -141,7 +137,7 @@ class AdminEndpoint:
             return await self._old(request, int(version[1]), name)
         raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
 
-    # --- for anybody
+    # --- public endpoints
 
     async def _page(self, request: web.BaseRequest) -> web.Response:
         return _html(await status_page(self._context), CONTENT_SECURITY_POLICY)
@@ -175,10 +171,11 @@ class AdminEndpoint:
     async def _document(self, request: web.BaseRequest) -> web.Response:
         return _json(openapi.document(), 200)
 
-    # --- with a token
+    # --- endpoints that require a token
 
     async def _authorize(self, request: web.BaseRequest, name: str) -> str:
-        """The token; "" where none is needed. Raises AdminError."""
+        """Authorize the request and return its token, or "" if none is needed. Raises
+        AdminError."""
         if request.get(TRUSTED):
             return ""
         headers = request.headers.getall("Authorization", [])
@@ -233,13 +230,16 @@ class AdminEndpoint:
         if isinstance(error, WrongMethod):
             response.headers["Allow"] = f"OPTIONS,{error.method}"
         if not request.content.is_eof():
-            response.force_close()  # who has not sent all may be about to send it for ever
+            response.force_close()  # the client could keep sending the body forever
         return response
 
 
 def called(request: web.BaseRequest) -> str:
-    """What a request is counted as, in Garage's way: its path, or the operation's name if it is one
-    of the old API. Paths that there are not count as one."""
+    """Return the request's metric label, as Garage chooses it.
+
+    The label is the path, or the operation's name for the legacy API. All unknown paths share one
+    label.
+    """
     if request.path in _FOR_ALL:
         return request.path
     if request.path.startswith(manual.PATH):
@@ -263,12 +263,12 @@ def _html(text: str, policy: str) -> web.Response:
 def _json(value: Any, status: int) -> web.Response:
     text = json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False)
     headers = {**COMMON, **_CORS}
-    body, kind = text.encode(), "application/json"  # as text, it would be told a charset
+    body, kind = text.encode(), "application/json"  # bytes: aiohttp adds a charset to text
     return web.Response(status=status, body=body, content_type=kind, headers=headers)
 
 
 def _query(request: web.BaseRequest) -> dict[str, str]:
-    """The fields in the URL. Raises AdminError."""
+    """Parse the query string. Raises AdminError."""
     try:
         pairs = parse_qsl(
             request.rel_url.raw_query_string,
@@ -285,13 +285,15 @@ def _query(request: web.BaseRequest) -> dict[str, str]:
 
 
 def _members(query: Mapping[str, str], known: tuple[str, ...]) -> dict[str, str]:
-    """What the query says to an operation. Other fields are ignored: pages add some against
-    caches, and version 1 wrote `key?list`."""
+    """Return the query parameters that an operation accepts.
+
+    Others are ignored: web pages add cache-busting parameters, and API version 1 used `key?list`.
+    """
     return {field: query[field] for field in known if field in query}
 
 
 def _old_members(old: OldPath, wanted: Operation, query: Mapping[str, str]) -> dict[str, Any]:
-    """What an old path's query says, as members of the operation."""
+    """Translate the query of a legacy path into the operation's parameters."""
     if not old.members:
         members = _members(query, wanted.query)
         return {**members, "showSecretKey": "true"} if old.shows_secret else dict(members)
@@ -299,7 +301,7 @@ def _old_members(old: OldPath, wanted: Operation, query: Mapping[str, str]) -> d
 
 
 async def _read_body(request: web.BaseRequest) -> bytes:
-    """Raises AdminError where it is too long or too slow."""
+    """Read the request body. Raises AdminError if it is too long or arrives too slowly."""
     body = bytearray()
     try:
         async with asyncio.timeout(BODY_SECONDS_MAX):
@@ -313,7 +315,7 @@ async def _read_body(request: web.BaseRequest) -> bytes:
 
 
 def _parsed(body: bytes) -> Any:
-    """The body's JSON; null for an empty one. Raises AdminError."""
+    """Parse a JSON body; an empty body is null. Raises AdminError."""
     if not body.strip():
         return None
     try:
@@ -329,18 +331,20 @@ def _no_constant(name: str) -> Any:
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 HEADER_SECONDS_MAX: Final = 20
-"""From the opening of a connection, or the first idle moment after a request's keep-alive."""
+"""Time allowed for a request's headers, from the start of the connection or, after a request, from
+the end of the keep-alive period."""
 KEEPALIVE_SECONDS: Final = 60
 CONNECTIONS_MAX: Final = 256
 HEADERS_MAX: Final = 100
 STOP_SECONDS: Final = 1.5
-"""Of each port, after the clients' doors, so that a node with two of them stops within ten."""
+"""Shutdown grace period of each port. These ports stop after the client listeners, and a node with
+two of them must stop within ten seconds."""
 UNIX_SOCKET_MODE: Final = 0o220
-"""Garage's: whoever may write to the socket may connect."""
+"""As in Garage. Write permission on the socket allows a process to connect."""
 
 
 class _Connection(BoundedConnection):
-    """One connection, that ends when it sends no whole request in time."""
+    """A connection that is closed if it does not deliver a complete request in time."""
 
     __slots__ = ("_deadline",)
 
@@ -363,8 +367,10 @@ class _Connection(BoundedConnection):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        """What could not even be parsed is told so, and the connection ends. Anybody can send
-        such things, so it leaves no trace in the log."""
+        """Respond to an unparsable request with an error and close the connection.
+
+        Nothing is logged, because any client can send such requests.
+        """
         if status >= 500:
             return super().handle_error(request, status, exc, message)
         response = web.Response(status=status, text="This is no HTTP request.\n", headers=COMMON)
@@ -382,7 +388,7 @@ class _Connection(BoundedConnection):
 
 
 class _WebServer(BoundedServer):
-    """aiohttp's low-level server, making our connections."""
+    """aiohttp's low-level server, with `_Connection` as its protocol."""
 
     def __call__(self) -> RequestHandler:
         return _Connection(
@@ -400,7 +406,8 @@ class _WebServer(BoundedServer):
 
 
 def _timed(answer: Handler) -> Handler:
-    """What answers on a connection, which has a while for its next request once it is answered."""
+    """Wrap `handler` so that the connection's deadline is suspended during a request and restarted
+    after the response."""
 
     async def serve(request: web.BaseRequest) -> web.StreamResponse:
         connection = request.protocol
@@ -416,7 +423,7 @@ def _timed(answer: Handler) -> Handler:
 
 
 class HttpPort:
-    """An open port; made by `open_port`."""
+    """A listening HTTP port, created by `open_port`."""
 
     def __init__(self, web_server: web.Server, listener: asyncio.Server) -> None:
         self._web_server = web_server
@@ -424,12 +431,12 @@ class HttpPort:
 
     @property
     def port(self) -> int:
-        """The TCP port listened on."""
+        """The TCP port number that the server listens on."""
         name = self._listener.sockets[0].getsockname()
         return int(name[1])
 
     async def stop(self) -> None:
-        """Take no more connections; requests under way get STOP_SECONDS to end."""
+        """Stop accepting connections and give requests in flight STOP_SECONDS to finish."""
         self._listener.close()
         self._web_server.pre_shutdown()
         await self._web_server.shutdown(STOP_SECONDS)
@@ -438,8 +445,9 @@ class HttpPort:
 async def open_port(
     answer: Handler, address: str, certificate: Certificate | None = None
 ) -> HttpPort:
-    """Listen on `host:port`, `[v6]:port` (`[::]` is IPv4 too) or a socket's path; with a
-    `certificate`, for TLS alone. Raises StartupError.
+    """Listen on `host:port`, `[v6]:port` or the path of a Unix socket.
+
+    `[::]` also accepts IPv4. With a `certificate`, the port accepts only TLS. Raises StartupError.
     """
     check_aiohttp()
     web_server = _WebServer(_timed(answer), CONNECTIONS_MAX)
@@ -452,5 +460,5 @@ async def open_port(
 async def serve_admin(
     context: AdminContext, address: str, *, certificate: Certificate | None = None
 ) -> HttpPort:
-    """The Admin API alone, without the console. As `open_port`."""
+    """Serve the Admin API without the console. See `open_port` for arguments and errors."""
     return await open_port(AdminEndpoint(context).serve, address, certificate)

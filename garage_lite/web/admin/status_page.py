@@ -1,7 +1,7 @@
-"""The status page of a node: read-only, for anybody who can reach the admin port.
+"""The read-only status page of a node, visible to anyone who can reach the admin port.
 
-One HTML document, rendered here, without scripts and without a request to anywhere. It shows how
-the node is doing, and no secret: no key, no bucket's name, no token.
+The page is one server-rendered HTML document with no scripts and no external resources. It shows
+the node's health and no secrets: no keys, bucket names or tokens.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ _STATES: Final = {
 
 
 async def status_page(context: AdminContext) -> str:
-    """The whole document."""
+    """Render the complete HTML document."""
     facts = context.facts
     tone, sentence, remarks = verdict(context)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
@@ -78,7 +78,8 @@ async def status_page(context: AdminContext) -> str:
 
 
 def verdict(context: AdminContext) -> tuple[str, str, Sequence[str]]:
-    """How the node is doing: good, warn or bad; one sentence; what needs somebody's eye."""
+    """Return the node's health: "good", "warn" or "bad", a one-sentence summary, and the problems
+    that need attention."""
     metadata = context.metadata.status()
     remarks = []
     if metadata.failed:
@@ -143,7 +144,7 @@ def _room(space: Space | None) -> str:
 
 
 def _list(rows: Sequence[tuple[str, str]]) -> str:
-    """A definition list; the values are HTML already."""
+    """Render a definition list. The values must already be HTML."""
     items = "".join(f"<div><dt>{name}</dt><dd>{value}</dd></div>" for name, value in rows)
     return f"<dl>{items}</dl>"
 

@@ -1,1 +1,11 @@
-"""The wizard and the console: the pages by which an owner sets a node up and looks after it."""
+"""The web console and the setup wizard, with which an owner sets up and administers a node.
+
+listener    the ports that the console listens on
+app         request routing and access checks
+auth/       account, sessions, origin checks and the audit log
+state/      shared state, request context and page rendering
+handlers/   login, host control, updates, pairing and other endpoints
+objects/    endpoints of the file browser
+wizard/     pages of the setup wizard
+static/     JavaScript, CSS and HTML that run in the browser
+"""

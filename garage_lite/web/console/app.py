@@ -1,16 +1,16 @@
-"""What answers on the console's ports, which are the admin port and `[console] bind_addr`.
+"""Routes requests on the console's ports, which are the admin port and `[console] bind_addr`.
 
-    /                       the console; /login and /setup/... before it
-    /static/...             files, for anybody
-    /api/...                what the pages need beyond the Admin API
-    /v2/..., /metrics       the Admin API, for who is logged in; what may cost data, for who
-                            gives the password with it
-    /status, /manual/...    for anybody
-    everything of the admin port (web/admin/endpoint.py), for who has a token
+    /                       the console; /login and /setup/... lead to it
+    /static/...             static files; public
+    /api/...                endpoints that the pages need in addition to the Admin API
+    /v2/..., /metrics       the Admin API, for a logged-in user; operations that can lose data
+                            also require the password
+    /status, /manual/...    public
+    all paths of the admin port (web/admin/service.py), for a client with a token
 
-A request with a token to a path of the Admin API is that API's alone, and so is one with neither a
-session's cookie nor the mark of the console's pages: nothing rides on it that a foreign page could
-use. All else passes the guard first.
+A request to an Admin API path goes directly to that API if it has a token, or if it has neither a
+session cookie nor the console's marker header. Such a request carries no ambient credentials that a
+cross-site page could abuse. All other requests must first pass the Host and Origin check.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ MODULES: Final = (
     update,
     host,
 )
-"""Each has its ROUTES."""
+"""The handler modules. Each defines ROUTES."""
 
 _ADMIN_PATHS: Final = ("/health", "/check", "/metrics")
 _ADMIN_TREES: Final = ("/v0/", "/v1/", "/v2/")
@@ -80,13 +80,15 @@ _BY_PASSWORD: Final = (
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
 )
-"""Not for whoever finds a browser that is logged in; the old paths lead to the same."""
+"""Paths that require the password again, so that an unattended logged-in browser is not enough. The
+legacy paths are listed because they run the same operation."""
 _PASSWORD: Final = "X-Garage-Lite-Password"
-"""Percent-encoded: a header holds no other letters."""
+"""The header that carries the password. Its value is percent-encoded, because headers are limited
+to ASCII."""
 
 
 class Routes:
-    """The table of all modules, looked up by path."""
+    """The routes of all modules, indexed by path."""
 
     def __init__(self, routes: Iterable[Route]) -> None:
         self._exact: dict[str, dict[str, Route]] = {}
@@ -99,7 +101,8 @@ class Routes:
             methods[route.method] = route
 
     def find(self, method: str, path: str) -> tuple[Route, Mapping[str, str]]:
-        """Raises AdminError where there is nothing, or not by this method."""
+        """Return the matching route and its path parameters. Raises AdminError if the path is
+        unknown or does not support the method."""
         method = "GET" if method == "HEAD" else method
         methods, parts = self._exact.get(path), {}
         if methods is None:
@@ -127,7 +130,7 @@ ROUTES: Final = Routes(route for module in MODULES for route in module.ROUTES)
 
 
 async def serve(console: Console, request: web.BaseRequest) -> web.StreamResponse:
-    """The answer to any request on a port of the console."""
+    """Handle a request on one of the console's ports."""
     if _is_for_the_api(request):
         if console.node is not None:
             return await console.node.api.serve(request)
@@ -145,7 +148,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         log.exception("%s %s failed", request.method, request.path)
         told = AdminError("InternalError", "An internal error; the node's log says more.")
         response = _refused(told, visit)
-    if visit.session is not None or response.status == 303:  # who is let in, not who knocks
+    if visit.session is not None or response.status == 303:  # audit authenticated requests only
         about = request.rel_url.query.get("id", "")
         console.audit.note(request.method, request.path, about, request.remote, response.status)
     if not response.prepared:
@@ -154,7 +157,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
 
 
 async def _manual(request: web.BaseRequest) -> web.Response:
-    """A page of the manual, which can be read before there is a node."""
+    """Serve a page of the manual, which is available before the node runs."""
     text = await asyncio.to_thread(manual.manual_page, request.path)
     if text is None:
         return _told(AdminError("NoSuchEndpoint", "The manual has no such page."), request)
@@ -233,11 +236,11 @@ def _told(error: AdminError, request: web.BaseRequest) -> web.Response:
 
 
 def _finish(response: web.StreamResponse, request: web.BaseRequest) -> None:
-    """The headers of every answer; a handler's own count more."""
+    """Add the headers that every response has. Headers set by the handler take precedence."""
     for name, value in HEADERS.items():
         response.headers.setdefault(name, value)
     response.headers.setdefault("Cache-Control", "no-store")
-    if request.secure:  # browsers complain of it elsewhere
+    if request.secure:  # browsers warn about this header without TLS
         response.headers["Cross-Origin-Opener-Policy"] = "same-origin"
     if response.status >= 400 and not request.content.is_eof():
-        response.force_close()  # who has not sent all may be about to send it for ever
+        response.force_close()  # the client could keep sending the body forever

@@ -1,7 +1,7 @@
 """The ports on which browsers reach the console.
 
-They may be open before there is a node, and stay so when it stops: somebody who sets a node up, or
-looks why it does not start, never has to look for it elsewhere.
+They can be open before the node starts and stay open after it stops. The owner therefore uses the
+same address to set up a node and to find out why it does not start.
 """
 
 from __future__ import annotations
@@ -20,18 +20,19 @@ log = logging.getLogger("garage_lite.web.console.entrance")
 
 
 class Entrance:
-    """One for the process."""
+    """The console's listeners. Each process has one instance."""
 
     def __init__(self, console: Console) -> None:
         self.console = console
         self.ports: dict[str, int] = {}
-        """The open TCP ports, by the address asked for."""
+        """The open TCP ports, by requested address."""
 
     @contextlib.asynccontextmanager
     async def opened(
         self, address: str, certificate: Certificate | None = None
     ) -> AsyncIterator[None]:
-        """Listen there, unless it does already. Raises as `open_port`."""
+        """Listen on `address` for the duration of the block, unless it is already open. Raises the
+        errors of `open_port`."""
         if address in self.ports:
             yield
             return
@@ -46,7 +47,7 @@ class Entrance:
 
     @contextlib.asynccontextmanager
     async def all_opened(self, addresses: Iterable[str]) -> AsyncIterator[None]:
-        """As `opened`, several."""
+        """Like `listen`, for several addresses."""
         async with contextlib.AsyncExitStack() as stop:
             for address in addresses:
                 await stop.enter_async_context(self.opened(address))

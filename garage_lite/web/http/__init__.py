@@ -1,0 +1,11 @@
+"""The HTTP server, built on aiohttp's low-level API. It must not know what the services behind it
+do.
+
+    server      listeners: bind, serve, drain and stop
+    connection  connection handler with a fast path for complete requests
+    limits      limits on connections, request heads and pipelining
+    request     a parsed request and its connection
+    response    responses and the functions that write them
+    middleware  request ids, error handling, logging and tracing
+    tls         reloadable TLS certificates
+"""

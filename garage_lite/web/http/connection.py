@@ -1,14 +1,13 @@
-"""aiohttp's connection handler, with a shorter way for requests that have wholly arrived.
+"""aiohttp's connection handler, with a fast path for requests that have arrived completely.
 
-aiohttp parses, bounds and queues; requests whose body is still on its way take its own road: a
-loop per connection, a task and a response object per request. One that is already complete, on a
-connection that is idle, needs none of that: it gets one task and is answered on the transport.
-Both ways end in the same `Endpoint.serve`, so they can't differ in meaning.
+aiohttp parses, limits and queues requests. A request whose body is still arriving takes aiohttp's
+normal path, with a loop per connection and a task and a response object per request. A complete
+request on an idle connection skips that: it runs in one task, which writes the response directly to
+the transport. Both paths call `Endpoint.serve`, so they behave the same.
 
-This relies on names that aiohttp does not promise (`_waiter`, `_messages`, `_parser`,
-`_process_keepalive`, `_current_request`, `_reading_paused`, `_buffer_paused`,
-`_pause_transport_reading`), nor asyncio (`max_size`);
-tests/web/test_aiohttp_contract.py pins what is expected of them.
+This relies on private names of aiohttp (`_waiter`, `_messages`, `_parser`, `_process_keepalive`,
+`_current_request`, `_reading_paused`, `_buffer_paused`, `_pause_transport_reading`) and of asyncio
+(`max_size`). tests/web/test_aiohttp_contract.py pins their expected behaviour.
 """
 
 from __future__ import annotations
@@ -28,18 +27,20 @@ from garage_lite.web.http.request import NO_REQUEST_ID, Answered, Exchange
 from garage_lite.web.http.response import head_of
 
 BODY_RECEIVE_BYTES_MAX: Final = MIB
-"""Taken of one body at a time."""
+"""Maximum bytes read from one request body per receive."""
 BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
 _CROWD: Final = 2
-"""Receives get smaller than usual where all together would be so many times the following."""
+"""Receives shrink below asyncio's default size once their total would exceed this multiple of
+`RECEIVE_TOGETHER_BYTES`."""
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
-"""Taken of all bodies together, where that is more than the usual size for each."""
+"""Receive size shared by all requests in flight. It applies while each share exceeds the
+default."""
 HEADER_SECONDS_MAX: Final = 20
-"""From the first byte of a request to the end of its headers."""
+"""Deadline from the first byte of a request to the end of its headers."""
 
 
 class HttpConnection(BoundedConnection):
-    """One connection."""
+    """A client connection that serves complete requests on the fast path."""
 
     __slots__ = ("_direct", "_endpoint", "_full", "_header_timer", "_held")
 
@@ -48,10 +49,11 @@ class HttpConnection(BoundedConnection):
         self._endpoint = endpoint
         self._direct: asyncio.Task[None] | None = None
         self._held: asyncio.Future[None] | None = None
-        """What aiohttp's loop waits for, hidden from it while a direct request is served."""
+        """The future that aiohttp's loop waits on, hidden from aiohttp during a fast-path
+        request."""
         self._header_timer: asyncio.TimerHandle | None = None
         self._full = False
-        """Whether a body's buffer was full when last looked at."""
+        """Whether the body buffer was full at the last check."""
 
     def data_received(self, data: bytes) -> None:
         waiter = self._waiter
@@ -59,7 +61,7 @@ class HttpConnection(BoundedConnection):
             super().data_received(data)
             self._receive_at_once()
             return
-        # Hide the waiter, so that aiohttp queues what it parses and wakes nobody.
+        # Hide the waiter, so that aiohttp queues the parsed requests without waking its loop.
         self._waiter = None
         try:
             super().data_received(data)
@@ -85,14 +87,15 @@ class HttpConnection(BoundedConnection):
             self._waiter.set_result(None)
 
     def _receive_at_once(self) -> None:
-        """Where few requests are served, take more of a body at a time, and less among many.
+        """Set the receive size for a body: larger under light load, smaller under heavy load.
 
-        asyncio allocates that much before it knows how much has come; but each receive costs the
-        same work whatever its size, a tenth of all that a big upload costs at 64 KiB.
+        asyncio allocates the full size before it knows how much data has arrived. On the other
+        hand, each receive has a fixed cost, which at 64 KiB is a tenth of the total cost of a large
+        upload.
         """
         transport: Any = self.transport
         if transport is not None:
-            # Never much of what follows the body: that is parsed before it can be refused.
+            # Do not read far past the body: that data is parsed before it can be rejected.
             most = max(_usual_size(), min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX))
             least = min(_usual_size(), max(_CROWD * self._share, BODY_RECEIVE_BYTES_MIN))
             transport.max_size = max(least, min(self._share, most))
@@ -102,23 +105,28 @@ class HttpConnection(BoundedConnection):
         return RECEIVE_TOGETHER_BYTES // max(self._endpoint.in_flight, 1)
 
     def _pause_transport_reading(self) -> None:
-        """aiohttp asks for it with each receive of a big body, and takes it back when that was
-        read, at once as a rule: as much work as the receive. So where few requests are served it
-        is done when one more has come that nobody took."""
+        """Under light load, pause reading only if a second receive finds the buffer still full.
+
+        aiohttp pauses after each receive of a large body and resumes once the data is consumed,
+        which is usually immediately. That costs as much as the receive itself.
+        """
         if self._full or self._buffer_paused or self._share <= _usual_size():
             super()._pause_transport_reading()
         self._full = True
 
     def resume_reading(self, resume_parser: bool = True) -> None:
-        """aiohttp asks for it with each chunk that is taken from a body, and then has the parser
-        go on: for nothing, unless reading was paused, and amid a plain body."""
+        """Resume reading only if it was paused, and skip the parser within a body of known length.
+
+        aiohttp calls this and reruns the parser for every chunk consumed from a body, which is
+        wasted work in those cases.
+        """
         self._full = False
         if self._reading_paused:
             super().resume_reading(resume_parser and not self._is_amid_body)
 
     @property
     def _is_amid_body(self) -> bool:
-        """Whether all that has come belongs to a body of known length, and more will."""
+        """Whether all received data belongs to an incomplete body of known length."""
         return self.body_bytes_left > 0 and not self._messages
 
     def _serve_directly(self, exchange: Exchange) -> None:
@@ -141,7 +149,7 @@ class HttpConnection(BoundedConnection):
                 self._go_on()
 
     def _go_on(self) -> None:
-        """Wait for the next request, or let aiohttp serve those that came meanwhile."""
+        """Wait for the next request, or let aiohttp serve those that have been queued meanwhile."""
         self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
         if self._keepalive_handle is None:
             self._keepalive_handle = self._loop.call_at(
@@ -165,13 +173,14 @@ class HttpConnection(BoundedConnection):
             self.force_close()
 
     def eof_received(self) -> bool:  # type: ignore[override]
-        """The client sends no more. TLS has no way to answer it then."""
-        # One turn later a request that came just before is being served.
+        """Handle the client's half-close. Over TLS, no response can be sent after it."""
+        # Wait one loop iteration, so that a request that arrived just before has been started.
         self._loop.call_soon(self._sends_no_more)
         return self.transport is not None and self.transport.can_write_eof()
 
     def _sends_no_more(self) -> None:
-        """Who ended amid a body is told so; anybody else has gone."""
+        """If the client closed the connection during a request body, send a 400. Otherwise
+        close."""
         request: Any = self._current_request
         if request is not None and not request.payload.is_eof():
             self.break_off(request.payload)
@@ -186,7 +195,7 @@ class HttpConnection(BoundedConnection):
             direct.cancel()
 
     async def shutdown(self, timeout: float | None = 15.0) -> None:  # noqa: ASYNC109
-        """Let a request that is being served end, for `timeout` seconds at most."""
+        """Wait up to `timeout` seconds for the request in flight to finish."""
         self._close = True
         if self._direct is not None:
             await asyncio.wait([self._direct], timeout=timeout)
@@ -199,7 +208,8 @@ class HttpConnection(BoundedConnection):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> Any:
-        """What could not even be parsed is told so, and the connection ends."""
+        """Send an error response for a request that could not be parsed, and close the
+        connection."""
         error: Exception = BadContent("An error occurred when parsing the HTTP request.")
         if self.head_is_too_large:
             error = HeadersTooLarge()
@@ -212,13 +222,13 @@ class HttpConnection(BoundedConnection):
 
 
 def _usual_size() -> int:
-    """Bytes that asyncio receives at once."""
+    """Return asyncio's default receive size in bytes."""
     usual: int = selector_events._SelectorTransport.max_size  # type: ignore[attr-defined]
     return usual
 
 
 class HttpServer(BoundedServer):
-    """aiohttp's low-level server, making our connections."""
+    """aiohttp's low-level server, with `HttpConnection` as its protocol."""
 
     def __init__(self, endpoint: Endpoint, **settings: Any) -> None:
         self._endpoint = endpoint
@@ -231,8 +241,10 @@ class HttpServer(BoundedServer):
         )
 
     def pre_shutdown(self) -> None:
-        """End the connections that wait for a request. The others end with the request they serve:
-        one that is closed takes nothing in any more, also not the rest of an upload."""
+        """Close the idle connections. The others close after their current request.
+
+        A closed connection receives no more data, so closing a busy one would cut off its upload.
+        """
         for connection in self.connections:
             if isinstance(connection, HttpConnection) and connection.is_idle:
                 connection.close()

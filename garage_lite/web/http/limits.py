@@ -1,12 +1,13 @@
-"""What anybody can make an HTTP port hold before he has said who he is, bounded.
+"""Limits on the resources that an unauthenticated client can consume on an HTTP port.
 
-aiohttp bounds each header and their number, which allows 1.6 MB a request, 32 requests waiting on
-a connection, and any number of connections. Here a head ends soon after what any service takes,
-two requests wait, and a port that is full makes room at the cost of whoever needs his place least.
+aiohttp limits the size and number of headers, which still allows 1.6 MB per request, 32 pipelined
+requests per connection and any number of connections. Here, a request head is cut off shortly above
+the size that any service accepts, at most two requests are queued, and a full port evicts its least
+useful connection.
 
-Relies on names that aiohttp does not promise (`_waiter`, `_messages`, `_request_count`,
+This relies on private names of aiohttp (`_waiter`, `_messages`, `_request_count`,
 `_max_msg_queue_size`, `_msg_queue_resume_size`, `_reading_paused`, `_buffer_paused`, `_upgraded`,
-`_lingering_time`) and on asyncio's `SSLProtocol`; tests/web/test_crowds.py tries them.
+`_lingering_time`) and on asyncio's `SSLProtocol`. tests/web/test_crowds.py exercises them.
 """
 
 from __future__ import annotations
@@ -29,35 +30,36 @@ from garage_lite.web.http.tls import HANDSHAKE_SECONDS, Certificate
 log: Final = logging.getLogger("garage_lite.web.connections")
 
 HEAD_BYTES_MAX: Final = 2 * HEADER_BYTES_MAX
-"""A request's line and its headers, or the trailers of a body."""
+"""Maximum size of the request line and headers, or of the trailers of a body."""
 WAITING_REQUESTS_MAX: Final = 2
 WRITE_BUFFER_BYTES: Final = 16 * KIB
-"""Beyond it an answer waits; it is the system's buffer that keeps the line busy."""
+"""Writing a response pauses above this size. The kernel's socket buffer keeps the link busy."""
 STALLED_SECONDS: Final = 5.0
 _FILES_A_CONNECTION: Final = 8
-"""A port gets one in so many of the files that may be open: all ports leave enough to the disks."""
+"""A port may use this fraction (1/n) of the open file limit, which leaves enough for storage."""
 _WARNING_SECONDS: Final = 60.0
 _NO_HTTP: Final = b"\0"
-"""Wrong at any place of a head."""
+"""A byte that is invalid at any position of a request head."""
 
 
 class BoundedServer(web.Server):
-    """aiohttp's low-level server for a port with so many places."""
+    """aiohttp's low-level server with a limit on the number of connections."""
 
     def __init__(self, handler: Any, places: int, **settings: Any) -> None:
         super().__init__(handler, **settings)
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         self._places = min(places, files // _FILES_A_CONNECTION)
         self._present: dict[BoundedConnection, asyncio.Transport] = {}
-        """Each with its socket's own transport, by which it ends whatever it is doing."""
+        """Maps each connection to its raw socket transport, through which it can always be
+        aborted."""
         self._warn_at = 0.0
 
     def behind_tls(self, certificate: Certificate) -> asyncio.BaseProtocol:
-        """The protocol of a new connection, which has its place while it shakes hands too."""
+        """Return the protocol for a new TLS connection, which counts during its handshake too."""
         return _Tls(self, certificate)
 
     def enter(self, connection: BoundedConnection, transport: asyncio.BaseTransport) -> None:
-        """Give it a place, if it has none; where all are taken, it or another one is ended."""
+        """Register the connection if it is new. At the limit, abort this connection or another."""
         if connection in self._present:
             return
         peer = transport.get_extra_info("peername")
@@ -75,8 +77,12 @@ class BoundedServer(web.Server):
         self._present.pop(connection, None)
 
     def _least_needed(self, new: BoundedConnection) -> BoundedConnection:
-        """The longest silent of those that nothing is done for; else of the host that has the most,
-        so that one can't keep out all others; else the new one."""
+        """Return the connection to evict.
+
+        Prefer the longest-inactive of the idle or stalled connections. Otherwise pick it from the
+        host with the most connections, so that one host cannot lock out the others. Otherwise
+        return `new`.
+        """
         now = self._loop.time()
         spare = [one for one in self._present if one.is_spare(now)]
         if not spare:
@@ -105,27 +111,27 @@ class BoundedConnection(RequestHandler):
         self._msg_queue_resume_size = WAITING_REQUESTS_MAX - 1
         self._server = manager
         self._body: StreamReader = EMPTY_PAYLOAD
-        """Of the last request whose head has come, unless it came whole."""
+        """Body stream of the most recent request, unless that request arrived complete."""
         self._body_bytes = 0
-        """Its Content-Length; 0 if it has none."""
+        """Content-Length of that body, or 0 if it has none."""
         self._head_bytes = 0
-        """Received since anything came of what was received."""
+        """Bytes received since the parser last produced a request or body data."""
         self.head_is_too_large = False
         self.host = ""
         self.heard_at = self._loop.time()
 
     @property
     def is_idle(self) -> bool:
-        """Whether it waits for a request."""
+        """Whether the connection is waiting for a request."""
         return self._waiter is not None
 
     @property
     def body_bytes_left(self) -> int:
-        """How many of the next bytes are sure to be a body's."""
+        """The number of upcoming bytes that are known to belong to a body."""
         return max(0, self._body_bytes - self._body.total_bytes)
 
     def is_spare(self, now: float) -> bool:
-        """Whether it has no request, or has stopped taking its answer."""
+        """Return whether the connection has no request, or its client has stopped reading."""
         if self.writing_paused or self._force_close or self._close:
             return now - self.heard_at >= STALLED_SECONDS
         return not self._request_count or (self.is_idle and not self._messages)
@@ -154,20 +160,22 @@ class BoundedConnection(RequestHandler):
             self._head_bytes += len(data)
             if self._head_bytes > HEAD_BYTES_MAX:
                 self.head_is_too_large = True
-                # The parser has no other way to be told: now it refuses, in the request's turn.
+                # Invalid input is the only way to make the parser fail, in order with other
+                # requests.
                 super().data_received(_NO_HTTP)
         if self._request_count != requests:
             self._head_arrived()
 
     def break_off(self, body: StreamReader) -> None:
-        """The rest of a body will not come: its reader gets IncompleteBody."""
+        """Abort a body that will never complete. Its reader gets IncompleteBody."""
         self._lingering_time = 0.0
         body.set_exception(IncompleteBody())
 
     def _head_arrived(self) -> None:
         message, body = cast(Any, self._messages[-1])
         if not self._body.is_eof():
-            # What came is the parser's refusal of the rest of a body, whose reader is not told.
+            # The new message is a parse error inside the previous body, whose reader is not
+            # notified.
             self.break_off(self._body)
         if body.is_eof():
             self._body, self._body_bytes = EMPTY_PAYLOAD, 0
@@ -177,8 +185,7 @@ class BoundedConnection(RequestHandler):
 
 
 class _Tls(sslproto.SSLProtocol):
-    """What asyncio puts between a socket and a connection, which tells nobody of the socket before
-    the handshake is done."""
+    """asyncio's TLS protocol, extended to register the socket before the handshake completes."""
 
     def __init__(self, server: BoundedServer, certificate: Certificate) -> None:
         self._server = server
@@ -187,7 +194,7 @@ class _Tls(sslproto.SSLProtocol):
             asyncio.get_running_loop(),
             self._connection,
             certificate.context,
-            cast(Any, None),  # nobody waits for the handshake
+            cast(Any, None),  # no waiter for the handshake
             server_side=True,
             ssl_handshake_timeout=cast(Any, HANDSHAKE_SECONDS),
         )

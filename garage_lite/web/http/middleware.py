@@ -1,10 +1,9 @@
-"""What surrounds every request of a door: its id, its errors, its line in the log.
+"""Request handling common to all listeners: request ids, errors, logging and tracing.
 
-One `Endpoint` serves a listening address: it takes an exchange, asks the service behind the door
-for the answer and writes it. Nothing a request does gets past it but cancellation. Must not know
-which service that is.
-
-A door's service with a span around each answer. Must not know where spans go.
+An `Endpoint` serves one listener. It passes each request to the listener's service and writes the
+response. No exception escapes from it except cancellation. `TracedService` wraps a service to put a
+span around each request. This module must not know which service it serves or where spans are
+exported.
 """
 
 from __future__ import annotations
@@ -28,46 +27,48 @@ log: Final = logging.getLogger("garage_lite.web.middleware")
 
 SERVER: Final = "garage-lite"
 UNKNOWN: Final = "Unknown"
-"""What a request is counted as that asks for no operation there is."""
+"""Metric label for a request that matches no operation."""
 _ID_MASK: Final = (1 << 64) - 1
 
 _SECRET_PARAMETERS = re.compile(r"(x-amz-[^=&]*|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE)
 
 
 class Service(Protocol):
-    """What stands behind a door: S3, the websites, K2V."""
+    """The application behind a listener: S3, websites or K2V."""
 
     @property
     def asker(self) -> str:
-        """What `Exchange.who` is of, in the log's words: "key", "host"."""
+        """The word that precedes `HttpExchange.requester` in the log: "key" or "host"."""
         ...
 
     @property
     def counts(self) -> Requests:
-        """Where its requests are counted."""
+        """The request metrics of this service."""
         ...
 
     async def answer(self, exchange: Exchange) -> Reply:
-        """The answer to a request. What it raises is told by `refusal`."""
+        """Return the response to a request. Exceptions are converted by `error_response`."""
         ...
 
     def refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        """What the client is told of an error: of `answer`, or of what came before it
-        (HeadersTooLarge; BadContent where HTTP can't be parsed). Any other than the core's and
-        its own is a 500 that tells nothing."""
+        """Return the response for an error raised by `handle` or before it.
+
+        Errors before `handle` are HeadersTooLarge, and BadContent for unparsable HTTP. Any error
+        that belongs neither to the core nor to the service becomes a 500 that reveals no details.
+        """
         ...
 
     def labels(self, exchange: Exchange) -> Labels:
-        """Under which labels of `counts` an answered request goes. Raises nothing."""
+        """Return the labels under which `counts` records a handled request. Never raises."""
         ...
 
     def common_headers(self, request_id: str) -> str:
-        """The header lines of every answer, whole, each with its line end."""
+        """Return the header lines of every response, each with its line ending."""
         ...
 
 
 class Endpoint:
-    """Serves the requests of a door one by one, many at once."""
+    """The handler that serves all requests of one listener, concurrently."""
 
     def __init__(
         self,
@@ -76,27 +77,29 @@ class Endpoint:
         entropy: Entropy,
         log_event: Callable[..., None] | None = None,
     ) -> None:
-        """`log_event`: a cheaper way than the logging module to log a line per request; called
-        with the time in microseconds, a logger's name, a function that makes the message, its
-        arguments."""
+        """`log_event` is a cheaper alternative to the logging module for the request log.
+
+        It is called with the time in microseconds, a logger name, a function that formats the
+        message, and that function's arguments.
+        """
         self.service = service
         self.draining = False
-        """Once set, every answer ends its connection."""
+        """Once set, every response closes its connection."""
         self.in_flight = 0
         self._clock = clock
         self._log_event = log_event or _log_event
         self._idle: asyncio.Event | None = None
         self._requests = int.from_bytes(entropy.token(8))
-        """The last request's id: counted from a random start, so that none comes twice."""
+        """Id of the last request. Ids count up from a random start, so that none repeats."""
 
     async def wait_idle(self) -> None:
-        """Until no request is being served."""
+        """Wait until no request is in flight."""
         if self.in_flight:
             self._idle = asyncio.Event()
             await self._idle.wait()
 
     async def serve(self, exchange: Exchange) -> Answered:
-        """Answer one request. The connection's fate is in what is returned."""
+        """Serve one request. The result says whether to keep the connection alive."""
         started_us = self._clock.monotonic_us()
         self._requests += 1
         exchange.request_id = request_id = f"{self._requests & _ID_MASK:016X}"
@@ -115,7 +118,7 @@ class Endpoint:
             if exchange.begun:
                 sent = await send_rest(exchange.protocol, reply.body.removeprefix(exchange.begun))
                 return Answered(keep_alive=False)
-            # Who has not sent all of his body may be about to send it for ever.
+            # Close after an error with an unread body, which the client might keep sending forever.
             unread = status >= 400 and not exchange.payload.is_eof()
             keep_alive = not self.draining and not unread and exchange.may_keep_alive()
             sent = await send(
@@ -155,7 +158,7 @@ class Endpoint:
         return Answered(keep_alive)
 
     def _refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        """What the client is told; the log is told more where the fault is ours."""
+        """Return the error response, and log the details if the server is at fault."""
         reply = self.service.refusal(error, exchange)
         if isinstance(error, NodeError):
             log.warning("request %s: %s: %s", exchange.request_id, type(error).__name__, error)
@@ -165,7 +168,7 @@ class Endpoint:
 
 
 def check_header_size(exchange: Exchange) -> None:
-    """Raises HeadersTooLarge."""
+    """Raise HeadersTooLarge if the headers exceed the size limit."""
     raw_headers = exchange.message.raw_headers
     size = sum(map(len, chain.from_iterable(raw_headers))) + 4 * len(raw_headers)
     if size > HEADER_BYTES_MAX:
@@ -173,8 +176,10 @@ def check_header_size(exchange: Exchange) -> None:
 
 
 def check_coding(exchange: Exchange) -> None:
-    """Raises BadContent for a body that is coded for the way by more than chunks: nothing here
-    would take that off, and what was stored would not be what the client meant."""
+    """Raise BadContent for any transfer coding other than plain chunked.
+
+    No other coding is decoded, so the stored data would differ from what the client intended.
+    """
     if exchange.message.chunked:
         coding = exchange.headers.get("Transfer-Encoding", "")
         if coding.strip().lower() != "chunked":
@@ -192,8 +197,10 @@ def request_line(
     request_id: str,
     note: str,
 ) -> str:
-    """What the log says of one request. `sent`: bytes of the answer's body; `note`: what went
-    wrong, or "". Signatures and keys in the target are left out."""
+    """Format the log line of a request, with signatures and keys in the target redacted.
+
+    `sent` is the number of response body bytes. `note` describes the error, or is empty.
+    """
     if "?" in target:
         target = _SECRET_PARAMETERS.sub(r"\1=...", target)
     if not target.isascii():
@@ -206,7 +213,7 @@ def request_line(
 
 
 def _log_event(now_us: int, name: str, text: Callable[..., str], *facts: object) -> None:
-    """A line at INFO, the ordinary way: it has the time at which it is logged."""
+    """Log a line at INFO through the logging module, which supplies its own timestamp."""
     logging.getLogger(name).info("%s", text(*facts))
 
 
@@ -214,10 +221,10 @@ TRACEPARENT: Final = "traceparent"
 
 
 class TracedService:
-    """As the service inside."""
+    """A wrapper that traces each request of a service."""
 
     def __init__(self, service: Service, tracer: Tracer, title: str) -> None:
-        """`title`: what spans' names begin with, "S3 API"."""
+        """`title` is the prefix of the span names, such as "S3 API"."""
         self._service = service
         self._tracer = tracer
         self._title = title
@@ -231,7 +238,7 @@ class TracedService:
         return self._service.counts
 
     async def answer(self, exchange: Exchange) -> Reply:
-        """As the service. The query is left out of the span: it may hold a signature."""
+        """Handle the request in a span. The span omits the query, which may contain a signature."""
         attributes = {"method": exchange.method, "uri": exchange.target.partition("?")[0]}
         header = exchange.headers.get(TRACEPARENT)
         span = self._tracer.request(self._title, attributes, header)

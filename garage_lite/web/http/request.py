@@ -1,7 +1,7 @@
-"""One HTTP request as it came off the wire, with the connection to answer on.
+"""A parsed HTTP request, with the connection on which to respond.
 
-Stands in for aiohttp's request object, of which only the parsed message, the body's stream and
-the protocol are used: building the full one costs more than the rest of a small request.
+It replaces aiohttp's request object, of which only the parsed message, the body stream and the
+protocol are needed. Building the full object costs more than the rest of a small request.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from multidict import CIMultiDictProxy
 from garage_lite.web.http.response import Connection
 
 NO_REQUEST_ID: Final = "0" * 16
-"""Of what could not even be parsed."""
+"""Request id for a request that could not be parsed."""
 
 
 class Exchange:
-    """`writer`, `_task`, `_finish` and `_cancel` are there for aiohttp's own loop."""
+    """One HTTP request. `writer`, `_task`, `_finish` and `_cancel` exist for aiohttp's own loop."""
 
     __slots__ = (
         "_task",
@@ -50,14 +50,15 @@ class Exchange:
         self.payload = payload
         self.protocol = protocol
         self.continued = False
-        """Whether the client was told to go on and send the body."""
+        """Whether 100 Continue has been sent."""
         self.begun = b""
-        """What has gone out of the answer's body, behind a head, before the answer was known."""
+        """The start of the response body, if it was sent with the headers before the result was
+        known."""
         self.request_id = NO_REQUEST_ID
         self.request: Any = None
-        """What the service has made of it, for its refusals."""
+        """The service's parsed form of the request, used for error responses."""
         self.who = "-"
-        """For the log: who asks, as far as the service knows by now."""
+        """The requester's identity for the log, as far as the service has determined it."""
         self._task = task
 
     @property
@@ -72,7 +73,7 @@ class Exchange:
         )
 
     def go_on(self) -> None:
-        """Answer 100 Continue, once, if the client waits for it: not where the body is here."""
+        """Send 100 Continue once, if the client expects it and the body has not arrived yet."""
         if self.continued or self.payload.is_eof() or not self.expects_continue:
             return
         transport = self.protocol.transport
@@ -81,10 +82,10 @@ class Exchange:
             transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def may_keep_alive(self) -> bool:
-        """Whether the connection may serve another request after this one.
+        """Return whether the connection may serve another request after this one.
 
-        Not where a client waits for a 100 Continue that never came: it may or may not send the
-        body now.
+        It may not if the client expected a 100 Continue that was never sent, because the client may
+        or may not send the body now.
         """
         if self.message.should_close or self.message.version < (1, 1):
             return False
@@ -94,13 +95,13 @@ class Exchange:
         """Called by aiohttp when the handler has returned."""
 
     def _cancel(self, error: BaseException) -> None:
-        """Called by aiohttp when the client has gone: the body will not come."""
+        """Fail the incomplete body. Called by aiohttp when the client has disconnected."""
         if not self.payload.is_eof():
             self.payload.set_exception(error)
 
 
 class Answered:
-    """What the handler hands to aiohttp: the answer is on the wire already."""
+    """The handler's return value for aiohttp, after the response has already been written."""
 
     __slots__ = ("keep_alive",)
 
@@ -108,7 +109,7 @@ class Answered:
         self.keep_alive = keep_alive
 
     async def prepare(self, request: Any) -> None:
-        """Nothing is left to prepare."""
+        """Do nothing, because the headers have been sent."""
 
     async def write_eof(self) -> None:
-        """Nothing is left to write."""
+        """Do nothing, because the body has been sent."""

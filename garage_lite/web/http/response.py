@@ -1,7 +1,8 @@
-"""Answers and how they reach the wire.
+"""HTTP responses and the functions that write them.
 
-A `Reply` is a status, headers, and a body that is bytes, a stream of known length, or yet to be
-worked out. It is written straight to the transport: one write for a small answer. Must not know S3.
+An `HttpResponse` has a status, headers and a body. The body is bytes, a stream of known length, or
+computed later. It is written directly to the transport, with a single write for a small response.
+This module must not know S3.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from garage_lite.core.errors import InvariantBroken
 from garage_lite.core.store.objects.reader import ByteStream
 
 STALL_SECONDS_MAX: Final = 300
-"""A client that takes in none of a full buffer for so long is let go."""
+"""A client that reads nothing from a full write buffer for this long is disconnected."""
 _JOIN_BYTES_MAX: Final = 65_536
-"""Up to here copying the body costs less than a second write."""
+"""Up to this size, copying the body is cheaper than a second write."""
 _NO_BODY: Final = frozenset([204, 304])
 _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n" for status in HTTPStatus
@@ -32,22 +33,22 @@ _UNSAFE = re.compile("[\x00-\x08\x0a-\x1f\x7f]")
 
 @dataclass(slots=True)
 class Reply:
-    """An answer; `stream`, where there is one, takes the place of `body`."""
+    """An HTTP response. If `stream` is set, it replaces `body`."""
 
     status: int = 200
     headers: list[tuple[str, str]] = field(default_factory=list)
     body: bytes = b""
     stream: ByteStream | None = None
     length: int | None = None
-    """Content-Length where it is not that of `body`: of a stream, or of what HEAD leaves out."""
+    """Content-Length if it differs from the length of `body`: for a stream or a HEAD response."""
     error_code: str = ""
-    """For the log."""
+    """Error code for the request log."""
     work: Callable[[], Awaitable[bytes]] | None = None
-    """Gives the body, and may take long (web/s3/long_answers.py)."""
+    """Computes the body, which may take a long time. See web/s3/protocol/responses.py."""
 
 
 class Connection(Protocol):
-    """What is used of the protocol behind a request."""
+    """The subset of the connection protocol that is needed to write a response."""
 
     @property
     def transport(self) -> asyncio.Transport | None: ...
@@ -57,10 +58,10 @@ class Connection(Protocol):
 
 
 def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
-    """Status line and headers. `common` are whole lines that every answer carries.
+    """Return the status line and headers. `common` holds the header lines of every response.
 
-    Control characters can't come in with a header, and would forge headers if they went out:
-    they become spaces.
+    Control characters in header values are replaced by spaces. They cannot arrive in a request
+    header, and sending them would allow header injection.
     """
     headers, status = reply.headers, reply.status
     if not "".join(map(_VALUE, headers)).isprintable():
@@ -75,10 +76,11 @@ def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
 async def send(
     connection: Connection, reply: Reply, *, keep_alive: bool, common: str, with_body: bool
 ) -> int:
-    """Write an answer; the number of body bytes that went out.
+    """Write a response and return the number of body bytes sent.
 
-    Raises ConnectionError when the client has gone. A stream that fails midway aborts the
-    connection, so that nobody takes half an object for a whole one; its error is raised.
+    Raises ConnectionError if the client has disconnected. If a stream fails midway, abort the
+    connection and raise the stream's error, so that the client cannot mistake a truncated object
+    for a complete one.
     """
     head = head_of(reply, keep_alive=keep_alive, common=common)
     transport = connection.transport
@@ -101,7 +103,10 @@ async def send(
 
 
 async def send_rest(connection: Connection, rest: bytes) -> int:
-    """End the body of an answer that has begun; the connection must end after it. As `send`."""
+    """Write the rest of a response that was started early. Return and raise like `send`.
+
+    The connection must be closed afterwards.
+    """
     if connection.transport is None:
         raise ConnectionResetError("the client has gone")
     connection.transport.write(rest)
@@ -124,16 +129,16 @@ async def _send_stream(
         if sent != reply.length:
             raise InvariantBroken(f"sent {sent} bytes of {reply.length}")
     except BaseException:
-        if connection.transport is not None:  # one that is lost can't be aborted
+        if connection.transport is not None:  # a lost connection cannot be aborted
             transport.abort()
         raise
     return sent
 
 
 async def drain(connection: Connection) -> None:
-    """Wait until the client has taken in most of what was written.
+    """Wait until the client has read most of the buffered data.
 
-    Raises ConnectionError when it has gone, or takes nothing in.
+    Raises ConnectionError if the client has disconnected or stopped reading.
     """
     transport = connection.transport
     if transport is not None and not connection.writing_paused:
@@ -144,6 +149,6 @@ async def drain(connection: Connection) -> None:
         async with asyncio.timeout(STALL_SECONDS_MAX):
             await connection._drain_helper()
     except TimeoutError as error:
-        if connection.transport is not None:  # a close would wait for him, too
+        if connection.transport is not None:  # close() would also wait for the client
             connection.transport.abort()
         raise ConnectionResetError("the client takes nothing in") from error

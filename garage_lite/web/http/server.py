@@ -1,8 +1,8 @@
-"""A door: an HTTP address with a service behind it. Listen, serve, drain, stop.
+"""HTTP listeners: bind addresses for a service, serve requests, drain and stop.
 
-S3, websites and K2V open theirs with `open_door`. What holds for each: the header deadline, the
-bounds on headers and pipelining, one log line a request, a drain when the node stops. Must not
-know what a service does.
+S3, websites and K2V each start their listener with `open_listener`. Every listener has a header
+deadline and limits on headers and pipelining, logs one line per request, and drains when the node
+stops. This module must not know what a service does.
 """
 
 from __future__ import annotations
@@ -33,27 +33,32 @@ from garage_lite.web.http.tls import Certificate
 
 KEEPALIVE_SECONDS: Final = 120
 LINGER_SECONDS: Final = 5
-"""How long the rest of a refused body is read, so that the client gets to see the answer."""
+"""How long the rest of a rejected body is read and discarded, so that the client sees the
+response."""
 HEADERS_MAX: Final = 100
 BACKLOG: Final = 512
 ACCEPTS_A_TURN: Final = 64
-"""Each takes a file some turns of the loop before a full port can end another one for it."""
+"""Maximum connections accepted per loop iteration. Each uses a file descriptor for a few iterations
+before a full listener can evict another connection for it."""
 READ_BUFFER_BYTES: Final = 16 * KIB
-"""A body is received until twice as much waits to be read."""
+"""Reading a body pauses when twice this amount is buffered."""
 _AIOHTTP: Final = (3, 14)
 QUIET_TURNS: Final = 4
-"""Of the loop, in which nobody new has come: then those before are among the connections."""
+"""Loop iterations without a new connection, after which all accepted ones have been registered."""
 LAST_TURNS_MAX: Final = 100
-"""To wait for that when a door closes."""
+"""Maximum loop iterations to wait for that state when a listener closes."""
 LAST_REQUESTS_SECONDS: Final = 0.3
-"""For requests on their way over connections that seem idle, when the door closes."""
+"""Grace period at shutdown for requests that are in transit on apparently idle connections."""
 _CANCEL_SECONDS: Final = 0.1
-"""For what is left to notice that it is broken off."""
+"""Time for the remaining requests to handle their cancellation."""
 
 
 def check_aiohttp() -> None:
-    """That HTTP is parsed by aiohttp's C parser (the other one has been smuggled past) and that
-    aiohttp is the release whose inside `fast_path.py` knows. Raises StartupError."""
+    """Check that aiohttp has its C parser and is the release that connection.py depends on.
+
+    The pure-Python parser has had request smuggling vulnerabilities, and connection.py uses
+    aiohttp's internals. Raises StartupError.
+    """
     if http_parser.HttpRequestParser.__module__ != "aiohttp._http_parser":
         raise StartupError("aiohttp came without its C parser; refusing to serve with the other.")
     version = tuple(int(part) for part in aiohttp.__version__.split(".")[:2])
@@ -62,7 +67,7 @@ def check_aiohttp() -> None:
 
 
 class Door:
-    """An open door; made by `open_door`."""
+    """A running HTTP listener, created by `open_listener`."""
 
     def __init__(
         self, endpoint: Endpoint, web_server: HttpServer, listeners: list[asyncio.Server]
@@ -73,7 +78,7 @@ class Door:
 
     @property
     def ports(self) -> list[int]:
-        """The TCP ports listened on, in the order of the addresses."""
+        """The bound TCP ports, in the order of the addresses."""
         names = [
             listened.getsockname() for server in self._listeners for listened in server.sockets
         ]
@@ -81,20 +86,20 @@ class Door:
 
     @property
     def counts(self) -> Requests:
-        """The requests it has answered."""
+        """The metrics of the requests served."""
         return self._endpoint.service.counts
 
     @property
     def in_flight(self) -> int:
-        """Requests being served."""
+        """The number of requests being served."""
         return self._endpoint.in_flight
 
     def trace_by(self, tracer: Tracer, title: str) -> None:
-        """Put a span around each answer from now on; its name begins with `title`."""
+        """Trace all further requests, with span names that start with `title`."""
         self._endpoint.service = TracedService(self._endpoint.service, tracer, title)
 
     async def stop(self, drain_seconds: float) -> None:
-        """Take no more connections, let requests end, break off what is left at the deadline."""
+        """Stop accepting connections, drain the requests, and abort those left at the deadline."""
         self._endpoint.draining = True
         for listener in self._listeners:
             await _close(listener)
@@ -108,8 +113,11 @@ class Door:
 
 
 async def _close(listener: asyncio.Server) -> None:
-    """At a moment when nobody is on his way in: the kernel resets who is connected and was not
-    accepted, and asyncio forgets who was accepted just now."""
+    """Close the listening sockets at a moment when no connection is being established.
+
+    The kernel resets connections that are still in the accept queue, and asyncio loses those that
+    it has only just accepted.
+    """
     waiting, quiet = select.poll(), 0
     for listened in listener.sockets:
         waiting.register(listened, select.POLLIN)
@@ -131,10 +139,13 @@ async def open_door(
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
 ) -> Door:
-    """Listen on every address: `host:port`, `[v6]:port` (`[::]` is IPv4 too) or a socket's path,
-    which gets `unix_mode`; with a `certificate`, for TLS alone. `log_event` as for `Endpoint`.
+    """Start serving `service` on all `addresses`.
 
-    Raises StartupError; CannotListen where an address can't be had.
+    An address is `host:port`, `[v6]:port` (`[::]` includes IPv4) or the path of a Unix socket,
+    which gets the mode `unix_mode`. With a `certificate`, only TLS is served. See `Endpoint` for
+    `log_event`.
+
+    Raises StartupError, in particular CannotListen if an address cannot be bound.
     """
     check_aiohttp()
     endpoint = Endpoint(service, clock, entropy, log_event)
@@ -166,8 +177,10 @@ async def open_door(
 async def listen(
     web_server: BoundedServer, address: str, certificate: Certificate | None = None
 ) -> asyncio.Server:
-    """On `host:port`, a socket's path, or a port that this process was given. Raises ConfigError,
-    CannotListen."""
+    """Listen on `host:port`, a Unix socket path or an inherited socket.
+
+    Raises ConfigError or CannotListen.
+    """
     loop = asyncio.get_running_loop()
     protocol: Callable[[], asyncio.BaseProtocol] = web_server
     if certificate is not None:
@@ -183,7 +196,7 @@ async def listen(
             listener = await loop.create_unix_server(protocol, address, backlog=ACCEPTS_A_TURN)
         else:
             listener = await loop.create_server(protocol, **place, backlog=ACCEPTS_A_TURN)
-        for listened in listener.sockets:  # asyncio has one number for both
+        for listened in listener.sockets:  # asyncio uses one number for backlog and accept batch
             with listened.dup() as same:
                 same.listen(BACKLOG)
         return listener
@@ -192,7 +205,7 @@ async def listen(
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """`host:port` or `[v6]:port`. Raises ConfigError."""
+    """Parse `host:port` or `[v6]:port`. Raises ConfigError."""
     host, colon, port = address.rpartition(":")
     if not colon or not port.isascii() or not port.isdigit() or int(port) > 65_535:
         raise ConfigError(f"{address!r} is not an address of the form host:port.")

@@ -1,7 +1,7 @@
-"""TLS for a door: a certificate and its key from two files, taken in anew when they change.
+"""TLS for a listener, with a certificate and key that are reloaded when their files change.
 
-A new pair that is broken keeps the old one in use and is told once. Connections that are open
-stay as they are. Must not know who renews the files, or which door they are for.
+If the new pair is invalid, the old one stays in use and the error is logged once. Open connections
+are not affected. This module must not know how the files are renewed or which listener uses them.
 """
 
 from __future__ import annotations
@@ -18,26 +18,29 @@ from garage_lite.core.errors import ConfigError
 log: Final = logging.getLogger("garage_lite.web.tls")
 
 LOOK_SECONDS: Final = 10.0
-"""Between looks at the files."""
+"""Interval between checks of the files."""
 HANDSHAKE_SECONDS: Final = 20.0
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
-"""Of TLS 1.2; those of 1.3 are all good."""
+"""Cipher suites for TLS 1.2. All TLS 1.3 suites are acceptable."""
 
 _Signs = tuple[tuple[int, ...], ...]
 
 
 class Certificate:
-    """What a door shows its clients. `context` is for `asyncio`'s servers, and never changes."""
+    """A reloadable server certificate. `context` is for asyncio's servers and never changes."""
 
     def __init__(
         self, certificate_path: str, key_path: str, *, allow_world_readable: bool = False
     ) -> None:
-        """Reads the files. Raises ConfigError where they are not there, don't belong together,
-        or others may read the key."""
+        """Load the certificate and key.
+
+        Raises ConfigError if the files are missing or do not match, or if other users can read the
+        key.
+        """
         self._paths = Path(certificate_path), Path(key_path)
         self._allow_world_readable = allow_world_readable
         self._complaint = ""
-        """The last one that was told."""
+        """The last error message that was logged."""
         self._signs = self._look()
         self._current = self._load()
         self.context = _empty_context()
@@ -47,8 +50,11 @@ class Certificate:
         connection.context = self._current
 
     def refresh(self) -> bool:
-        """Take the files in if they have changed since the last look; whether it did. Blocks for
-        as long as the disk takes."""
+        """Reload the files if they changed since the last check, and return whether they were
+        reloaded.
+
+        This blocks on disk I/O.
+        """
         try:
             signs = self._look()
             if signs == self._signs:
@@ -65,7 +71,7 @@ class Certificate:
         return True
 
     def _look(self) -> _Signs:
-        """What tells whether the files are still the same. Raises ConfigError."""
+        """Return the file attributes that reveal a change. Raises ConfigError."""
         try:
             found = [path.stat() for path in self._paths]
         except OSError as error:
@@ -73,7 +79,7 @@ class Certificate:
         return tuple((each.st_mtime_ns, each.st_size, each.st_ino, each.st_mode) for each in found)
 
     def _load(self) -> ssl.SSLContext:
-        """Raises ConfigError."""
+        """Return a new context with the current files loaded. Raises ConfigError."""
         certificate, key = self._paths
         context = _empty_context()
         try:
@@ -121,8 +127,10 @@ async def keep_fresh(
     wake: asyncio.Event,
     done: Callable[[], None] = lambda: None,
 ) -> None:
-    """Look at the files now and then, and at once when `wake` is set; `done()` after each look
-    that was asked for. Runs until cancelled."""
+    """Check the files periodically, and immediately when `wake` is set. Runs until cancelled.
+
+    `done()` is called after each check that `wake` requested.
+    """
     watched = list(certificates)
     while True:
         try:
@@ -138,5 +146,5 @@ async def keep_fresh(
 
 
 def client_context() -> ssl.SSLContext:
-    """For calling others, whose certificates must be good."""
+    """Return a context for outgoing connections, which verifies the server's certificate."""
     return ssl.create_default_context()

@@ -1,1 +1,11 @@
-"""The door of K2V: Garage's key/key/value API. Its spec: doc/drafts/k2v-spec.md of Garage."""
+"""Garage's K2V API, a key-value store with causality tokens. It shares access keys, buckets and
+permissions with S3.
+
+    service     the service behind the K2V listener
+    operations  routing table and required permissions
+    context     the handlers' dependencies and settings
+    errors      JSON error responses
+    fields      parsing and formatting of JSON and query parameters
+    items       ReadItem, PollItem, InsertItem, DeleteItem
+    batches     InsertBatch, ReadBatch, DeleteBatch, ReadIndex, PollRange
+"""

@@ -78,7 +78,7 @@ async def _search(
 
 
 def _only(wanted: Range) -> bytes:
-    """The sort key that a search for a single item names. Raises K2vError."""
+    """Return the sort key of a single-item search. Raises K2vError."""
     if wanted.start is None:
         raise bad_request("start is missing: with singleItem it is the item's sort key.")
     if wanted != Range(start=wanted.start):
@@ -92,7 +92,7 @@ async def delete_batch(context: K2vContext, request: S3Request) -> Reply:
 
 
 def _deletion(sent: Fields) -> tuple[str, Range, bool]:
-    """Checked before anything is deleted."""
+    """Parse and validate one deletion. All are validated before anything is deleted."""
     asked, single = sent.range(), sent.flag("singleItem")
     wanted = Range(asked.prefix, asked.start, asked.end)
     if single:

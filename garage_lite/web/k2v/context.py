@@ -1,4 +1,4 @@
-"""What the handlers work with: the store's verbs and the settings of this endpoint."""
+"""The dependencies of the K2V handlers: the store's services and the endpoint's settings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from garage_lite.core.store.k2v.service import K2v
 
 @dataclass(frozen=True, slots=True)
 class K2vContext:
-    """One for each K2V endpoint."""
+    """The state shared by all requests of one K2V endpoint."""
 
     directory: Directory
     k2v: K2v
@@ -20,6 +20,6 @@ class K2vContext:
     entropy: Entropy
     region: str
     has_layout: Callable[[], bool] = lambda: True
-    """Whether it is said where data go; before, nothing can be stored or found."""
+    """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     log_event: Callable[..., None] | None = None
-    """As that of S3's door."""
+    """See `S3Context.log_event`."""

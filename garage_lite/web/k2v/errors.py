@@ -1,4 +1,4 @@
-"""What K2V says when something went wrong: Garage's JSON errors."""
+"""K2V error responses, in Garage's JSON format."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _CODES: Final = {
     "BadRequest": "InvalidRequest",
     "XAmzContentSHA256Mismatch": "InvalidDigest",
 }
-"""What S3 calls otherwise."""
+"""Maps S3 error codes to the K2V codes that differ from them."""
 
 
 class K2vError(Exception):
-    """An error that only K2V has a name for."""
+    """An error specific to the K2V protocol."""
 
     def __init__(self, status: int, code: str, message: str) -> None:
         super().__init__(message)
@@ -32,7 +32,7 @@ def bad_request(message: str) -> K2vError:
 
 
 def as_k2v_error(error: Exception) -> K2vError:
-    """What a client is told of any exception."""
+    """Convert any exception to a K2V error."""
     if isinstance(error, K2vError):
         return error
     if isinstance(error, InvalidToken):
@@ -42,6 +42,6 @@ def as_k2v_error(error: Exception) -> K2vError:
 
 
 def error_json(error: K2vError, path: str, region: str) -> bytes:
-    """The body of an error's answer."""
+    """Return the JSON body of an error response."""
     told = {"code": error.code, "message": error.message, "region": region, "path": path}
     return json.dumps(told, ensure_ascii=False).encode("utf-8", "replace")

@@ -1,4 +1,4 @@
-"""Garage's JSON and query parameters of K2V, taken apart and checked; and put together."""
+"""Parsing, validation and formatting of Garage's K2V JSON and query parameters."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ NUMBER_MAX: Final = 2**64 - 1
 
 
 class Fields:
-    """A JSON object of a request. Names as in answers, or with underscores; others are passed
-    over; null is as if not there. Every look-up raises K2vError on a value of another type."""
+    """A JSON object in a request.
+
+    Names may be in camelCase, as in responses, or in snake_case. Unknown names are ignored, and
+    null counts as absent. Every accessor raises K2vError if the value has the wrong type.
+    """
 
     def __init__(self, sent: Any) -> None:
         if not isinstance(sent, dict):
@@ -80,7 +83,7 @@ def plain(name: bytes | None) -> str | None:
 
 
 def decode_value(text: str) -> bytes:
-    """Raises K2vError."""
+    """Decode a base64 value. Raises K2vError."""
     try:
         return b64decode(text, validate=True)
     except (Error, ValueError) as error:
@@ -88,7 +91,7 @@ def decode_value(text: str) -> bytes:
 
 
 async def sent_json(request: S3Request) -> Any:
-    """The request's body. Raises K2vError, BodyTooLarge, and what a wrong digest raises."""
+    """Parse the request body as JSON. Raises K2vError, BodyTooLarge or a digest mismatch error."""
     body = await request.body.read_all(K2V_JSON_BYTES_MAX)
     try:
         return json.loads(body)
@@ -97,7 +100,7 @@ async def sent_json(request: S3Request) -> Any:
 
 
 async def sent_list(request: S3Request) -> list[Fields]:
-    """A body that is a list of objects. Raises as `sent_json`."""
+    """Parse the request body as a list of objects. Raises the same errors as `read_json`."""
     sent = await sent_json(request)
     if not isinstance(sent, list):
         raise bad_request("A list was expected in the request's JSON.")
@@ -105,7 +108,7 @@ async def sent_list(request: S3Request) -> list[Fields]:
 
 
 def query_range(query: Mapping[str, str]) -> Range:
-    """The range of a listing. Raises K2vError."""
+    """Return the range in a listing's query parameters. Raises K2vError."""
     reverse = query.get("reverse") or "false"
     if reverse not in ("true", "false"):
         raise bad_request("reverse must be true or false.")
@@ -114,7 +117,7 @@ def query_range(query: Mapping[str, str]) -> Range:
 
 
 def query_number(query: Mapping[str, str], name: str) -> int | None:
-    """Raises K2vError."""
+    """Return an integer query parameter, or None if it is absent. Raises K2vError."""
     text = query.get(name)
     if not text:
         return None
@@ -123,11 +126,11 @@ def query_number(query: Mapping[str, str], name: str) -> int | None:
     return int(text)
 
 
-# --- answers
+# --- responses
 
 
 def range_json(wanted: Range) -> dict[str, Any]:
-    """A range as answers repeat it."""
+    """Return the fields with which a response echoes the requested range."""
     return {
         "prefix": plain(wanted.prefix),
         "start": plain(wanted.start),

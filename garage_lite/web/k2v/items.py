@@ -22,7 +22,7 @@ BINARY: Final = "application/octet-stream"
 
 
 class Form(Enum):
-    """What a client accepts."""
+    """The response formats that a client accepts."""
 
     JSON = "json"
     BINARY = "binary"
@@ -30,7 +30,10 @@ class Form(Enum):
 
 
 def accepted(header: str | None) -> Form:
-    """Raises K2vError where it is neither. Weights are not weighed, but for 0."""
+    """Parse an Accept header. Quality values other than 0 are ignored.
+
+    Raises K2vError if neither format is acceptable.
+    """
     if header is None:
         return Form.JSON
     kinds = set()
@@ -49,7 +52,7 @@ def accepted(header: str | None) -> Form:
 
 
 def item_reply(item: Item, form: Form) -> Reply:
-    """An item in the form that the client accepts."""
+    """Return the response for an item, in a format that the client accepts."""
     token = (TOKEN_HEADER, encode_token(item.context))
     values = item.values()
     if form is Form.JSON or (form is Form.EITHER and len(values) > 1):
@@ -95,7 +98,7 @@ async def delete_item(context: K2vContext, request: S3Request) -> Reply:
 
 
 def timeout(asked: int | None) -> float:
-    """Seconds to wait."""
+    """Return the poll timeout in seconds, with the default and limits applied."""
     return float(min(max(TIMEOUT_SECONDS if asked is None else asked, 1), TIMEOUT_SECONDS_MAX))
 
 

@@ -1,4 +1,4 @@
-"""Which of K2V's nine operations a request asks for, and which right it needs."""
+"""Routing table that maps a request to one of K2V's nine operations and its permission."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ OPERATIONS: Final[dict[tuple[str, bool, str], Operation]] = {
     ("POST", False, "delete"): Operation("DeleteBatch", Right.WRITE, batches.delete_batch, True),
     ("POST", False, ""): Operation("InsertBatch", Right.WRITE, batches.insert_batch, True),
 }
-"""By method, whether a partition key is named, and the parameter that says which ("": none of
-those that another one with these needs)."""
+"""Operations by method, whether the path has a partition key, and distinguishing query parameter.
+"" is the default when no other parameter matches."""
 _MARKS: Final = ("causality_token", "poll_range", "search", "delete")
 
 
 def find_operation(request: S3Request) -> Operation:
-    """Raises K2vError."""
+    """Return the operation of a request. Raises K2vError."""
     has_key = bool(request.key)
     for mark in (*_MARKS, ""):
         found = OPERATIONS.get((request.method, has_key, mark))

@@ -1,7 +1,8 @@
-"""K2V as a service behind a door: one request in, its answer or its error as JSON out.
+"""The K2V service of an HTTP listener: turns each request into a response or a JSON error.
 
-The order is S3's, so that nobody learns what he may not: the signature, the operation, the bucket,
-the right, then the rest. Keys, buckets and rights are those of S3; buckets are named in the path.
+The checks follow S3's order, which prevents information leaks: signature, operation, bucket,
+permission, and then the rest. Access keys, buckets and permissions are shared with S3. Buckets are
+always addressed path-style.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ async def serve_k2v(
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
 ) -> Door:
-    """Open the K2V door; addresses and what is raised as in `open_door`."""
+    """Start the K2V listener. See `open_listener` for the addresses and errors."""
     return await open_door(
         K2vService(context),
         addresses,
@@ -50,7 +51,7 @@ async def serve_k2v(
 
 
 class K2vService:
-    """Answers the requests of one K2V endpoint."""
+    """The request handler of one K2V endpoint."""
 
     asker: Final = "key"
 
@@ -60,7 +61,7 @@ class K2vService:
         self.counts = Requests("api_endpoint")
 
     async def answer(self, exchange: Exchange) -> Reply:
-        """Raises K2vError, S3Error and the core's errors."""
+        """Return the response to a request. Raises K2vError, S3Error and the core's errors."""
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, None
         )
@@ -85,11 +86,15 @@ class K2vService:
         finally:
             body.close()
 
-    # --- who may
+    # --- authentication and authorization
 
     async def _admitted(self, request: S3Request) -> Operation:
-        """What is asked by somebody who may ask it; fills in `verified` and `bucket`. Before a key
-        or a bucket is said not to exist, this node looks whether it is new elsewhere."""
+        """Authenticate and authorize a request, set `verified` and `bucket`, and return its
+        operation.
+
+        Before it reports that an access key or a bucket does not exist, the node checks whether it
+        was just created on another node.
+        """
         directory = self._context.directory
         if not directory.is_fresh:
             await directory.fresh()
@@ -122,10 +127,10 @@ class K2vService:
         if not self._context.has_layout():
             raise Unavailable("No layout was applied yet: give this node a role first.")
 
-    # --- browsers
+    # --- CORS
 
     async def _preflight(self, request: S3Request) -> Reply:
-        """What a page of another origin may do. Raises K2vError."""
+        """Respond to a CORS preflight request. Raises K2vError."""
         origin = request.header("origin")
         method = request.header("access-control-request-method")
         if not origin or not method:
@@ -144,10 +149,10 @@ class K2vService:
                 return Reply(200, headers)
         raise K2vError(403, "AccessDenied", "This CORS request is not allowed.")
 
-    # --- for the door
+    # --- the rest of the Service protocol
 
     def labels(self, exchange: Exchange) -> Labels:
-        """The operation, also of a request that was refused before it was looked up."""
+        """Return the operation name, even if the request was rejected before routing."""
         if exchange.request is None:
             return (UNKNOWN,)
         if exchange.method == "OPTIONS":
@@ -158,12 +163,12 @@ class K2vService:
             return (UNKNOWN,)
 
     def common_headers(self, request_id: str) -> str:
-        """The header lines of every answer."""
+        """Return the header lines of every response."""
         now_s = self._context.clock.now_us() // 1_000_000
         return f"x-amz-request-id: {request_id}\r\nServer: {SERVER}\r\nDate: {http_date(now_s)}\r\n"
 
     def refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        """An error as K2V tells it."""
+        """Return the K2V error response for an exception."""
         told = as_k2v_error(error)
         path = exchange.target.partition("?")[0]
         body = error_json(told, path, self._context.region)

@@ -1,1 +1,9 @@
-"""The S3 data plane. A request's way: operations, signature, body, a handler, an answer."""
+"""The S3 API, which translates S3 requests into calls to the store.
+
+service    the service behind the S3 listener
+dispatch   routing, authentication and authorization of a request
+protocol/  the wire format: requests, headers, XML and errors
+auth/      signatures, POST policies and permissions
+body/      decoding and verification of request bodies
+handlers/  the operations
+"""

@@ -1,7 +1,7 @@
-"""From a parsed request to its handler: which operation, who asks, may he.
+"""Routes, authenticates and authorizes a parsed request, then calls its handler.
 
-In this order, so that nobody learns what he may not: name the operation, check the signature,
-find the bucket, check the right, then whether the operation is built at all.
+The order of the steps prevents information leaks: identify the operation, verify the signature,
+resolve the bucket, check the permission, and only then check whether the operation is implemented.
 """
 
 from __future__ import annotations
@@ -98,11 +98,12 @@ if HANDLERS.keys() != BUILT:
 _NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _SKIPS_CHECKSUM: Final = frozenset(["CompleteMultipartUpload"])
-"""Whose x-amz-checksum-* headers are not of the request's body."""
+"""Operations whose x-amz-checksum-* headers do not describe the request body."""
 _PRESIGNED: Final = ("X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential")
 _OF_NO_BODY: Final = frozenset([*CHECKSUM_HEADERS, "x-amz-sdk-checksum-algorithm"])
-"""These count for nothing among the parameters of a URL, as in S3: who signs it does not know the
-body yet, and SDKs write the checksum of an empty one. Signed headers of these names do count."""
+"""Names that are ignored as query parameters of a presigned URL, as in S3. The signer does not know
+the body yet, and SDKs put in the checksum of an empty body. Signed headers with these names do
+apply."""
 
 
 def answer(
@@ -112,9 +113,10 @@ def answer(
     stream: Stream,
     go_on: Callable[[], None],
 ) -> Awaitable[Reply]:
-    """The answer to a request. Raises S3Error and the core's errors.
+    """Return the response to a request. Raises S3Error and the core's errors.
 
-    Before a key or a bucket is said not to exist, this node looks whether it is new elsewhere.
+    Before it reports that an access key or a bucket does not exist, the node checks whether it was
+    just created on another node.
     """
     if request.method == "OPTIONS":
         return cors.preflight(context, request)
@@ -149,7 +151,7 @@ async def _answer(
     except (S3Error, NoSuchBucket) as error:
         if not _is_unknown(error):
             raise
-        _check_layout(context)  # an emptied node knows no key until it has met the others
+        _check_layout(context)  # a wiped node has no keys until it has contacted its peers
         await directory.look()
         authenticate(context, verifier, request)
     _check_layout(context)
@@ -188,7 +190,7 @@ async def _for_everybody(context: S3Context, request: S3Request, handler: Handle
 
 
 def _check_layout(context: S3Context) -> None:
-    """Raises Unavailable."""
+    """Raise Unavailable if no layout has been applied."""
     if not context.has_layout():
         raise Unavailable(
             "No layout was applied yet: give this node a role first"
@@ -203,8 +205,10 @@ def _is_unknown(error: Exception) -> bool:
 
 
 def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> None:
-    """Who asks, perhaps nobody; fills in `verified` and `operation`. Raises S3Error,
-    AccessDenied, KeyExpired, NoSuchBucket."""
+    """Identify the requester, who may be anonymous, and set `verified` and `operation`.
+
+    Raises S3Error, AccessDenied, KeyExpired or NoSuchBucket.
+    """
     now_us = context.clock.now_us()
     verified = verify_signature(verifier, request, now_us // 1_000_000)
     if verified is None:
@@ -212,7 +216,7 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
         if request.bucket_name is not None and not creates:
             context.directory.resolve(request.bucket_name)  # NoSuchBucket comes first, as in S3
         if request.method not in ("GET", "HEAD") or request.scope is Scope.SERVICE:
-            # A form that is sent to an object's URL is a mistake, not a matter of rights.
+            # A form posted to an object's URL is a wrong method, not a permission error.
             find_operation(request.method, request.scope, request.query, request.headers)
             raise AccessDenied(_NOT_SIGNED)
         verified = policy.ANONYMOUS
@@ -225,7 +229,7 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
 
 
 def verify_signature(verifier: Verifier, request: S3Request, now_s: int) -> Verified | None:
-    """None: the request carries no signature. Raises S3Error."""
+    """Verify the request's signature. Return None if it is unsigned. Raises S3Error."""
     if request.form is not None:
         return verify_form(verifier, request.form.fields, now_s)
     query = request.query
@@ -243,14 +247,14 @@ def verify_signature(verifier: Verifier, request: S3Request, now_s: int) -> Veri
 
 
 def authorize(context: S3Context, request: S3Request) -> None:
-    """Whether he may; fills in `bucket`. Raises NoSuchBucket, AccessDenied."""
+    """Check the requester's permission and set `bucket`. Raises NoSuchBucket or AccessDenied."""
     right = request.operation.right
     if request.scope is Scope.SERVICE:
         if right is not Right.NONE:
             raise AccessDenied
         return
     if right is Right.CREATE_BUCKET:
-        return  # `create_by_key` decides: who may use the bucket already is told that it is there
+        return  # `create_by_key` decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
     request.bucket = context.directory.resolve(request.bucket_name, request.access_key.id)
     try:
@@ -274,7 +278,7 @@ def _body(request: S3Request, stream: Stream, go_on: Callable[[], None]) -> Requ
 def body_of(
     verified: Verified, headers: Mapping[str, str], stream: Stream, go_on: Callable[[], None]
 ) -> RequestBody:
-    """The body of a request whose signature was right. Raises S3Error."""
+    """Return the body reader for a request with a verified signature. Raises S3Error."""
     announced = announcement(headers, verified.payload)
     decoder = None
     if announced.form is not None:

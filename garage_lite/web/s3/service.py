@@ -1,4 +1,4 @@
-"""S3 as a service behind a door: one request in, its answer or its error as XML out."""
+"""The S3 service of an HTTP listener: turns each request into a response or an XML error."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def serve_s3(
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
 ) -> Door:
-    """Open the S3 door; addresses and what is raised as in `open_door`."""
+    """Start the S3 listener. See `open_listener` for the addresses and errors."""
     return await open_door(
         S3Service(context),
         addresses,
@@ -42,7 +42,7 @@ async def serve_s3(
 
 
 class S3Service:
-    """Answers the requests of one S3 endpoint."""
+    """The request handler of one S3 endpoint."""
 
     asker: Final = "key"
 
@@ -52,7 +52,7 @@ class S3Service:
         self.counts = Requests("api_endpoint")
 
     async def answer(self, exchange: Exchange) -> Reply:
-        """Raises S3Error and the core's errors."""
+        """Return the response to a request. Raises S3Error and the core's errors."""
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
         )
@@ -68,19 +68,19 @@ class S3Service:
             exchange.who = request.key_id
 
     def labels(self, exchange: Exchange) -> Labels:
-        """The operation, also of a request that was refused before it was looked up."""
+        """Return the operation name, even if the request was rejected before routing."""
         operation = getattr(exchange.request, "operation", None)
         return (_asked_for(exchange.request) if operation is None else operation.name,)
 
     def common_headers(self, request_id: str) -> str:
-        """The header lines of every answer."""
+        """Return the header lines of every response."""
         return (
             f"x-amz-request-id: {request_id}\r\nx-amz-id-2: {self._context.settings.host_id}\r\n"
             f"Server: {SERVER}\r\nDate: {http_date(self._context.clock.now_us() // 1_000_000)}\r\n"
         )
 
     def refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        """An error as S3 tells it."""
+        """Return the S3 error response for an exception."""
         s3_error = as_s3_error(error)
         resource = exchange.target.partition("?")[0]
         s3_error.details = (*s3_error.details, *_names(s3_error, exchange.request))
@@ -93,8 +93,8 @@ class S3Service:
         if any(name == "Region" for name, _ in s3_error.details):
             headers.append(("x-amz-bucket-region", settings.region))
         if exchange.method == "HEAD":
-            # There is no body to tell it. MinIO's clients read it here: without it, `mc alias set`
-            # takes a wrong secret for a right one.
+            # A HEAD response has no body for the error code, so MinIO's clients read this header.
+            # Without it, `mc alias set` accepts a wrong secret.
             headers.append(("x-minio-error-code", s3_error.code))
         if exchange.request is not None:
             headers += answer_headers(self._context, exchange.request)
@@ -113,7 +113,7 @@ def _asked_for(request: S3Request | None) -> str:
 
 
 def _names(error: S3Error, request: S3Request | None) -> tuple[tuple[str, str], ...]:
-    """The bucket or key that an error is about, named as AWS does."""
+    """Return the XML details that name the error's bucket or key, as AWS does."""
     if request is None or error.details:
         return ()
     if error.code in ("NoSuchKey", "NoSuchVersion"):

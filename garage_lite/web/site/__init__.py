@@ -1,1 +1,8 @@
-"""The door of the websites: buckets read by anybody, where their owners want it."""
+"""Static websites served from buckets. Nothing is revealed about a bucket that is not a website.
+
+service     the service behind the website listener
+host        maps the Host header to a bucket name
+content     serves an object as a page
+encodings   content negotiation for precompressed pages
+error_page  the default error page
+"""

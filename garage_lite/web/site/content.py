@@ -1,4 +1,4 @@
-"""An object as a page: its headers, its compressed form, the part of it that is asked for."""
+"""Serves an object as a web page, with its headers, precompressed variants and byte ranges."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from garage_lite.web.s3.protocol.responses import fill
 from garage_lite.web.site.encodings import Coding, accepted
 
 _OF_COPY: Final = frozenset(["ETag", "Last-Modified", "Cache-Control", "Expires", "Vary"])
-"""What 304 repeats (RFC 9110, section 15.4.5)."""
+"""Headers that a 304 response repeats (RFC 9110, section 15.4.5)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """Which object is shown, and how."""
+    """The object to serve, and how to serve it."""
 
     key: bytes
     status: int
     with_content: bool
     accept_encoding: str | None
     header: Callable[[str], str | None]
-    """Of conditions and ranges."""
+    """Looks up the request's conditional and range headers."""
 
 
 async def has_object(objects: Objects, bucket: BucketId, key: bytes) -> bool:
@@ -41,7 +41,7 @@ async def has_object(objects: Objects, bucket: BucketId, key: bytes) -> bool:
 
 
 async def find(objects: Objects, bucket: BucketId, key: bytes) -> ObjectVersion | None:
-    """The current version of a key; None where there is none, or a delete marker."""
+    """Return the current version of a key, or None if there is none or it is a delete marker."""
     if not 0 < len(key) <= KEY_BYTES_MAX:
         return None
     try:
@@ -51,10 +51,10 @@ async def find(objects: Objects, bucket: BucketId, key: bytes) -> ObjectVersion 
 
 
 async def show(objects: Objects, bucket: BucketId, shown: Shown) -> Reply | None:
-    """The answer with this object; None where there is none.
+    """Return the response that serves the object, or None if it does not exist.
 
-    Raises NotAllowedHere for an object that only its customer can decrypt, S3Error for a condition
-    that does not hold or a range that can't be had, Unavailable.
+    Raises NotAllowedHere for an object encrypted with SSE-C, S3Error for a failed condition or an
+    unsatisfiable range, and Unavailable.
     """
     page = await find(objects, bucket, shown.key)
     if page is None:
@@ -88,7 +88,7 @@ async def show(objects: Objects, bucket: BucketId, shown: Shown) -> Reply | None
 async def packed(
     objects: Objects, bucket: BucketId, page: ObjectVersion, shown: Shown
 ) -> tuple[ObjectVersion, Coding | None]:
-    """The compressed form of a page, stored beside it, that the client likes best; or the page."""
+    """Return the stored precompressed variant that the client prefers, or else the page itself."""
     if shown.accept_encoding is None:
         return page, None
     room = KEY_BYTES_MAX - len(shown.key)
@@ -108,7 +108,7 @@ def page_headers(
     *,
     varies: bool,
 ) -> list[tuple[str, str]]:
-    """`version` is what is sent: the page, or a compressed form of it."""
+    """Return the response headers. `version` is the page itself or its precompressed variant."""
     headers = [
         ("Content-Type", content_type),
         ("ETag", f'"{version.etag_text}"'),
@@ -126,7 +126,7 @@ def page_headers(
 
 
 def is_unmodified(version: ObjectVersion, shown: Shown) -> bool:
-    """Whether the client has it already. Raises S3Error where a condition fails."""
+    """Return whether the client's cached copy is current. Raises S3Error if a condition fails."""
     condition = read_condition(shown.header)
     if condition is None:
         return False

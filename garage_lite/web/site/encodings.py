@@ -1,4 +1,4 @@
-"""Which compressed form of a page a client takes (RFC 9110, section 12.5.3). Pure."""
+"""Content negotiation for precompressed pages (RFC 9110, section 12.5.3). No I/O."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from typing import Final, NamedTuple
 
 class Coding(NamedTuple):
     name: str
-    """In Content-Encoding."""
+    """Name in the Content-Encoding header."""
     suffix: bytes
-    """Of the key under which the compressed form is stored beside the plain one."""
+    """Key suffix under which the compressed variant is stored beside the original."""
 
 
 CODINGS: Final = (Coding("br", b".br"), Coding("zstd", b".zst"), Coding("gzip", b".gz"))
-"""Smallest first, as these usually come out."""
+"""Ordered by typical output size, smallest first."""
 _ITEMS_MAX: Final = 32
 _OLD_NAMES: Final = {"x-gzip": "gzip"}
 
 
 @lru_cache(maxsize=256)
 def accepted(header: str) -> tuple[Coding, ...]:
-    """The codings that an Accept-Encoding takes rather than none, the best liked first."""
+    """Return the codings that Accept-Encoding ranks at least as high as identity, best first."""
     weights: dict[str, float] = {}
     for item in header.split(",")[:_ITEMS_MAX]:
         name, *parameters = (part.strip().lower() for part in item.split(";"))
@@ -34,7 +34,7 @@ def accepted(header: str) -> tuple[Coding, ...]:
 
 
 def _weight(parameters: list[str]) -> float:
-    """Of `q=0.5`; what can't be read refuses."""
+    """Return the quality value of parameters like `q=0.5`. An invalid value counts as 0."""
     for parameter in parameters:
         name, _, value = parameter.partition("=")
         if name.strip() == "q":

@@ -1,4 +1,4 @@
-"""The page of an error, where the site has none of its own."""
+"""The default error page, for sites that have no error document."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ _POLICY: Final = "default-src 'none'"
 
 
 def error_page(error: S3Error, *, told: bool = True) -> Reply:
-    """What a visitor is shown; `told`: with the code and the message. As Garage, but for the
-    declarations."""
+    """Return the error page, which is Garage's apart from the declarations.
+
+    With `detailed`, it shows the error code and message.
+    """
     status = f"{error.status} {HTTPStatus(error.status).phrase}"
     text = f"<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n"
     if told:
@@ -31,7 +33,7 @@ def error_page(error: S3Error, *, told: bool = True) -> Reply:
 
 
 def error_headers(error: S3Error) -> list[tuple[str, str]]:
-    """What an answer about this error says besides."""
+    """Return the additional response headers for an error."""
     headers = list(error.headers)
     if error.status == 416:
         size = dict(error.details).get("ActualObjectSize", "*")

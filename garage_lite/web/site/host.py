@@ -1,7 +1,7 @@
-"""Which site a request is for: from its Host header and target to the name of a bucket.
+"""Maps the Host header and target of a website request to a bucket name. No I/O.
 
-Whatever is doubtful (no Host or two, a user name in it, another host in the target) is refused:
-it must not reach the bucket of somebody else. Pure.
+Ambiguous requests are rejected, so that they cannot reach the wrong bucket. That covers a missing
+or repeated Host header, a user name in it, and a different host in the target.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class BadHost(BadRequest):
 
 
 def domain_of(authority: str) -> str:
-    """The host in lower case, without port and final dot. Raises BadHost."""
+    """Return the host in lower case, without port and trailing dot. Raises BadHost."""
     found = _NAME(authority) or _LITERAL(authority)
     if found is None or len(found[1]) > DOMAIN_CHARACTERS_MAX:
         raise BadHost
@@ -35,8 +35,7 @@ def domain_of(authority: str) -> str:
 
 
 def bucket_name(domain: str, root_domain: str | None) -> str:
-    """The global name of the bucket that a domain shows: what stands before the root domain, or
-    the whole domain."""
+    """Return the global bucket name for a domain: the part before the root domain, or all of it."""
     if root_domain:
         suffix = "." + root_domain.strip(".").lower()
         if domain.endswith(suffix) and domain != suffix:
@@ -45,9 +44,9 @@ def bucket_name(domain: str, root_domain: str | None) -> str:
 
 
 def read_target(target: str, hosts: Sequence[str]) -> Asked:
-    """What a request asks for. `hosts`: the values of its Host headers.
+    """Parse a request's domain, path and query. `hosts` are the values of its Host headers.
 
-    Raises BadHost; BadRequest for a target that is no path, or whose path is not UTF-8.
+    Raises BadHost, or BadRequest if the target is not a path or the path is not UTF-8.
     """
     if len(hosts) != 1:
         raise BadHost

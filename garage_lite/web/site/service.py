@@ -1,7 +1,7 @@
-"""The websites as a service behind a door: one request in, a page, a redirect or an error out.
+"""The website service of an HTTP listener: responds with a page, a redirect or an error.
 
-Which site a request is for is decided in `host.py`, what it leads to in core/model/website.py;
-here the steps are tried against what is stored. Whatever happens, nothing of a bucket is told
+`host.py` determines the site of a request, and core/model/website.py determines the steps to try.
+This module tries those steps against the stored objects. Nothing is ever revealed about a bucket
 that is not a website.
 """
 
@@ -36,9 +36,9 @@ log: Final = logging.getLogger(__name__)
 METHODS: Final = ("GET", "HEAD", "OPTIONS")
 OTHER_METHOD: Final = "other"
 NO_HOST: Final = "unknown"
-"""As what requests are counted that are for no website: their hosts are whatever they say."""
+"""Host label for requests that match no website, whose Host values are arbitrary."""
 UNIX_SOCKET_MODE: Final = 0o222
-"""Garage's: a proxy of any user may connect."""
+"""As in Garage, so that a proxy running as any user can connect."""
 
 
 class NoSite(NoSuchBucket):
@@ -47,7 +47,7 @@ class NoSite(NoSuchBucket):
 
 @dataclass(frozen=True, slots=True)
 class SiteContext:
-    """What the websites are served from."""
+    """The dependencies and settings of the website service."""
 
     directory: Directory
     objects: Objects
@@ -55,7 +55,7 @@ class SiteContext:
     entropy: Entropy
     root_domain: str | None = None
     host_in_metrics: bool = False
-    """Count requests by website, too."""
+    """Whether request metrics are also labelled by website."""
     has_layout: Callable[[], bool] = lambda: True
     log_event: Callable[..., None] | None = None
 
@@ -63,7 +63,7 @@ class SiteContext:
 async def serve_sites(
     context: SiteContext, addresses: Sequence[str], *, certificate: Certificate | None = None
 ) -> Door:
-    """Open the door of the websites; addresses and what is raised as in `open_door`."""
+    """Start the website listener. See `open_listener` for the addresses and errors."""
     return await open_door(
         SiteService(context),
         addresses,
@@ -76,7 +76,7 @@ async def serve_sites(
 
 
 class SiteService:
-    """Answers the requests of one door."""
+    """The request handler of one website listener."""
 
     asker: Final = "host"
 
@@ -86,7 +86,11 @@ class SiteService:
         self.counts = Requests(*names, status_text=status_text)
 
     async def answer(self, exchange: Exchange) -> Reply:
-        """Raises the core's errors, S3Error: those before the site is known, and the node's."""
+        """Return the response to a request.
+
+        Raises S3Error or the core's errors for server errors and for errors before the site is
+        known.
+        """
         asked = read_target(exchange.target, exchange.headers.getall("Host", ()))
         exchange.who = asked.domain
         bucket = exchange.request = await self._site(asked.domain)
@@ -104,7 +108,7 @@ class SiteService:
         return reply
 
     async def _site(self, domain: str) -> Bucket:
-        """The bucket a domain shows. Raises NoSite, Unavailable."""
+        """Return the bucket that serves a domain. Raises NoSite or Unavailable."""
         if not self._context.has_layout():
             raise Unavailable("No layout was applied yet.")
         directory = self._context.directory
@@ -119,7 +123,10 @@ class SiteService:
         return bucket
 
     async def _serve(self, bucket: Bucket, asked: Asked, exchange: Exchange) -> Reply:
-        """Raises NoSuchKey where no step leads anywhere, and what showing an object raises."""
+        """Return the response of the first step that succeeds.
+
+        Raises NoSuchKey if none does, and the errors of serving an object.
+        """
         document = bucket.website.value
         try:
             for step in steps(document, asked):
@@ -127,8 +134,8 @@ class SiteService:
                 if reply is not None:
                     return reply
         except Exception as error:
-            # For 404 the steps have looked; a condition or range that can't be met is no fault
-            # of the page.
+            # The steps already cover the routing rules for 404. A failed condition or range is not
+            # an error of the page.
             status = as_s3_error(error).status
             rule = None if status in (412, 416) else find_rule(document, asked.key, status)
             if rule is None:
@@ -142,7 +149,7 @@ class SiteService:
         raise NoSuchKey
 
     async def _try(self, bucket: Bucket, step: Step, exchange: Exchange) -> Reply | None:
-        """None: there is no such object."""
+        """Return the response of one step, or None if its object does not exist."""
         objects = self._context.objects
         if isinstance(step, Move):
             if step.if_exists and not await has_object(objects, bucket.id, step.if_exists):
@@ -153,8 +160,11 @@ class SiteService:
     async def _error_document(
         self, bucket: Bucket, error: S3Error, cause: Exception, exchange: Exchange
     ) -> Reply:
-        """The answer to a visitor's mistake: the site's own page for a GET, if it has one. Raises
-        `cause` where the mistake is not his."""
+        """Return the response to a client error. A GET gets the site's error document, if it has
+        one.
+
+        Raises `cause` for a server error.
+        """
         if error.status >= 500:
             raise cause
         key = bucket.website.value["error_document"]
@@ -171,33 +181,36 @@ class SiteService:
         return error_page(error)
 
     def labels(self, exchange: Exchange) -> Labels:
-        """The method and, where wanted, the website."""
+        """Return the method and, if configured, the website."""
         method = exchange.method if exchange.method in METHODS else OTHER_METHOD
         if not self._context.host_in_metrics:
             return (method,)
         return (NO_HOST if exchange.request is None else exchange.who, method)
 
     def common_headers(self, request_id: str) -> str:
-        """The header lines of every answer."""
+        """Return the header lines of every response."""
         now_s = self._context.clock.now_us() // 1_000_000
         return (
             f"X-Content-Type-Options: nosniff\r\nServer: {SERVER}\r\nDate: {http_date(now_s)}\r\n"
         )
 
     def refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        """A plain page."""
+        """Return the default error page."""
         if isinstance(error, NoSite):
             return error_page(S3Error("NotFound", error.message), told=False)
         return error_page(as_s3_error(error))
 
 
 def status_text(status: int) -> str:
-    """As Garage's `web_error_counter` says it: with its phrase."""
+    """Format a status with its reason phrase, as Garage's `web_error_counter` does."""
     return f"{status} {HTTPStatus(status).phrase}"
 
 
 def shown(step: Show, exchange: Exchange) -> Shown:
-    """How an object is asked for. Who gets another page than he asked for gets all of it, now."""
+    """Return the page request for a step.
+
+    Conditions and ranges are ignored if the page is served in place of the requested one.
+    """
     header = exchange.headers.get
     own = step.status == 200
     return Shown(
@@ -220,7 +233,7 @@ def method_not_allowed() -> S3Error:
 
 
 def preflight(bucket: Bucket, exchange: Exchange) -> Reply:
-    """What a page of another origin may do. Raises S3Error where it may not."""
+    """Respond to a CORS preflight request. Raises S3Error if the request is not allowed."""
     header = exchange.headers.get
     origin, method = header("Origin"), header("Access-Control-Request-Method")
     if origin is None or method is None:

@@ -1,0 +1,13 @@
+"""Replicates blocks across the cluster: quorum writes, hedged reads and handoff to new owners. This
+package must not know which objects the blocks belong to.
+
+    coordinator        entry point for storing, reading and referencing blocks
+    local              the references, file and leases of a block on this node
+    service            RPC handlers that serve this node's blocks to peers
+    sender             sends blocks and references to write quorums
+    fetcher            hedged reads from peers, and transfer cost estimates
+    handoff            hands off blocks to their new owners
+    flow_control       send windows, stragglers and memory limits
+    pipelined_commit   sends an upload's final write without waiting for block acknowledgements
+    read_leases        leases that protect data during long reads
+"""

@@ -1,10 +1,12 @@
-"""Data blocks, wherever they are: put, get and referenced through one door.
+"""The entry point for storing, reading and referencing blocks anywhere in the cluster.
 
-A block travels with the rows that refer to it and both are acknowledged together. Where this node
-is a block's only owner nothing travels: rows and file are written here, in that order, and the
-rows as one record. Otherwise the references go with the block to its owners; so do the other rows
-(pages, pending data) where the same nodes hold them, else they go to theirs at the same time. It is
-one round trip for all of it.
+A block is sent with the rows that reference it, and both are acknowledged together. If this node is
+the block's only owner, nothing is sent. The rows are written locally as one WAL record, and then
+the file is written.
+
+Otherwise the references are sent with the block to its owners. The other rows (block-list pages,
+pending data) are included if the same nodes store them, and are sent to their own replicas
+concurrently if not. Either way, a put takes one round trip.
 """
 
 from __future__ import annotations
@@ -39,13 +41,14 @@ _CLOSE_SECONDS: Final = 5.0
 
 
 class Blocks:
-    """The blocks of the cluster, as the verbs see them."""
+    """The cluster's blocks, as object operations use them."""
 
     def __init__(self, store: BlockStore, cluster: Cluster, layout: ClusterLayout) -> None:
-        """Serves this node's blocks at the cluster's endpoints from now on."""
+        """Create the coordinator and start serving this node's blocks on the cluster's RPC
+        endpoints."""
         self.store = store
         self.throttle = Throttle(store.tables.clock)
-        """Of all background traffic of blocks; its rate is set from outside."""
+        """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
         self.service.serve(cluster.endpoints)
         self.sender = BlockSender(cluster, layout, self.service, self.throttle)
@@ -63,10 +66,11 @@ class Blocks:
         *,
         compress: bool = True,
     ) -> None:
-        """The rows (a block_ref among them) and the block are durable at write quorums on return.
+        """Make the block and `rows`, which include a block_ref, durable on write quorums.
 
-        `block` is the BLAKE3 of `parts`, just computed. Raises QuorumNotReached, DiskFull,
-        StorageFailed; then rows may be there without the block, and the block without rows.
+        `block` must be the freshly computed BLAKE3 hash of `parts`. Raises QuorumNotReached,
+        DiskFull or StorageFailed. After an error, the rows may exist without the block, or the
+        block without the rows.
         """
         if self.store.tables.alone:
             async with self.store.locks.hold(block):
@@ -91,8 +95,11 @@ class Blocks:
             await _together(self.sender.put(block, stored, references), self._write(others))
 
     async def get(self, block: BlockHash) -> bytes:
-        """The content, verified: from this node's disk, or from the nearest that has it. Raises
-        BlockMissing, BlockCorrupt, StorageFailed, Unavailable."""
+        """Return a block's verified content, from the local disk or from the nearest node that has
+        it.
+
+        Raises BlockMissing, BlockCorrupt, StorageFailed or Unavailable.
+        """
         if not (self.store.owns(block) or self.store.files.has(block)):
             return await self.fetcher.get(block)
         try:
@@ -104,11 +111,11 @@ class Blocks:
             return await self.fetcher.get(block)
 
     async def refer(self, blocks: Sequence[BlockHash], rows: Sequence[Change]) -> list[BlockHash]:
-        """Add references (`rows`) to blocks that should be there already.
+        """Add references (`rows`) to blocks that should already be stored.
 
-        Returns those that too few of their owners have: the caller puts them again. Where this
-        node is the only owner the lock is taken after the rows are written: a deletion under way
-        has ended by then, a later one counts them.
+        Return the blocks that too few of their owners have, which the caller must put again. If
+        this node is the only owner, it takes each block's lock after writing the rows. A deletion
+        in progress has finished by then, and a later one counts the new references.
         """
         if self.store.tables.alone:
             await self.store.tables.write(rows)
@@ -120,7 +127,7 @@ class Blocks:
         return missing
 
     async def close(self) -> None:
-        """Let what is under way to slow nodes end, for a while."""
+        """Give in-flight sends to slow nodes a short time to finish, then shut down."""
         await self.sender.close(_CLOSE_SECONDS)
         await self.fetcher.close()
         self.leases.close()
@@ -134,7 +141,7 @@ class Blocks:
             await self.store.tables.write(rows)
 
     async def _twice(self, send: Callable[[], Awaitable[T]]) -> T:
-        """Once more if a peer knows a newer layout, by which it must be done then."""
+        """Call `send`. If a peer has a newer layout, fetch that layout and retry once."""
         try:
             return await send()
         except Stale as stale:
@@ -146,8 +153,10 @@ class Blocks:
 
 
 def _parted(rows: Sequence[Change]) -> tuple[list[Reference], list[Change]]:
-    """The references among rows, each with the page in the same rows that names its block, and
-    the other rows."""
+    """Split rows into block references and other rows.
+
+    Each reference is paired with the page in `rows` that lists its block.
+    """
     pages = {
         (row.key[34:50], block.hash): row.key
         for row in rows
@@ -166,7 +175,7 @@ def _parted(rows: Sequence[Change]) -> tuple[list[Reference], list[Change]]:
 
 
 async def _together(first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, U]) -> tuple[T, U]:
-    """Both at once; when one fails the other is called off, and the failure raised."""
+    """Run both coroutines concurrently. If one fails, cancel the other and raise the error."""
     tasks = asyncio.create_task(first), asyncio.create_task(second)
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)

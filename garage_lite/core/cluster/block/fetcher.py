@@ -1,17 +1,18 @@
-"""A block from whichever node gives it first: nearest first, another when one is late or fails.
+"""Fetches blocks from peers with hedged requests, and estimates the cost of block transfers.
 
-The nodes are asked in the layout's order, near ones before far ones, and of equally near ones the
-one that a Maglev table prefers. When the first byte of a node does not come in about twice the
-usual time the next one is asked too; who sends a byte first goes on, the others are called off. An
-answer that is not the block counts as a failure of its node, which is told to check its copy. No
-byte is handed on before the whole block is verified. Where all of them fail, whoever else is
-connected is asked: after some changes the layout no longer tells who held a block that has not
-moved yet.
+Nodes are tried in the layout's order, nearest first. A Maglev table breaks ties between equally
+near nodes. If a node's first byte does not arrive within about twice its usual time, the request is
+also sent to the next node. The first node to send a byte continues, and the other requests are
+canceled.
 
-What fetching blocks or handing them over would take, found out before it is begun.
+No data is returned before the whole block is verified. A corrupt response counts as a failure of
+that node, which is then requested to check its copy. If all candidates fail, every other connected
+node is tried. After several layout changes, the layout no longer records which nodes have a block
+that has not moved yet.
 
-A reference does not say how big its block is, so the node that would send it is asked. An estimate
-decides how much is done at once, never what is done.
+`BlockCosts` estimates the cost of a fetch or a handoff in advance. A reference does not include its
+block's size, so the size is requested from the nodes that would send the block. An estimate affects
+only how much is done at once, never what is done.
 """
 
 from __future__ import annotations
@@ -50,20 +51,20 @@ log = logging.getLogger("garage_lite.core.cluster.block_fetching")
 cost_log = logging.getLogger("garage_lite.core.cluster.block_costs")
 
 _Answer = tuple[StoredBlock, bytes]
-"""A block as it is stored, and its verified content."""
+"""A block in stored form, and its verified content."""
 
 GET_SECONDS: Final = 30.0
-"""The longest that one node may take to begin."""
+"""Maximum time for a node to start responding."""
 STALL_SECONDS: Final = 5.0
-"""A node that began and sends nothing more for so long has failed."""
+"""A transfer that has started fails if no data arrives for this long."""
 STALL_BACKGROUND_SECONDS: Final = 120.0
 CHECK_SECONDS: Final = 10.0
 TIDYING_MAX: Final = 64
-"""Streams that nobody reads any more, being read to their end."""
+"""Maximum number of background cleanup tasks, which mostly drain abandoned streams."""
 
 
 class BlockFetcher:
-    """Fetches for one node."""
+    """The client through which one node reads blocks from its peers."""
 
     def __init__(
         self, cluster: Cluster, layout: ClusterLayout, store: BlockStore, throttle: Throttle
@@ -77,7 +78,7 @@ class BlockFetcher:
         self._tidying: set[asyncio.Task[Any]] = set()
 
     def sources(self, block: BlockHash) -> list[NodeId]:
-        """The other nodes that may have a block and can be asked now, in the order to ask them."""
+        """Return the reachable peers that may have a block, in the order in which to try them."""
         lookup = self._layout.lookup
         if self._maglev.nodes != lookup.nodes:
             self._maglev = Maglev(lookup.nodes)
@@ -97,17 +98,21 @@ class BlockFetcher:
         ]
 
     def others(self, block: BlockHash) -> list[NodeId]:
-        """The other nodes that may have a block, whether they can be asked or not."""
+        """Return all peers that may have a block, whether they are reachable or not."""
         readers = self._layout.lookup.block_readers(partition_of(block), lambda node: 0.0)
         return sorted({*readers, *self._cluster.peers.connected()} - {self._cluster.node})
 
     async def get(self, block: BlockHash) -> bytes:
-        """The verified content, for somebody who waits. Raises BlockMissing (nobody has it),
-        Unavailable (nobody who may have it answers)."""
+        """Fetch a block for a waiting client and return its verified content.
+
+        Raises BlockMissing if no node has the block, and Unavailable if the nodes that may have it
+        do not respond.
+        """
         return (await self._race(block, background=False))[1]
 
     async def fetch(self, block: BlockHash) -> StoredBlock:
-        """The block as it is stored, verified, in the background. Raises as `get`."""
+        """Fetch a block at background priority and return it verified, in stored form. Raises the
+        same errors as `get`."""
         return (await self._race(block, background=True))[0]
 
     async def close(self) -> None:
@@ -115,7 +120,7 @@ class BlockFetcher:
             task.cancel()
         await asyncio.gather(*self._tidying, return_exceptions=True)
 
-    # --- several nodes
+    # --- hedging across nodes
 
     async def _race(self, block: BlockHash, *, background: bool) -> _Answer:
         queue = deque(self.sources(block))
@@ -155,13 +160,14 @@ class BlockFetcher:
         raise _why_not(block, [*failures, *self._unasked(block)])
 
     def _strangers(self, asked: set[NodeId]) -> deque[NodeId]:
-        """Who is connected and is not among the `asked`; now it is."""
+        """Return the connected peers that are not in `tried`, and add them to it."""
         found = deque(sorted(set(self._cluster.peers.connected()) - asked))
         asked.update(found)
         return found
 
     def _unasked(self, block: BlockHash) -> list[Exception]:
-        """Of each node that may have a block and is off: nobody knows what it would say."""
+        """Return an error for each disconnected node that may have the block, since its response is
+        unknown."""
         return [
             NotConnected(f"node {node.hex()[:16]} is not connected")
             for node in self.others(block)
@@ -191,7 +197,7 @@ class BlockFetcher:
     def _now_us(self) -> int:
         return self._store.tables.clock.monotonic_us()
 
-    # --- one node
+    # --- reading from one node
 
     async def _ask(self, attempt: _Attempt, block: BlockHash, background: bool) -> _Answer:
         start_us = self._now_us()
@@ -254,7 +260,7 @@ class BlockFetcher:
 
 
 class _Attempt:
-    """One node that was asked."""
+    """A block request to one node."""
 
     def __init__(self, node: NodeId, news: asyncio.Event) -> None:
         self.node = node
@@ -264,14 +270,14 @@ class _Attempt:
         self._news = news
 
     def begin(self, now_us: int) -> None:
-        """Its first byte is here."""
+        """Record that the first byte has arrived."""
         if not self.has_begun:
             self.has_begun, self.begun_us = True, now_us
             self._news.set()
 
 
 async def _happens(news: asyncio.Event, seconds: float | None) -> bool:
-    """Wait for news; False if there are none within `seconds`."""
+    """Wait for `progress` and clear it. Return False if it is not set within `seconds`."""
     try:
         async with asyncio.timeout(seconds):
             await news.wait()
@@ -282,13 +288,14 @@ async def _happens(news: asyncio.Event, seconds: float | None) -> bool:
 
 
 async def _read_out(stream: AsyncIterator[Buffer]) -> None:
-    """A stream must be read to its end, wanted or not."""
+    """Read and discard the rest of a stream. Every stream must be read to its end."""
     async for _ in stream:
         continue
 
 
 def _why_not(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
-    """BlockMissing where every node that may have the block says that it has not."""
+    """Return BlockMissing if every candidate node reported the block missing, and Unavailable
+    otherwise."""
     said = list(failures)
     if said and all(isinstance(e, PeerFailed) and e.code == "BlockMissing" for e in said):
         return BlockMissing(f"no node has block {block.hex()}")
@@ -298,31 +305,35 @@ def _why_not(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
 
 SIZES_SECONDS: Final = 10.0
 UNKNOWN: Final = Cost(BLOCK_BYTES_MAX)
-"""Such a block is dealt with alone."""
+"""The cost of a block of unknown size. It is high enough that the block gets a batch of its own."""
 
 
 class BlockCosts:
-    """Estimates for one node."""
+    """The transfer cost estimator of one node."""
 
     def __init__(
         self, cluster: Cluster, store: BlockStore, sources: Callable[[BlockHash], list[NodeId]]
     ) -> None:
-        """`sources(block)`: the other nodes that may have it, in the order of asking them."""
+        """`sources(block)` returns the peers that may have a block, in the order in which they are
+        tried."""
         self._cluster = cluster
         self._store = store
         self._sources = sources
 
     async def of(self, blocks: Sequence[BlockHash]) -> list[Cost]:
-        """In their order; BLOCKS_ASKED_MAX at most. One round trip, if several are missing."""
+        """Return the cost of each block, in order. Accepts at most BLOCKS_PER_REQUEST_MAX blocks.
+
+        This takes one round trip if several blocks are missing.
+        """
         costs = dict.fromkeys(blocks, UNKNOWN)
         missing: dict[NodeId, list[BlockHash]] = {}
         for block in blocks:
-            await asyncio.sleep(0)  # each may be a seek
+            await asyncio.sleep(0)  # Each lookup may need a disk seek.
             try:
                 size = self._store.files.stored_size(block)
                 is_here = self._store.files.has(block)
             except StorageFailed:
-                continue  # who looks at the block meets it too, and tells
+                continue  # The resync of this block will hit the same error and report it.
             if is_here == self._store.owns(block):
                 costs[block] = Cost()
             elif is_here:
@@ -338,12 +349,13 @@ class BlockCosts:
         return [cost._replace(size=sizes.get(block, cost.size)) for block, cost in costs.items()]
 
     async def _ask(self, node: NodeId, some: list[BlockHash], sizes: dict[BlockHash, int]) -> None:
-        """The biggest counts: one node may compress where another does not."""
+        """Request block sizes from `node`. The largest reported size is kept, because only some
+        nodes may compress a block."""
         try:
             reply = await self._cluster.call(
                 node, SIZES, some, timeout=SIZES_SECONDS, priority=BACKGROUND
             )
-        except NodeError as error:  # older nodes don't know the question
+        except NodeError as error:  # Older releases do not have this endpoint.
             cost_log.debug("node %s tells no sizes of blocks: %s", node.hex()[:16], error.message)
             return
         if isinstance(reply.payload, list):

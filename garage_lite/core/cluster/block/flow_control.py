@@ -1,21 +1,21 @@
-"""How many blocks may be on their way to one node.
+"""Flow control for block transfers: send windows, stragglers and memory limits.
 
-Three big ones fill a link of 100 Mbps and 200 ms; three small ones leave it idle. So more may go,
-but no more bytes than the node has acknowledged in the last second: as in TCP's slow start (RFC
-5681, 3.1) that doubles with each round trip, and on a slow line no queue builds up in which a block
-would seem to stall.
+`SendWindow` limits the blocks in flight to one node. Three large blocks fill a 100 Mbps link with a
+200 ms round trip, but three small ones leave it idle. More blocks are therefore allowed, up to the
+number of bytes that the node acknowledged in the last second. As in TCP slow start (RFC 5681,
+section 3.1), this doubles with each round trip. On a slow link, no queue builds up in which a block
+would appear to stall.
 
-Blocks that are acknowledged and still on their way to slow nodes, within a bound of memory.
+`Stragglers` bounds the memory of blocks that have reached a quorum but are still being sent to slow
+nodes. They delay nothing while there is room. When there is none, a stalled send is canceled
+immediately. Otherwise the newest block waits for as long as its quorum took, and then the oldest
+send is canceled. A slow node thus at most doubles the latency of a write, and a frozen node uses
+only the memory reserved for stragglers.
 
-While there is room nobody hears of them. When there is none, one that stands still is given up at
-once; else the newest block waits for room for as long as its quorum took, and then the oldest is
-given up. So a slow node makes no write take more than twice as long, and a frozen one costs only
-memory that is set aside for it.
-
-Bytes of memory that a kind of traffic may hold at once; who finds too few waits his turn.
-
-Each direction has permits of its own, so that three full nodes that wait for each other can't
-wait for ever. Who holds some while he waits for another node does so with a deadline.
+`ByteSemaphore` limits the memory that one kind of traffic holds at a time, and makes further
+transfers wait in order. Each direction has its own semaphore, so three saturated nodes that wait
+for each other cannot deadlock. A task that holds memory while it waits for another node does so
+with a deadline.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES, WINDOW_BYTES
 
 BLOCKS_MIN: Final = 3
 WINDOWS_BYTES_MAX: Final = BLOCKS_MIN * WINDOW_BYTES
-"""Each block may leave its window waiting at the node, and with those of two other nodes that is
-what it has room for (limits.MEMORY_WINDOWS_IN)."""
+"""Each block may leave one stream window of data buffered at the receiver. The receiver has room
+for this much from each of three senders (limits.MEMORY_WINDOWS_IN)."""
 _LATELY_SECONDS: Final = 1.0
 _REMEMBERED: Final = 64
 
 
 def window_for(size: int) -> int:
-    """Of the stream that carries a block of so many bytes."""
+    """Return the stream window size for a block of `size` bytes."""
     return NARROW_WINDOW_BYTES if size <= NARROW_WINDOW_BYTES else WINDOW_BYTES
 
 
 class Flight:
-    """The blocks that one node has not answered yet."""
+    """The blocks that were sent to one node and are not yet acknowledged."""
 
     def __init__(self) -> None:
         self._sizes: list[int] = []
         self._acknowledged: deque[tuple[float, int]] = deque(maxlen=_REMEMBERED)
-        """When, and how many bytes."""
+        """The time and size in bytes of each recent acknowledgement."""
         self._turn = asyncio.Lock()
         self._landed = asyncio.Event()
         self._time = asyncio.get_running_loop().time
@@ -60,8 +60,10 @@ class Flight:
 
     @asynccontextmanager
     async def place(self, size: int) -> AsyncIterator[None]:
-        """For a block of `size` bytes, first come, first served. Left without an error, the block
-        counts as acknowledged."""
+        """Reserve room for a block of `size` bytes, in FIFO order.
+
+        The block counts as acknowledged if the context exits without an error.
+        """
         async with self._turn:
             while not self._has_room(size):
                 self._landed.clear()
@@ -84,15 +86,15 @@ class Flight:
 
 
 STUCK_SECONDS: Final = 0.5
-"""A send that took no byte for so long is the first to be given up."""
+"""A send that makes no progress for this long is the first to be canceled."""
 
 
 class Sending:
-    """One block on its way to one node."""
+    """The transfer of one block to one node."""
 
     def __init__(self) -> None:
         self.moved = asyncio.get_running_loop().time()
-        """When it last got on."""
+        """The time of the last progress."""
         self.task: asyncio.Task[Any]
 
     def moves(self) -> None:
@@ -104,18 +106,22 @@ class Sending:
 
 
 class Stragglers:
-    """Holds at most `total` bytes, or one block that is bigger."""
+    """The sends that continue after their quorum. They hold at most `total` bytes, or one larger
+    block."""
 
     def __init__(self, total: int = MEMORY_STRAGGLERS) -> None:
         self.total = total
         self.held = 0
         self._blocks: dict[frozenset[Sending], int] = {}
-        """The sends of one block -> its bytes; the oldest first."""
+        """Maps the sends of each block to its size in bytes, oldest block first."""
         self._changed = asyncio.Event()
 
     async def adopt(self, size: int, late: Collection[Sending], patience: float) -> None:
-        """Let the late sends of a block of `size` bytes go on; waits for room as the module says,
-        `patience` being how many seconds at most while the others move."""
+        """Let the `late` sends of a block of `size` bytes continue in the background.
+
+        Waits for room as the module docstring describes. `max_wait_seconds` bounds the wait while
+        other sends are still making progress.
+        """
         loop = asyncio.get_running_loop()
         until = loop.time() + patience
         while self._blocks and self.held + size > self.total:
@@ -149,7 +155,7 @@ class Stragglers:
             self._changed.set()
 
     async def close(self, seconds: float) -> None:
-        """Let all end within `seconds`; then give them up."""
+        """Wait up to `seconds` for all sends, then cancel the rest."""
         tasks = {one.task for sends in self._blocks for one in sends}
         if tasks:
             _, late = await asyncio.wait(tasks, timeout=seconds)
@@ -163,12 +169,12 @@ def _is_stuck(sends: frozenset[Sending], now: float) -> bool:
 
 
 WAITING_MAX: Final = 64
-"""Beyond it the next one is refused: its sender has others to turn to, and each of those that
-wait may have a window of bytes here already."""
+"""Maximum number of waiters. Further requests are rejected, because the sender can use other nodes
+and each waiter may already have a stream window of data buffered here."""
 
 
 class Permits:
-    """`total` bytes."""
+    """A FIFO semaphore with a capacity of `total` bytes."""
 
     def __init__(self, total: int) -> None:
         self.total = total
@@ -177,9 +183,10 @@ class Permits:
 
     @asynccontextmanager
     async def hold(self, amount: int) -> AsyncIterator[None]:
-        """Hold `amount` bytes, first come, first served. More than all counts as all.
+        """Hold `amount` bytes, granted in FIFO order. An amount above `total` is treated as
+        `total`.
 
-        Raises Unavailable when too many wait.
+        Raises Unavailable if there are too many waiters.
         """
         amount = min(amount, self.total)
         await self._take(amount)
@@ -199,7 +206,8 @@ class Permits:
         try:
             await granted
         except asyncio.CancelledError:
-            # Granted in the same turn, or not; who gave up may be what the others wait for.
+            # The bytes may have been granted in the same loop iteration. Even if not, this waiter
+            # may have been blocking the others.
             self._give(0 if granted.cancelled() else amount)
             raise
 

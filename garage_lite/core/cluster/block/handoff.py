@@ -1,8 +1,8 @@
-"""Handing a block over to the nodes that own it now.
+"""Hands off a block to the nodes that own it now.
 
-A node that lost a partition keeps its files until their owners have them: it asks each owner what
-it has, sends the block to those that refer to it and lack it, and tells the answers. What they
-mean for the file here is `core/block/resync.after_asking`'s.
+A node that has lost a partition keeps its block files until the new owners have them. It queries
+each owner's status, sends the block to those that reference it but lack the file, and returns the
+statuses. `decide_handoff` in core/block/resync.py then decides what happens to the local file.
 """
 
 from __future__ import annotations
@@ -30,12 +30,13 @@ log = logging.getLogger("garage_lite.core.cluster.block_offload")
 
 NEED_SECONDS: Final = 30.0
 WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
-"""Of the room that an owner has for streams; the rest is for the blocks of clients."""
+"""The share of an owner's stream buffer space that handoffs may use. The rest is for client
+blocks."""
 _KNOWN: Final = frozenset(Standing)
 
 
 class Owners(NamedTuple):
-    """What the owners of a block said, and how many of them count."""
+    """The status of a block on each of its owners, and the quorum sizes."""
 
     said: list[Standing]
     write_quorum: int
@@ -43,7 +44,7 @@ class Owners(NamedTuple):
 
 
 class BlockOffload:
-    """Offers this node's blocks to their owners."""
+    """The sender that offers this node's blocks to their owners."""
 
     def __init__(
         self, cluster: Cluster, layout: ClusterLayout, store: BlockStore, sender: BlockSender
@@ -56,10 +57,10 @@ class BlockOffload:
         self.sent = Counter("to")
 
     async def offer(self, block: BlockHash) -> Owners:
-        """Send the block to the owners that need it; what each has then.
+        """Send the block to the owners that need it, and return each owner's resulting status.
 
-        While a layout is changing references may not have reached their owners yet: then none is
-        believed that it has none. Raises what reading the file raises.
+        During a layout change, references may not have reached their owners yet, so a report of no
+        references is not trusted. Errors from reading the file propagate.
         """
         lookup = self._layout.lookup
         partition = partition_of(block)

@@ -1,6 +1,7 @@
-"""What is known on this node of a block: its references here, its file, who needs it.
+"""The local state of each block: its references, its file and its read leases.
 
-Shared by those who answer peers and by the workers. Must not know what is done about it.
+The RPC handlers and the background workers share this module. It must not know what they do with
+that state.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def _always(block: BlockHash) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class BlockStore:
-    """This node's blocks."""
+    """The blocks stored on this node."""
 
     replica: Replica
     tables: Tables
@@ -37,16 +38,16 @@ class BlockStore:
     locks: BlockLocks
     leases: BlockLeases = field(default_factory=BlockLeases)
     owns: Callable[[BlockHash], bool] = _always
-    """Whether this node is one of a block's owners by an active version of the layout."""
+    """Returns whether this node owns a block in any active layout version."""
     complete: Callable[[BlockHash], bool] = _always
-    """Whether the references here are all that this node should have; see `Facts.complete`."""
+    """Returns whether this node has all references to a block. See `LocalBlockState.complete`."""
 
     def facts(self, block: BlockHash) -> Facts:
-        """What is so now; to be asked under the block's lock.
+        """Return the current state of a block. The caller must hold the block's lock.
 
-        A reference counts while it is live in either view: one that was just added is not
-        durable yet, and the removal of one that is not durable yet may never have happened.
-        Raises StorageFailed where a row can't be read.
+        A reference counts if it is live in either the durable view or the latest view. A reference
+        that was just added is not durable yet, and a removal that is not durable yet may be lost in
+        a crash. Raises StorageFailed if a row cannot be read.
         """
         prefix = block_refs_prefix(block)
         durable = self.tables.durable().with_prefix(prefix)
@@ -57,12 +58,12 @@ class BlockStore:
         )
         owner = self.owns(block)
         present = self.files.has(block)
-        if not (present or (owner and live)):  # one that can't be read can be removed
+        if not (present or (owner and live)):  # An unreadable file can still be deleted.
             present = self.files.stored_size(block) is not None
         return Facts(live, present, leased, owner, self.complete(block))
 
     async def standing(self, block: BlockHash) -> Standing:
-        """What this node says of a block to one that asks. Raises StorageFailed."""
+        """Return the status of a block to report to a peer. Raises StorageFailed."""
         async with self.locks.hold(block):
             facts = self.facts(block)
         if not facts.owner:
@@ -74,8 +75,8 @@ class BlockStore:
         return Standing.SPARE if facts.present else Standing.UNWANTED
 
     async def referenced(self, after: BlockHash | None = None) -> AsyncGenerator[BlockHash, None]:
-        """Each block that has a durable reference here, live or not, ascending. Raises
-        StorageFailed."""
+        """Yield each block that has a durable local reference, live or deleted, in hash order.
+        Raises StorageFailed."""
         table = bytes((Table.BLOCK_REF,))
         start = table if after is None else after_prefix(block_refs_prefix(after))
         for keys, _ in self.tables.durable().scan(start, after_prefix(table)):
@@ -90,17 +91,20 @@ class BlockStore:
         return ResyncEntry.decode(stored) if stored is not None else None
 
     async def look_again(self, block: BlockHash, after_us: int = 0) -> None:
-        """Queue a block to be looked at, now or `after_us` from now. Durable on return."""
+        """Durably queue a block for resync, due `after_us` from now."""
         await self.write(resync_rows(block, self.tables.clock.now_us() + after_us))
 
     async def heal(self, block: BlockHash) -> None:
-        """A read found no good copy here: queue the block if it should be here and is not queued
-        already. Raises StorageFailed."""
+        """Queue a block after a read found no valid local copy, if it belongs here and is not
+        queued yet.
+
+        Raises StorageFailed.
+        """
         facts = self.facts(block)
         if facts.owner and facts.live and not facts.present and self.entry(block) is None:
             await self.look_again(block)
 
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
-        """Write rows of this node's own; `guard` runs right before. See `Replica.apply`."""
+        """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""
         updates = [Update(key, value) for key, value in rows]
         await self.replica.apply(updates, self.tables.now_ms(), guard, True)

@@ -1,15 +1,17 @@
-"""The last write of an upload, sent behind its blocks instead of after their acknowledgements.
+"""Pipelines the final write of an upload behind its blocks, without waiting for their
+acknowledgements.
 
-No replica may hold a version or a part before its blocks are at a write quorum. Where two nodes
-are one, a peer can tell that half a round trip before the writer can: the writer *offers* the write
-once it has the blocks itself, and the peer takes it once it has them too.
+No replica may store a version or a part before its blocks are on a write quorum. If two nodes make
+a quorum, a peer knows that this holds half a round trip before the coordinator does. The
+coordinator therefore *offers* the write once it has stored the blocks itself, and the peer applies
+it once it has them too.
 
-    rows/write/offer: [as rows/write (four members), [row key, ...]] -> as rows/write
-        the keys: of the references, pages and pending data that travel with those blocks
+    rows/write/offer: [the four members of rows/write, [row key, ...]] -> same as rows/write
+        the keys are those of the references, pages and pending data sent with the blocks
 
-The write is still sent to all when the blocks are acknowledged; the answer to an offer only stands
-for that node's answer to it, a round trip sooner. So nothing depends on offers: one may be lost,
-refused, or unknown to an older node.
+The write is still sent to all replicas when the blocks are acknowledged. A node's response to an
+offer only stands in for its response to that write, one round trip sooner. Correctness thus never
+depends on an offer, which may be lost, rejected, or unsupported by an older node.
 """
 
 from __future__ import annotations
@@ -38,15 +40,17 @@ log = logging.getLogger("garage_lite.core.cluster.offers")
 
 OFFER: Final = "rows/write/offer"
 FAR_SECONDS: Final = 0.01
-"""A shorter round trip is not worth a message more."""
+"""A round trip shorter than this is not worth the extra message."""
 WAIT_SECONDS: Final = 60.0
 WAITING_MAX: Final = 32
-"""Offers that wait here for blocks: each takes up one of the calls of its link."""
+"""Maximum number of offers that wait here for blocks. Each occupies an RPC slot on its
+connection."""
 KEYS_MAX: Final = 64
 
 
 def partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list[NodeId]:
-    """Those that make with `node` a write quorum of each of the rows, in every active version."""
+    """Return the peers that, together with `node`, form a write quorum for every key in every
+    active layout version."""
     found = set(lookup.nodes) - {node}
     for key in keys:
         for one in lookup.write_sets(key[1], data=key[0] == Table.BLOCK_REF):
@@ -57,12 +61,12 @@ def partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list[NodeId
 
 
 class Offers:
-    """Makes those of one node, and takes those of its peers."""
+    """The sender of this node's offers and the handler for those of its peers."""
 
     def __init__(
         self, store: BlockStore, cluster: Cluster, layout: ClusterLayout, kept: asyncio.Event
     ) -> None:
-        """`kept` is set for a moment whenever a block was kept here with its rows."""
+        """`block_stored` is briefly set whenever a block has been stored here with its rows."""
         self._store = store
         self._cluster = cluster
         self._layout = layout
@@ -71,7 +75,8 @@ class Offers:
         cluster.endpoints.serve(OFFER, self._on_offer)
 
     def takers(self, keys: Sequence[bytes]) -> list[NodeId]:
-        """To whom it pays to offer a write that must come after these rows and their blocks."""
+        """Return the peers for which it is worth offering a write that must follow these rows and
+        their blocks."""
         cluster = self._cluster
         if not 0 < len(keys) <= KEYS_MAX:
             return []
@@ -82,8 +87,11 @@ class Offers:
     def made(
         self, keys: Sequence[bytes], changes: Sequence[Change], checks: Sequence[Check], new: bool
     ) -> Iterator[Offered]:
-        """Offer a write (see `Tables.write`) of rows of the partition of the pages among `keys`.
-        From now on it may take effect at any time."""
+        """Offer a write (see `TableCoordinator.write`) of rows in the same partition as the pages
+        in `keys`.
+
+        From this point on, the write may take effect at any time.
+        """
         with self._layout.writing() as lookup:
             flags = Flags.NONE if new else Flags.MERGE
             payload = [lookup.versions[-1], changes, int(flags), checks, keys]
@@ -123,8 +131,10 @@ class Offers:
         raise InvalidArgument("a peer offered what is no write")
 
     async def _until_held(self, keys: Sequence[bytes]) -> None:
-        """The rows are durable here on return, and so are the blocks they refer to. Raises
-        Unavailable, StorageFailed."""
+        """Wait until the rows and the blocks that they reference are durable on this node.
+
+        Raises Unavailable or StorageFailed.
+        """
         if self._waiting >= WAITING_MAX:
             raise Unavailable("too many writes wait for their blocks")
         store = self._store
@@ -142,7 +152,7 @@ class Offers:
             self._waiting -= 1
 
     async def _check_file(self, block: BlockHash) -> None:
-        # A file that is being written is durable when the lock is ours.
+        # Once the lock is held, a file that was being written is durable.
         async with self._store.locks.hold(block):
             if not self._store.files.has(block):
                 raise Unavailable("a reference has come without its block")

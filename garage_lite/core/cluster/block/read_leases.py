@@ -1,10 +1,11 @@
-"""Leases of long reads, at the nodes that would take away what is read.
+"""Leases that keep other nodes from deleting data during a long read.
 
-A reader holds what it reads on its own node. Where that is removed meanwhile, each holder of its
-rows leaves the data alone for a while (`CASCADE_DELAY_MS`): a read that lasts longer than half of
-that asks all of them for a lease, again and again until it ends. What is not renewed lapses.
+A reader always holds a lease on its own node. If the object is deleted during the read, each
+replica of its rows keeps the data for `CASCADE_DELAY_MS`. A read that lasts longer than half that
+time requests a lease from all those replicas and renews it until the read ends. A lease that is not
+renewed expires.
 
-    lease/read: [name, seconds] -> nil        the data of that id stays for so long
+    lease/read: [name, seconds] -> nil        keep the data with that id for this long
 """
 
 from __future__ import annotations
@@ -29,15 +30,15 @@ log = logging.getLogger("garage_lite.core.cluster.read_leases")
 HOLD: Final = "lease/read"
 RENEW_SECONDS: Final = CASCADE_DELAY_MS / 2000
 LEASE_SECONDS: Final = 2 * RENEW_SECONDS + 60
-"""One that is asked for and not heard may fail once."""
+"""Long enough to survive one failed renewal."""
 CALL_SECONDS: Final = 10.0
 
 
 class ReadLeases:
-    """For one node: what it reads, and what others read of which it holds the rows."""
+    """The leases that one node requests for its own reads and grants for its peers' reads."""
 
     def __init__(self, local: BlockLeases, cluster: Cluster, layout: ClusterLayout) -> None:
-        """Answers peers from now on."""
+        """Start serving lease requests from peers."""
         self._local = local
         self._cluster = cluster
         self._layout = layout
@@ -46,7 +47,7 @@ class ReadLeases:
 
     @contextlib.contextmanager
     def hold(self, bucket: BucketId, name: bytes) -> Iterator[None]:
-        """For as long as a version or data of that id is read."""
+        """Hold a lease on the version or data id `name` while it is being read."""
         keeping: list[asyncio.Task[None]] = []
 
         def keep() -> None:
@@ -100,7 +101,7 @@ class ReadLeases:
         self._granted.pop(name)[0].close()
 
     def close(self) -> None:
-        """Grant nothing any more."""
+        """Release all leases granted to peers."""
         for _, timer in self._granted.values():
             timer.cancel()
         for name in list(self._granted):

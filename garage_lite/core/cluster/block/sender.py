@@ -1,9 +1,11 @@
-"""A block, or references to blocks, to all nodes that hold them, until quorums have them.
+"""Sends blocks and block references to their replicas and waits for write quorums.
 
-A block is sent to every owner at once. Once a write quorum of each active version has it (with its
-references), the put is done, and slow nodes go on in the background (block_stragglers.py). A node
-that was given up, or failed, is told the references alone: it fetches the block itself when it
-can. Which nodes hold what is the layout's business; must not know who wants the block kept.
+A block is sent to all its owners in parallel. The put succeeds once a write quorum of each active
+layout version has it, with its references. Sends to slow nodes continue in the background (see
+flow_control.py). If a send fails or is abandoned, that node is sent only the references, and it
+fetches the block itself when it can.
+
+The layout determines the replicas. This module must not know why a block is being stored.
 """
 
 from __future__ import annotations
@@ -37,26 +39,27 @@ from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL
 log = logging.getLogger("garage_lite.core.cluster.block_sending")
 
 QUORUM_SECONDS: Final = 300.0
-"""The longest that a block may take to a quorum: on a slow line others have their turn before."""
+"""Maximum time for a block to reach a quorum. On a slow link, this includes waiting behind other
+blocks."""
 PUT_SECONDS: Final = 60.0
-"""The longest that it may take to a node from then on."""
+"""Maximum time to send a block to one node, once its turn has come."""
 STALL_SECONDS: Final = 10.0
-"""A node that takes no byte and gives no answer for so long has failed."""
+"""A send fails if the node neither accepts data nor responds for this long."""
 BACKGROUND_SECONDS: Final = 3600.0
-"""The longest that a block may take in the background, where its rate may be low."""
+"""Maximum time for a background send, which may be throttled to a low rate."""
 REFER_SECONDS: Final = 10.0
 FILES_SECONDS: Final = 2.0
-"""How long to wait, once references are at a quorum, for more nodes to say that they have a
-file; it is put again otherwise."""
+"""How long to wait for more nodes to confirm that they have a file, after the references have
+reached a quorum. An unconfirmed block is put again."""
 BUSY_SECONDS: Final = 0.02
 BUSY_SECONDS_MAX: Final = 0.5
-"""Until a node that had no room is asked again, longer each time."""
+"""Bounds of the exponential backoff before retrying a node that reported it was busy."""
 TOLD_MAX: Final = 256
-"""Nodes being told of references to blocks that did not reach them."""
+"""Maximum number of in-flight requests that send references to nodes that missed the block."""
 
 
 class BlockSender:
-    """Sends for one node, which may hold the blocks itself."""
+    """The sending side of one node, which may itself be a replica of the blocks."""
 
     def __init__(
         self, cluster: Cluster, layout: ClusterLayout, service: BlockService, throttle: Throttle
@@ -70,8 +73,11 @@ class BlockSender:
         self._telling: set[asyncio.Task[Any]] = set()
 
     def takes_along(self, block: BlockHash, rows: Sequence[Change]) -> bool:
-        """Whether the nodes that keep the block are just those that hold the rows: so it is where
-        there are as many copies as nodes, unless the layout is changing."""
+        """Return whether the block and `rows` have exactly the same replicas.
+
+        This holds if the replication factor equals the number of nodes, unless the layout is
+        changing.
+        """
         lookup = self._layout.lookup
         partition = partition_of(block)
         sets = [*lookup.write_sets(partition, data=True)]
@@ -87,11 +93,13 @@ class BlockSender:
         references: Sequence[Reference],
         rows: Sequence[Change] = (),
     ) -> None:
-        """A write quorum of the owners has the block and its references on return, and a write
-        quorum of each other active version the references. `rows` that the block takes along are
-        where it is, each time in one record with the references.
+        """Store a block and its references on a write quorum of its owners.
 
-        Raises QuorumNotReached, DiskFull, Stale, Unavailable; then some may have it.
+        The references also reach a write quorum of every other active layout version. Each node
+        that stores the block writes `rows` in one record with the references.
+
+        Raises QuorumNotReached, DiskFull, LayoutOutdated or Unavailable. After an error, some nodes
+        may have the block.
         """
         loop = asyncio.get_running_loop()
         start = loop.time()
@@ -125,15 +133,18 @@ class BlockSender:
             await self.stragglers.adopt(stored.size, late, patience=loop.time() - start)
 
     async def push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> None:
-        """Send a block, in the background, to a node that refers to it and lacks it. Raises
-        what a call raises."""
+        """Send a block at background priority to a node that references it but lacks the file. RPC
+        errors propagate."""
         sending = Sending()
         lookup = self._layout.lookup
         await self._stream(sending, lookup, node, block, stored, (), (), background=True)
 
     async def refer(self, references: Sequence[Reference]) -> list[BlockHash]:
-        """References alone: at a write quorum of each active version on return. Returns the
-        blocks that fewer than a write quorum of their owners have. Raises as `put`."""
+        """Store references, without their blocks, on a write quorum of each active layout version.
+
+        Return the blocks that fewer than a write quorum of their owners have. Raises the same
+        errors as `put`.
+        """
         with self._layout.writing() as lookup:
             asked = _Referring(lookup, references)
             tasks = {
@@ -147,13 +158,13 @@ class BlockSender:
         return asked.missing()
 
     async def close(self, seconds: float) -> None:
-        """Let what is under way end within `seconds`, then give it up."""
+        """Wait up to `seconds` for in-flight sends, then cancel them."""
         await self.stragglers.close(seconds)
         for task in self._telling:
             task.cancel()
         await asyncio.gather(*self._telling, return_exceptions=True)
 
-    # --- one node
+    # --- sending to one node
 
     async def _send(
         self,
@@ -193,7 +204,8 @@ class BlockSender:
         *,
         background: bool,
     ) -> None:
-        """Send a block to a peer. Raises CallTimedOut, too, when nothing moves any more."""
+        """Stream a block to a peer. Also raises CallTimedOut if the transfer stops making
+        progress."""
         payload = [
             lookup.versions[-1],
             block,
@@ -243,7 +255,7 @@ class BlockSender:
         )
         return list(reply.payload)
 
-    # --- what goes on by itself
+    # --- background tasks
 
     def _tell_later(
         self,
@@ -252,7 +264,8 @@ class BlockSender:
         rows: Sequence[Change],
         task: asyncio.Task[Any],
     ) -> None:
-        """Tell a node that a block did not reach of the references to it, and what came along."""
+        """If a block did not reach a node, send that node the references and their companion
+        rows."""
         if not task.cancelled():
             error = task.exception()
             if error is None or isinstance(error, NotConnected):
@@ -272,14 +285,15 @@ class BlockSender:
 
 
 class _Referring:
-    """References on their way to the owners of their blocks, and what those said."""
+    """The state of one `add_references` call: the references for each node, and the responses so
+    far."""
 
     def __init__(self, lookup: Lookup, references: Sequence[Reference]) -> None:
         self.by_node: dict[NodeId, list[Reference]] = {}
         self._rows: dict[BlockHash, Round] = {}
-        """Whether the references are at their quorums."""
+        """For each block, whether its references have reached their quorums."""
         self._files: dict[BlockHash, Round] = {}
-        """Whether the file is at that of the newest version."""
+        """For each block, whether a quorum of the newest layout version has the file."""
         for reference in references:
             block = reference.block
             if block not in self._rows:
@@ -290,7 +304,8 @@ class _Referring:
                 self.by_node.setdefault(node, []).append(reference)
 
     async def answers(self, tasks: Mapping[asyncio.Task[Sequence[bool]], NodeId]) -> None:
-        """Until all is decided. Once the rows are, not much longer."""
+        """Collect responses until all quorums are decided. Once the row quorums are decided, wait
+        at most FILES_SECONDS more."""
         loop = asyncio.get_running_loop()
         waiting = set(tasks)
         until = loop.time() + REFER_SECONDS
@@ -322,7 +337,7 @@ class _Referring:
                 files.failed(node, error)
 
     def check(self) -> None:
-        """Raises what keeps a reference from its quorums."""
+        """Raise the error that kept a reference from reaching its quorums, if any."""
         for votes in self._rows.values():
             _check(votes)
 
@@ -341,7 +356,7 @@ def _are_decided(rounds: Iterable[Round]) -> bool:
 
 
 async def _decided(votes: Round, sends: Mapping[Sending, NodeId]) -> None:
-    """Until the quorums are there. Raises why they can't be."""
+    """Wait until the quorums are reached. Raise the reason if they cannot be."""
     by_task = {sending.task: node for sending, node in sends.items()}
     waiting = set(by_task)
     while votes.verdict() is Verdict.WAIT:
@@ -364,7 +379,8 @@ def _check(votes: Round) -> None:
 
 
 def _failure(task: asyncio.Task[Any]) -> Exception | None:
-    """What a node answered instead; a bug of ours is raised."""
+    """Return the error of a finished request, or None. An error that is not an Exception is
+    re-raised."""
     error = task.exception()
     if error is None or isinstance(error, Exception):
         return error
@@ -372,9 +388,11 @@ def _failure(task: asyncio.Task[Any]) -> Exception | None:
 
 
 def _let_go(task: asyncio.Task[Any]) -> None:
-    """Empty the frames of a send that failed, which hold the block: its error refers to them, and
-    they to the task with the error, so that only the collector of cycles finds them, minutes
-    later."""
+    """Clear the stack frames of a failed send, because they keep the block in memory.
+
+    The error, its frames and the task form a reference cycle, which the garbage collector would
+    free only minutes later.
+    """
     try:
         error: BaseException | None = task.exception()
     except asyncio.CancelledError as cancelled:

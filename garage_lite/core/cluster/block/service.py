@@ -1,28 +1,28 @@
-"""A node's blocks as its peers see them: it keeps what they send, gives what they ask for.
+"""The RPC service through which peers store and read this node's blocks.
 
-    block/put    [layout version, block, compressed, plain bytes, stored bytes, references,
-                 rows, background?] and a stream: the block as it is stored   -> nil
+    block/put    [layout version, block, compressed, uncompressed size, stored size, references,
+                 rows, background?] and a stream with the block in stored form   -> nil
     block/refer  [layout version, references, rows]
-                                                  -> [whether the file is here, ...] in their order
-    block/get    [block, background?]             -> stored bytes, and a stream: one byte (1: it is
-                                                  a zstd frame, 0: plain), then the block
-    block/has    [block, ...]                     -> [whether a file is here, ...]
-    block/sizes  [block, ...]                     -> [stored bytes | nil, ...]
-    block/need   [block, ...]                     -> [Standing, ...]
-    block/check  block                            -> nil; the file here is read and verified
-    a reference = [block ref's row key, its value, key of the page that names the block | nil]
-    a row = [key, value], of a page or of pending data: what is written with the references, as one
-                                                  record, where the same nodes hold both
+                                        -> [whether the file is present, ...], one per reference
+    block/get    [block, background?]   -> stored size, and a stream: one byte (1 for a zstd
+                                           frame, 0 for uncompressed), then the block
+    block/has    [block, ...]           -> [whether the file is present, ...]
+    block/sizes  [block, ...]           -> [stored size | nil, ...]
+    block/need   [block, ...]           -> [BlockStatus, ...]
+    block/check  block                  -> nil; the local file is read and verified
 
-A block that was received is verified before it is kept, one that is sent before it is sent. The
-file is durable before the references that came with it: a reference written here by a put is
-never one without its file, which nobody would look for; a file whose references did not make it
-is queued to be looked at, and the scrub finds those that a crash leaves. Both are there when a put
-is answered.
+    reference = [block ref's row key, its value, key of the page that lists the block | nil]
+    row = [key, value] of a block-list page or of pending data. These rows are written in one
+          record with the references if the same nodes store both.
 
-References usually come beside the page that names their block, not after it: this saves a round
-trip. So each is noted in REF_CHECK; see core/workers/ref_check.py for why no crash leaves one
-that is never found.
+A block is verified before it is stored and before it is sent. A put makes the file durable before
+the references, because a reference without its file would go unnoticed. If the references cannot be
+written, the file is queued for resync. The scrub finds the unreferenced files that a crash leaves.
+Both the file and the references are durable when the response is sent.
+
+References are usually written concurrently with the page that lists their block, which saves a
+round trip. Each one is therefore recorded in REF_CHECK. See core/workers/block/orphan_refs.py for
+why a crash cannot leave an orphan reference that is never found.
 """
 
 from __future__ import annotations
@@ -73,19 +73,19 @@ NEED: Final = "block/need"
 CHECK: Final = "block/check"
 
 STALL_SECONDS: Final = 10.0
-"""A stream that does not move for so long is given up, and its memory free again."""
+"""A stream that makes no progress for this long is aborted, which frees its memory."""
 STALL_BACKGROUND_SECONDS: Final = 120.0
-"""The same where the other side may hold it to a low rate."""
+"""The stall timeout for background streams, which the peer may throttle to a low rate."""
 BACKGROUND_BYTES_MAX: Final = 2 * MIB
-"""Of MEMORY_BACKGROUND: blocks being sent or received for resync; so a low rate keeps nobody's
-requests waiting."""
+"""The share of MEMORY_BACKGROUND for blocks that resync sends or receives. It is separate so that
+throttled transfers do not delay client requests."""
 PIECE_BYTES: Final = 64 * KIB
 STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * KIB
 REFERENCES_MAX: Final = 1024
 BLOCKS_ASKED_MAX: Final = 1024
 PUT_AGAIN_US: Final = 60_000_000
-"""Who added a reference to a block that is not here puts it again, as a rule; after so long it is
-fetched."""
+"""Delay before fetching a missing block that was just referenced. The coordinator normally puts the
+block again before then."""
 _REF_KEY_BYTES: Final = 2 + BLOCK_HASH_BYTES + 16
 _PAGE_KEY_BYTES: Final = 2 + 32 + 16 + 8
 _PENDING_KEY_BYTES: Final = 2 + 32 + 16
@@ -93,16 +93,16 @@ _BESIDE: Final = (
     (bytes((Table.PAGE,)), _PAGE_KEY_BYTES),
     (bytes((Table.PENDING,)), _PENDING_KEY_BYTES),
 )
-"""Table and length of the keys of rows that come with references."""
+"""The table and key length of each kind of row that may accompany references."""
 
 
 class Reference(NamedTuple):
-    """A row that keeps a block."""
+    """A block_ref row as it is sent between nodes."""
 
     key: bytes
     value: bytes
     page: bytes | None = None
-    """Key of the page row that is written beside it; None where the page was there before."""
+    """Key of the page that is written concurrently, or None if the page already existed."""
 
     @property
     def block(self) -> BlockHash:
@@ -110,7 +110,7 @@ class Reference(NamedTuple):
 
 
 class BlockService:
-    """This node's blocks, for itself (direct calls) and for its peers (the endpoints)."""
+    """Access to this node's blocks, by direct calls locally and by RPC for peers."""
 
     def __init__(self, store: BlockStore, layout: ClusterLayout, throttle: Throttle) -> None:
         self._store = store
@@ -120,7 +120,7 @@ class BlockService:
         self.outgoing = Permits(MEMORY_BLOCKS_OUT)
         self.background = Permits(BACKGROUND_BYTES_MAX)
         self.kept = asyncio.Event()
-        """Set for a moment whenever a block was kept with its rows."""
+        """Set and immediately cleared whenever a block has been stored with its rows."""
 
     def serve(self, endpoints: Endpoints) -> None:
         endpoints.serve(PUT, self._on_put)
@@ -131,7 +131,7 @@ class BlockService:
         endpoints.serve(NEED, self._on_need)
         endpoints.serve(CHECK, self._on_check)
 
-    # --- keeping
+    # --- storing
 
     async def keep(
         self,
@@ -142,9 +142,10 @@ class BlockService:
         *,
         verify: bool,
     ) -> None:
-        """The file, the references and the rows are durable here on return.
+        """Durably store the block's file, its references and `rows` on this node.
 
-        Raises BlockCorrupt (it is not this block; nothing is stored), DiskFull, StorageFailed.
+        Raises DiskFull or StorageFailed. Raises BlockCorrupt, and stores nothing, if the content
+        does not match the hash.
         """
         await _to_its_end(self._keep(block, stored, references, rows, verify))
 
@@ -167,7 +168,8 @@ class BlockService:
             self.kept.set()
             self.kept.clear()
             if not self._any_live(references) and not store.facts(block).live:
-                # The references are gone before they came: an abort overtook them.
+                # An abort overtook these references, so they were already deleted when they
+                # arrived.
                 await store.look_again(block)
 
     def _any_live(self, references: Sequence[Reference]) -> bool:
@@ -178,9 +180,11 @@ class BlockService:
     async def refer(
         self, references: Sequence[Reference], beside: Sequence[Change] = ()
     ) -> list[bool]:
-        """Add references, and rows `beside` them, without a block: durable on return, with the
-        answer for each reference whether its block's file is here to stay. One that is not is
-        queued to be fetched, if nobody puts it."""
+        """Durably store references and their `companions` rows, without the blocks.
+
+        For each reference, return whether its block's file is present and safe from deletion. A
+        missing block is queued to be fetched in case no put follows.
+        """
         store = self._store
         now_us = store.tables.clock.now_us()
         rows = [*self._rows(references), *beside]
@@ -190,7 +194,8 @@ class BlockService:
         await self._write(rows)
         here = {}
         for reference in references:
-            # A deletion under way has ended when the lock is ours; a later one counts the rows.
+            # Once the lock is held, any earlier deletion has finished. A later one counts the new
+            # rows.
             async with store.locks.hold(reference.block):
                 here[reference.block] = store.files.has(reference.block)
         return [here[reference.block] for reference in references]
@@ -239,7 +244,7 @@ class BlockService:
     async def _received(
         self, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> list[Buffer]:
-        """All of a stream of `size` bytes, and no more. Raises Unavailable when it stalls."""
+        """Read a stream of exactly `size` bytes. Raises Unavailable if it stalls."""
         if isinstance(stream, IncomingStream):
             stream.announced(size)
         stall = _stall_seconds(background)
@@ -269,7 +274,7 @@ class BlockService:
                 return await self.refer(_references(sent), _rows_beside(beside))
         raise InvalidArgument("a peer sent what are no references")
 
-    # --- giving
+    # --- serving
 
     async def _on_get(self, request: Request) -> Reply:
         match request.payload:
@@ -286,8 +291,10 @@ class BlockService:
     async def _content(
         self, block: BlockHash, size: int, background: bool
     ) -> AsyncIterator[Buffer]:
-        """The flag and the verified block. A reader who lets it wait loses it: the memory is for
-        those who read."""
+        """Yield the compression flag and the verified block.
+
+        If the reader stalls, the block is discarded to free its memory for other readers.
+        """
         permits = self.background if background else self.outgoing
         async with permits.hold(size):
             stored = await self._store.files.get_stored(block)
@@ -312,7 +319,7 @@ class BlockService:
         sizes = []
         for block in _blocks(request.payload):
             sizes.append(self._store.files.stored_size(block))
-            await asyncio.sleep(0)  # each may be a seek
+            await asyncio.sleep(0)  # Each lookup may need a disk seek.
         return sizes
 
     async def _on_need(self, request: Request) -> list[Standing]:
@@ -327,8 +334,8 @@ class BlockService:
 
 
 async def _to_its_end(work: Coroutine[Any, Any, None]) -> None:
-    """Do the whole of it, even for a caller who goes away: a file whose references are left out
-    would be forgotten."""
+    """Run `work` to completion even if the caller is canceled. A file stored without its references
+    would be orphaned."""
     task = asyncio.create_task(work)
     try:
         await asyncio.shield(task)
@@ -348,7 +355,7 @@ def _stall_seconds(background: bool) -> float:
 
 
 def cut(stored: StoredBlock) -> Iterator[Buffer]:
-    """A block in pieces small enough to be paced by; nothing is copied."""
+    """Yield a block in pieces small enough for rate limiting, without copying."""
     for buffer in stored.buffers:
         view = memoryview(buffer)
         for at in range(0, len(view), PIECE_BYTES):
@@ -368,7 +375,10 @@ def _blocks(sent: Any) -> list[BlockHash]:
 
 
 def _references(sent: list[Any], block: BlockHash | None = None) -> list[Reference]:
-    """References, all of `block` if one is given; nothing else may be written this way."""
+    """Parse and validate references from a peer, so that no other rows can be written this way.
+
+    If `block` is given, all references must be to that block.
+    """
     if len(sent) > REFERENCES_MAX:
         raise InvalidArgument("a peer sent too many references at once")
     found = []

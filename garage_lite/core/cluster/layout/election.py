@@ -1,6 +1,6 @@
-"""Runs the election of a layout version among the nodes of the cluster.
+"""Elects each layout version by Paxos among the nodes of the cluster.
 
-layout/promise: [number, ballot] -> [granted, vote]      refused: a higher ballot was here
+layout/promise: [number, ballot] -> [granted, vote]    not granted: a higher ballot was seen
 layout/accept:  [number, ballot, version] -> bool
 """
 
@@ -37,7 +37,7 @@ _ROW: Final = local_row(Table.NODE, b"layout vote")
 
 
 class LayoutElection:
-    """This node as a voter, and as the one who proposes."""
+    """This node's acceptor and proposer for layout elections."""
 
     def __init__(self, replica: Replica, cluster: Cluster, clock: Clock) -> None:
         self._replica = replica
@@ -50,9 +50,11 @@ class LayoutElection:
     async def elect(
         self, current: LayoutVersion, planned: LayoutVersion, rivals: Collection[NodeId]
     ) -> LayoutVersion:
-        """The version that has the number of `planned`: chosen by a majority of those who decide
-        on return; not always `planned`. `rivals` follow another layout, and have no say. Raises
-        Unavailable where no majority can be reached."""
+        """Return the version that a majority of the voters chose for the number of `planned`.
+
+        It may differ from `planned`. `forked_peers` follow a different layout and take no part.
+        Raises Unavailable if no majority is reachable.
+        """
         voters, present = electorate(current, planned), sorted(current.roles)
         asked = [*voters, *(node for node in present if node not in voters and node not in rivals)]
         turn = 0
@@ -79,7 +81,10 @@ class LayoutElection:
     async def _ask(
         self, nodes: Sequence[NodeId], voters: Sequence[NodeId], endpoint: str, payload: Any
     ) -> dict[NodeId, Any]:
-        """The answers of `nodes`, a majority of `voters` among them. Raises Unavailable."""
+        """Call `nodes` and return their responses.
+
+        Raises Unavailable unless a majority of `voters` responds.
+        """
         found = await asyncio.gather(*(self._one(node, endpoint, payload) for node in nodes))
         answers = {node: one for node, one in zip(nodes, found, strict=True) if one is not _SILENT}
         if not is_majority(voters, answers):
@@ -125,7 +130,8 @@ class LayoutElection:
         raise InvalidArgument("expected a version number, a ballot and a layout version")
 
     def _vote(self, number: int) -> Vote:
-        """Raises InvalidArgument for a number older than the last one voted on."""
+        """Return the vote on version `number`. Raises InvalidArgument if a later one has been voted
+        on."""
         stored = self._replica.durable.get(_ROW)
         vote = Vote.decode(stored).about(number) if stored is not None else Vote(number)
         if vote.number != number:

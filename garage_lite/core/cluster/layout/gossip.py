@@ -1,11 +1,11 @@
-"""The layout travels: every node tells every other what it knows of it, soon and again.
+"""Spreads the layout history among the nodes by gossip.
 
-After a change here, and every ROUND_SECONDS besides, each connected peer is asked whether it knows
-the same (a digest of 32 bytes); where it does not, both merge what the other has. Histories merge
-like any CRDT, so order, loss and repetition do no harm. The same round acknowledges versions that
-this node's writes have left behind. Must not know what a layout means.
+After each local change, and every ROUND_SECONDS, the node sends a 32-byte digest of its history to
+each connected peer. If the digests differ, both sides merge the other's history. Histories are
+CRDTs, so reordered, lost and repeated messages do no harm. Each round also acknowledges the
+versions that this node's writes no longer hold back. This module must not interpret the layout.
 
-    layout/exchange: [digest, history | nil] -> history | nil      nil: as yours, or not needed yet
+    layout/exchange: [digest, history | nil] -> history | nil      nil: identical, or not needed yet
 """
 
 from __future__ import annotations
@@ -31,11 +31,12 @@ ENDPOINT: Final = "layout/exchange"
 ROUND_SECONDS: Final = 10.0
 CALL_SECONDS: Final = 5.0
 SOON_SECONDS: Final = 0.02
-"""Changes that come together are told together."""
+"""Delay after a change, so that a burst of changes is sent in one round."""
 
 
 class LayoutExchange:
-    """Started after the first link may come up, stopped before the last goes."""
+    """The gossip loop. Start it once links can be established, and stop it before they are
+    closed."""
 
     def __init__(self, layout: ClusterLayout, cluster: Cluster) -> None:
         self._layout = layout
@@ -55,17 +56,21 @@ class LayoutExchange:
             await asyncio.gather(self._task, return_exceptions=True)
 
     def hurry(self) -> None:
-        """Tell all peers soon, as after a change; whoever meets a new peer calls it."""
+        """Start a round soon, as after a change. Call this when a new peer connects."""
         self._changed.set()
 
     async def exchange_with(self, node: NodeId) -> None:
-        """Both know what either knew on return. Raises what the call raises, StorageFailed."""
+        """Exchange histories with `node`, so that both have the merge on return.
+
+        Raises RPC errors and StorageFailed.
+        """
         mine = self._layout.history.encode()
         reply = await self._call(node, [_digest(mine), None])
         if reply is None:
             self._layout.rivals.pop(node, None)
             return
-        with contextlib.suppress(LayoutFork):  # the other is told, too, and refuses it
+        # The peer is still sent this history, and rejects it too.
+        with contextlib.suppress(LayoutFork):
             await self._take(node, reply)
         merged = self._layout.history.encode()
         if merged != reply:
@@ -93,8 +98,11 @@ class LayoutExchange:
         raise InvalidArgument("expected a digest and a layout")
 
     async def _take(self, node: NodeId, theirs: bytes) -> None:
-        """Merge what a peer knows; one with another layout of the same number is a rival until it
-        has the same. Raises LayoutFork, StorageFailed."""
+        """Merge a peer's history. Raises LayoutFork or StorageFailed.
+
+        A peer with a different layout under the same number is marked as forked until its history
+        agrees.
+        """
         rivals = self._layout.rivals
         try:
             await self._layout.merge(LayoutHistory.decode(theirs))

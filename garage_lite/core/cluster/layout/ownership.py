@@ -1,4 +1,4 @@
-"""Who holds which rows by the layout, as sync and recovery ask it. Decides, and touches nothing."""
+"""Which nodes store which shards under the layout, for anti-entropy and recovery. Pure."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from garage_lite.core.sync.recovery import Sources
 
 
 def holders(lookup: Lookup, place: Place) -> Sequence[NodeSet]:
-    """The write set of each active version, oldest first."""
+    """Return the shard's write set in each active layout version, oldest first."""
     if place.realm is Realm.EVERYWHERE:
         return lookup.everywhere_sets()
     return lookup.write_sets(place.partition, data=place.realm is Realm.DATA)
 
 
 def nodes_of(lookup: Lookup, place: Place) -> list[NodeId]:
-    """All holders in any active version."""
+    """Return the shard's replicas in all active layout versions."""
     return list(dict.fromkeys(node for one in holders(lookup, place) for node in one.nodes))
 
 
 def holds(lookup: Lookup, node: NodeId, place: Place) -> bool:
-    """Whether the node is among them."""
+    """Return whether the node is a replica of the shard in any active layout version."""
     return any(node in one.nodes for one in holders(lookup, place))
 
 
 def places_of(lookup: Lookup, node: NodeId) -> list[Place]:
-    """What the node holds in an active version."""
+    """Return the shards that the node stores in any active layout version."""
     found = [Place(Realm.EVERYWHERE, 0)] if node in lookup.nodes else []
     for realm in (Realm.METADATA, Realm.DATA):
         partitions = lookup.partitions_of(node, data=realm is Realm.DATA)
@@ -38,7 +38,10 @@ def places_of(lookup: Lookup, node: NodeId) -> list[Place]:
 
 
 def sources(lookup: Lookup, place: Place, here: NodeId) -> Sources:
-    """By the version that is read. A place that no other node holds needs nobody."""
+    """Return the replicas to recover the shard from, under the layout version used for reads.
+
+    A shard that no other node stores needs no source.
+    """
     if place.realm is Realm.EVERYWHERE:
         sets = holders(lookup, place)
         readers = sets[-1] if sets else None
@@ -53,14 +56,20 @@ def sources(lookup: Lookup, place: Place, here: NodeId) -> Sources:
 
 
 def enough(nodes: Collection[NodeId]) -> int:
-    """How many of the holders of a place must have its rows before it may be given up elsewhere:
-    a write quorum that overlaps with those of reads, also where writers are content with less."""
+    """Return how many replicas must have a shard's rows before another node may drop them.
+
+    This is a write quorum that intersects every read quorum, even if the consistency mode lets
+    writers use a smaller one.
+    """
     return quorums(len(nodes), Consistency.CONSISTENT).write
 
 
 class Pushes:
-    """Which nodes have what this one had when no write ran any more under an older version than
-    `number`, the ack floor. Begins anew with each floor; a restart begins anew too."""
+    """Tracks which peers have received this node's rows during a layout change.
+
+    The rows in question are those stored when the last write under a version older than `number`,
+    the ack floor, ended. Tracking starts over with each new ack floor and after a restart.
+    """
 
     def __init__(self) -> None:
         self.number = -1
@@ -72,17 +81,19 @@ class Pushes:
             self._done = {}
 
     def pushed(self, number: int, place: Place, node: NodeId) -> None:
-        """In an exchange that began at ack floor `number`."""
+        """Record a completed exchange with `node` that began at ack floor `number`."""
         if number == self.number:
             self._done.setdefault(place, set()).add(node)
 
     def left(self, lookup: Lookup, here: NodeId) -> list[Place]:
-        """The places that no write quorum of version `number` has yet: one dead node does not
-        stop a layout change."""
+        """Return the shards that have not yet reached a write quorum of version `number`.
+
+        A quorum is enough, so one dead node does not block a layout change.
+        """
         return [place for place in places_of(lookup, here) if self._lacks(lookup, here, place)]
 
     def any_left(self, lookup: Lookup, here: NodeId) -> bool:
-        """Whether `left` would name one."""
+        """Return whether `remaining` would return any shard."""
         return any(self._lacks(lookup, here, place) for place in places_of(lookup, here))
 
     def _lacks(self, lookup: Lookup, here: NodeId, place: Place) -> bool:

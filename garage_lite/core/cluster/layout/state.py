@@ -1,9 +1,10 @@
-"""The cluster's layout as this node knows it: kept as one local row, changed one edit at a time.
+"""This node's copy of the cluster layout, stored in one local row and edited serially.
 
-An edit is durable before anything here shows it. Every write to the tables holds the *ack lock*:
-this node acknowledges a version only once none of its writes runs under an older one. Must not
-know how nodes find each other: other nodes' histories come in through `merge`, and who passes
-this one on listens with `on_change`.
+An edit is durable before it becomes visible. Every table write holds the *ack lock*: the node
+acknowledges a layout version only when none of its writes still runs under an older one.
+
+This module must not know how nodes find each other. Other nodes' histories arrive through `merge`,
+and the gossip layer subscribes with `on_change`.
 """
 
 from __future__ import annotations
@@ -39,31 +40,31 @@ SINGLE_NODE_TAG: Final = "default"
 T = TypeVar("T")
 
 Elect = Callable[[LayoutVersion, LayoutVersion, Collection[NodeId]], Awaitable[LayoutVersion]]
-"""(current, planned) -> the version that gets the number, decided among nodes."""
+"""Runs an election: (current version, planned version, forked peers) -> the chosen version."""
 Edit = Callable[[LayoutHistory, int], LayoutHistory]
-"""(history, now in microseconds) -> history."""
+"""A change to the layout: (history, time in microseconds) -> new history."""
 
 
 class ZoneRedundancy(NamedTuple):
     """A change of the zone redundancy."""
 
     at_least: int | None
-    """None: as many zones as possible."""
+    """The minimum number of zones, or None for as many as possible."""
 
 
 class Skipped(NamedTuple):
-    """The nodes for which something was said in their place, each sorted."""
+    """The nodes whose ack and sync trackers were forced forward, each sorted."""
 
     ack: tuple[NodeId, ...]
     sync: tuple[NodeId, ...]
 
 
 COPIES_WANTED: Final = 3
-"""With so many, one may be lost and everything goes on."""
+"""The replication factor at which the cluster keeps working after the loss of one node."""
 
 
 class ClusterLayout:
-    """This node's copy of the layout history, and the edits people make to it."""
+    """This node's copy of the layout history, and the administrator's operations on it."""
 
     def __init__(
         self,
@@ -76,10 +77,13 @@ class ClusterLayout:
         *,
         grows: bool = False,
     ) -> None:
-        """Reads the row. `configured`: the replication factors of this node's configuration; they
-        count from the next applied version on. `grows`: the factor is then the number of storage
-        nodes instead, up to COPIES_WANTED. `elect` None: this node decides alone. Raises
-        StorageFailed on a damaged row."""
+        """Load the stored layout. Raises StorageFailed if its row is damaged.
+
+        `configured` holds the replication factors from this node's configuration, which take effect
+        with the next applied version. With `grows`, the factor is instead the number of storage
+        nodes, up to TARGET_REPLICATION_FACTOR. If `elect` is None, this node decides without an
+        election.
+        """
         self._replica = replica
         self._clock = clock
         self.node = node
@@ -89,10 +93,10 @@ class ClusterLayout:
         self._elect = elect
         self._editing = asyncio.Lock()
         self._writing: Counter[int] = Counter()
-        """Layout version -> this node's writes that began under it and still run."""
+        """The number of this node's writes in flight, by the layout version they began under."""
         self.rivals: dict[NodeId, str] = {}
-        """Peers that know another layout by the number of one that is active here, and the words
-        for it: what they take for a quorum is none."""
+        """Peers that have a different layout under an active version number, each with an error
+        message. Their quorums are not valid here."""
         self._listeners: list[Callable[[], None]] = []
         self._on_release: Callable[[], None] = lambda: None
         row = replica.durable.get(ROW)
@@ -106,32 +110,35 @@ class ClusterLayout:
     lookup: Lookup
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """`listener()` runs after each change of the history, however it came."""
+        """Call `listener()` after every change to the history, whatever its source."""
         self._listeners.append(listener)
 
     def on_release(self, listener: Callable[[], None]) -> None:
-        """`listener()` runs when the last write under an older version ends: there may be more
-        to acknowledge."""
+        """Call `listener()` when the last write under an older version ends.
+
+        The node may then be able to acknowledge a newer version.
+        """
         self._on_release = listener
 
     def refuse_stale(self, peer: NodeId, version: int) -> None:
-        """Raises StaleLayout for a message that names a version nobody should use any more,
-        LayoutFork for one of a rival."""
+        """Raise StaleLayout if a message's version is obsolete, or LayoutFork if its sender is
+        forked."""
         if version < self.lookup.ack_floor:
             raise StaleLayout(f"layout version {version} is no longer in use")
         if peer in self.rivals:
             raise LayoutFork(self.rivals[peer])
 
     def owns_block(self, block: BlockHash) -> bool:
-        """Whether this node keeps the block by an active version, or there is no layout yet."""
+        """Return whether an active version assigns the block to this node, or there is no layout
+        yet."""
         lookup = self.lookup
         return not lookup.ready or lookup.holds(self.node, partition_of(block), data=True)
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[Lookup]:
-        """The ack lock: held for the whole of a write, by which `Lookup` it is done.
+        """Hold the ack lock for a whole write, and yield the `Lookup` that the write must use.
 
-        Until it is given back this node does not acknowledge a newer version.
+        This node acknowledges no newer version until the lock is released.
         """
         number = self.begin_write()
         try:
@@ -140,7 +147,7 @@ class ClusterLayout:
             self.end_write(number)
 
     def begin_write(self) -> int:
-        """Take the lock of `writing`, without a context; gives what `end_write` needs."""
+        """Acquire the ack lock without a context manager. Pass the result to `end_write`."""
         number = self.history.current.number
         self._writing[number] += 1
         return number
@@ -154,26 +161,26 @@ class ClusterLayout:
 
     @property
     def may_advance(self) -> bool:
-        """Whether this node could acknowledge more than it has: then call `advance`."""
+        """Whether `advance` would acknowledge anything new."""
         return self._advanced(self.history) != self.history
 
     async def advance(self) -> None:
-        """Acknowledge what can be acknowledged now."""
+        """Advance this node's trackers as far as possible."""
         await self._edit(lambda history, now_us: history)
 
     async def synced(self, number: int) -> None:
-        """This node has pushed all its rows, in a round that began at ack floor `number`."""
+        """Record that this node pushed all its rows in a round that began at ack floor `number`."""
         await self._edit(lambda history, now_us: history.synced(self.node, number))
 
     @property
     def ready(self) -> bool:
-        """Whether a layout was applied: before, nothing can be stored."""
+        """Whether a layout has been applied. Nothing can be stored before that."""
         return self.history.current.ready
 
     async def stage(
         self, changes: Mapping[NodeId, Role | None], redundancy: ZoneRedundancy | None = None
     ) -> None:
-        """Stage roles (None: a removal) and a zone redundancy, all or none.
+        """Stage role changes and a zone redundancy atomically. A role of None removes the node.
 
         Raises InvalidArgument.
         """
@@ -190,16 +197,19 @@ class ClusterLayout:
         await self._edit(edit)
 
     async def preview(self) -> tuple[LayoutHistory, Statistics]:
-        """What `apply` of the next version would make. Raises NotAllowedHere in plain words."""
+        """Return the result that `apply` would have for the next version.
+
+        Raises NotAllowedHere with a message for the user.
+        """
         history = self.history
         return await _in_thread(lambda: self._applied(history, history.current.number + 1, 0))
 
     async def apply(self, number: int) -> Statistics:
-        """Make the staged changes into version `number`, which must be the next.
+        """Apply the staged changes as version `number`, which must be the next version.
 
-        Raises InvalidArgument for another number, where other changes got it or where a rival
-        would get a role, NotAllowedHere where there is no assignment, Unavailable where those who
-        must agree can't be reached.
+        Raises InvalidArgument if the number is wrong, if other changes won that number, or if a
+        forked peer would get a role. Raises NotAllowedHere if no assignment exists, and Unavailable
+        if too few voters are reachable.
         """
         known, now_us = self.history, self._clock.now_us()
         before, staged = known.current, known.staging
@@ -226,15 +236,16 @@ class ClusterLayout:
         return statistics(planned, before)
 
     async def revert(self) -> None:
-        """Forget what is staged."""
+        """Discard the staged changes."""
         await self._edit(lambda history, now_us: history.reverted(now_us))
 
     async def skip_dead(
         self, number: int, alive: Collection[NodeId], *, allow_missing_data: bool
     ) -> Skipped:
-        """Say in the place of nodes that are not `alive` that they acknowledged version `number`;
-        with `allow_missing_data` for all nodes that they also synced to it, which gives up what
-        only dead ones hold. Raises InvalidArgument.
+        """Mark the nodes that are not in `alive` as having acknowledged version `number`.
+
+        With `allow_missing_data`, also mark all nodes as synced to it. This abandons data that only
+        dead nodes store. Raises InvalidArgument.
         """
         skipped = Skipped((), ())
 
@@ -250,8 +261,11 @@ class ClusterLayout:
         return skipped
 
     async def merge(self, other: LayoutHistory) -> None:
-        """Join what another node knows. Raises LayoutFork, and joins nothing, where it knows
-        another layout by the number of one that is active here."""
+        """Merge another node's history.
+
+        Raises LayoutFork, and merges nothing, if it has a different layout under a version number
+        that is active here.
+        """
         forks = self.history.forks(other)
         if forks:
             raise LayoutFork(
@@ -262,10 +276,10 @@ class ClusterLayout:
         await self._edit(lambda history, now_us: history.merge(other))
 
     async def use_single_node(self, capacity: int) -> None:
-        """Give this node all partitions if no layout was ever applied, as `--single-node` asks.
+        """Assign all partitions to this node if no layout was ever applied, for `--single-node`.
 
-        `capacity`: bytes of the disks that hold the data. Raises ConfigError where the layout or
-        the configuration is that of a cluster.
+        `capacity` is the size of the data disks in bytes. Raises ConfigError if the layout or the
+        configuration belongs to a cluster.
         """
         if self._configured.replication_factor != 1:
             raise ConfigError(
@@ -345,7 +359,7 @@ class ClusterLayout:
 
 
 def _raised(before: LayoutHistory, after: LayoutHistory, tracker: Tracker) -> tuple[NodeId, ...]:
-    """The nodes that stand higher after than before."""
+    """Return the nodes whose tracker is higher in `after` than in `before`."""
     old, new = before.trackers, after.trackers
     return tuple(
         node
@@ -355,5 +369,6 @@ def _raised(before: LayoutHistory, after: LayoutHistory, tracker: Tracker) -> tu
 
 
 async def _in_thread(compute: Callable[[], T]) -> T:
-    """Many nodes take a while to be assigned, in which requests go on."""
+    """Run `compute` in a thread, so that a slow assignment of many nodes does not block
+    requests."""
     return await asyncio.get_running_loop().run_in_executor(None, compute)

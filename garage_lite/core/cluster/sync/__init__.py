@@ -1,0 +1,11 @@
+"""Brings replicas back into agreement: anti-entropy, tombstone collection and recovery from lost
+data. The workers in core/workers decide when these run.
+
+    anti_entropy  assembles the components below
+    service       serves digests, row hashes and rows to peers
+    exchange      synchronizes one shard with one peer
+    digests       computes and maintains this node's shard digests
+    tombstone_gc  drops tombstones on all replicas in two phases
+    recovery      tracks the shards in which this node may have lost rows
+    incarnations  detects lost data from peers' records of this node's store
+"""

@@ -1,6 +1,6 @@
-"""All that keeps this node's rows and its peers' the same, put together.
+"""Assembles the components that keep this node's rows in sync with its peers.
 
-The workers of core/workers decide when; the parts here know how.
+The components provide the mechanisms; the workers in core/workers decide when to run them.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ class TableSync:
         recovering: Recovering,
         throttle: Throttle,
     ) -> TableSync:
-        """Answers peers from now on; what may have been lost here is not read any more."""
+        """Create the components and register their endpoints.
+
+        From now on the node rejects reads of rows that it may have lost.
+        """
         digests = RowDigests(store)
         tables.rows.may_answer = recovering.may_answer
         tables.rows.was_told = recovering.was_told
@@ -57,7 +60,7 @@ class TableSync:
         return cls(store, tables, layout, cluster, digests, recovering, peers, exchange, tombstones)
 
     async def start(self) -> None:
-        """After the endpoints are complete. Raises StorageFailed."""
+        """Start the components, once all endpoints are registered. Raises StorageFailed."""
         await self.recovering.look_at_damage()
         self.peers.start()
 

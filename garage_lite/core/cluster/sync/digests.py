@@ -1,8 +1,8 @@
-"""The digests of this node's rows: computed when a peer first asks, right from then on.
+"""The digests of this node's rows, computed on first request and then kept up to date.
 
-A node alone never computes one. A digest is read off the rows in small turns, between which
-writes go on; the metadata store tells of them as they become visible, so that each counts once.
-Must not know peers.
+A single node never computes one. A digest is computed in small batches, and writes continue in
+between. The metadata store reports each write as it becomes visible, so that it counts exactly
+once. This module must not know about peers.
 """
 
 from __future__ import annotations
@@ -18,25 +18,27 @@ from garage_lite.core.errors import DamagedRow
 from garage_lite.core.sync.digest import Digest, Digests, Place, bucket_of, place_of, row_hash
 
 TURN_ROWS: Final = 256
-"""Rows digested before others get a turn of the event loop: about 2 ms on a small board."""
+"""Number of rows hashed before yielding to the event loop: about 2 ms on a small board."""
 PAGE_BYTES: Final = 128 * 1024
-"""Keys and hashes in one answer."""
+"""Size limit for the keys and hashes in one response."""
 PAGE_ROWS: Final = 20_000
-"""Rows looked at for one answer: a second on a small board, well within a call's deadline."""
+"""Maximum rows scanned for one response: a second on a small board, well within the RPC
+deadline."""
 _HASHED_BYTES: Final = 16
 _COMPUTED_AT_ONCE: Final = 2
 
 
 class Hashes(NamedTuple):
-    """Rows of some buckets, by key."""
+    """The hashes of the rows in some slots, by key."""
 
     by_key: dict[bytes, bytes]
     reach: bytes | None
-    """Up to which key these are all; None: to the end of what was asked."""
+    """The hashes are complete up to this key. None means up to the end of the requested range."""
 
 
 class RowDigests:
-    """Watches the store from the first digest on."""
+    """Computes and maintains shard digests. It watches the store once the first one is
+    requested."""
 
     def __init__(self, store: MetadataStore) -> None:
         self._store = store
@@ -45,11 +47,11 @@ class RowDigests:
         self._turns = asyncio.Semaphore(_COMPUTED_AT_ONCE)
 
     def known(self, place: Place) -> Digest | None:
-        """None: it must be computed first."""
+        """Return the shard's digest, or None if it has not been computed."""
         return self._digests.get(place)
 
     def at_once(self, place: Place) -> Digest | None:
-        """As `of`, where it takes no reading; None: it does."""
+        """Return the shard's digest if that requires no reads, and otherwise None."""
         digest = self._digests.get(place)
         if digest is None and place not in self._computing and self._is_bare(place):
             self._store.watcher = self
@@ -58,11 +60,14 @@ class RowDigests:
         return digest
 
     def _is_bare(self, place: Place) -> bool:
-        """As most places of a young node are."""
+        """Return whether the shard is known to be empty, as most shards of a new node are."""
         return all(self._store.is_bare(start, end) for start, end in place.ranges())
 
     async def of(self, place: Place) -> Digest:
-        """The digest of the rows that readers see. Raises DamagedRow, StorageFailed."""
+        """Return the digest of the shard's rows as readers see them.
+
+        Raises DamagedRow or StorageFailed.
+        """
         digest = self.at_once(place)
         if digest is not None:
             return digest
@@ -81,7 +86,7 @@ class RowDigests:
                     return self._digests.finish(place)
 
     async def _read(self, place: Place) -> bool:
-        """False when the rows went in one sweep meanwhile: begin anew."""
+        """Hash the shard's rows. Return False if a bulk deletion requires starting over."""
         for start, end in place.ranges():
             after = start
             while after < end:
@@ -95,7 +100,7 @@ class RowDigests:
         return self._digests.begun(place)
 
     def _turn(self, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """Some rows as they are now, and up to where they are all; None: to the end."""
+        """Return a batch of current rows and the last key that it covers, or None at the end."""
         rows: list[tuple[bytes, bytes]] = []
         for keys, values in self._store.scan(start, end):
             rows += zip(keys, values, strict=True)
@@ -106,8 +111,10 @@ class RowDigests:
     async def hashes(
         self, place: Place, buckets: Collection[int], after: bytes, up_to: bytes | None
     ) -> Hashes:
-        """Of the rows of some buckets with after < key <= `up_to` (None: no bound), the first.
-        Raises DamagedRow, StorageFailed."""
+        """Return the first page of hashes of the rows in `slots` with `after` < key <= `up_to`.
+
+        `up_to` is None for no upper bound. Raises DamagedRow or StorageFailed.
+        """
         found: dict[bytes, bytes] = {}
         size = seen = 0
         for start, end in place.ranges():
@@ -127,10 +134,10 @@ class RowDigests:
         return Hashes(found, None)
 
     def forget(self, matches: Callable[[Place], bool]) -> None:
-        """Of places that this node holds no longer: they cost nothing any more."""
+        """Stop maintaining the digests of shards that this node no longer stores."""
         self._digests.forget(matches)
 
-    # --- as the store's watcher
+    # --- store watcher interface
 
     def written(
         self,

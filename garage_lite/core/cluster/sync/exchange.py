@@ -1,7 +1,7 @@
-"""Makes the rows of a place the same here and at one peer: pulls, joins, pushes, page by page.
+"""Synchronizes one shard with one peer by pulling, merging and pushing rows, page by page.
 
-Both sides keep writing meanwhile; whatever was there on either side when an exchange began is on
-both when it ends. Must not know when, why or with whom.
+Both sides keep accepting writes meanwhile. Every row that either side had when an exchange began is
+on both when it ends. This module must not know when, why or with which peer to sync.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from garage_lite.core.table.schema import View
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 CALL_SECONDS: Final = 30.0
-"""A full answer at a modest share of a home's uplink."""
+"""RPC timeout, long enough for a full response over a modest share of a home uplink."""
 _PULLED_AT_ONCE: Final = 1024
 
 
@@ -32,19 +32,19 @@ def _never(place: Place) -> bool:
 
 
 class Comparison(NamedTuple):
-    """What a peer says of some places."""
+    """The result of comparing the digests of some shards with a peer."""
 
     same: list[Place]
     differing: dict[Place, Digest]
-    """With the peer's digest."""
+    """The shards that differ, each with the peer's digest."""
     unknown: list[Place]
-    """The peer is still computing: ask again later."""
+    """The shards whose digest the peer is still computing. Retry them later."""
     recovering: set[Place]
-    """Of all these: where the peer itself may lack rows that it once had."""
+    """The shards, from any of the groups above, in which the peer may have lost rows."""
 
 
 class RowExchange:
-    """For one node."""
+    """The client side of anti-entropy for one node."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class RowExchange:
         digests: RowDigests,
         throttle: Throttle,
     ) -> None:
-        """`view`: durable rows; `throttle`: of all background traffic."""
+        """`view` must contain only durable rows. `throttle` is shared by all background traffic."""
         self._cluster = cluster
         self._layout = layout
         self._view = view
@@ -63,13 +63,16 @@ class RowExchange:
         self._digests = digests
         self._throttle = throttle
         self.moved = 0
-        """Rows pulled and pushed since the start."""
+        """Number of rows pulled and pushed since startup."""
 
     async def compare(
         self, peer: NodeId, places: Sequence[Place], blind: Callable[[Place], bool] = _never
     ) -> Comparison:
-        """Where the two differ; PLACES_MAX places at most. Of those where `blind(place)` this
-        node's rows are not looked at, and differ. Raises what a call raises, StorageFailed."""
+        """Compare the digests of up to SHARDS_MAX shards with a peer.
+
+        A shard for which `assume_different(shard)` is true counts as differing, and its local rows
+        are not read. Raises RPC errors and StorageFailed.
+        """
         asked = []
         for place in places:
             mine = b"" if blind(place) else (await self._digests.of(place)).summary()
@@ -93,8 +96,10 @@ class RowExchange:
         return found
 
     async def join(self, peer: NodeId, place: Place, theirs: Digest) -> None:
-        """What either had when this began both have on return. `theirs`: the peer's digest.
-        Raises what a call raises, DiskFull, StorageFailed."""
+        """Exchange rows, so that both sides end up with every row that either had at the start.
+
+        `theirs` is the peer's digest. Raises RPC errors, DiskFull and StorageFailed.
+        """
         buckets = bytes((await self._digests.of(place)).differing(theirs))
         after: bytes | None = b""
         while after is not None:
@@ -161,7 +166,7 @@ class RowExchange:
 
 
 def _next(after: bytes, *reaches: bytes | None) -> bytes | None:
-    """Up to where both are known; None: to the end."""
+    """Return the key up to which both sides' hashes are known, or None for the end of the shard."""
     bounds = [reach for reach in reaches if reach is not None]
     if bounds and min(bounds) <= after:
         raise _nonsense()

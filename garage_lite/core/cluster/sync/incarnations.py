@@ -1,12 +1,13 @@
-"""Peers remember each other's stores, and tell each other when they meet.
+"""Detects lost data: peers remember each other's store incarnation and compare it on contact.
 
-A store has a random id and a sequence that only grows. A node of which a peer remembers another
-id or a higher sequence has lost rows that it acknowledged: it begins to recover, and only when it
-has said so does the peer remember the store as it is now. Must not know what recovering means.
+A store has a random id and a sequence number that only grows. If a peer remembers a different id or
+a higher sequence for a node, that node has lost acknowledged rows and begins to recover. The peer
+updates its record only after the node has confirmed this. This module must not know how recovery
+works.
 
     sync/hello: [store, sequence, aware, memory] -> [store, sequence, memory]
-                memory: [store, sequence, missed] that I remember of you, or nil
-                aware:  I know that your memory of me is right, and recover
+                memory: [store, sequence, missed] as the sender remembers the receiver, or nil
+                aware:  the sender has accepted the receiver's record of it and is recovering
 """
 
 from __future__ import annotations
@@ -33,18 +34,21 @@ log = logging.getLogger("garage_lite.core.cluster.peer_stores")
 HELLO: Final = "sync/hello"
 CALL_SECONDS: Final = 5.0
 HELLO_SECONDS: Final = 15.0
-"""Between greetings while nothing is written here."""
+"""Interval between hellos while this node writes nothing."""
 LOOK_SECONDS: Final = 1.0
-"""So old at most is what is remembered of a peer that is connected: a card that lies about what is
-durable loses more than that when the power goes."""
+"""Maximum age of the record of a connected peer. An SD card that falsely reports data as durable
+loses more than this in a power cut."""
 LOOK_SECONDS_UNSURE: Final = 0.05
 WRITE_DOWN_MS: Final = 600_000
-"""How old the memory on disk may be, where nothing but the sequence has changed."""
+"""Maximum age of the record on disk when only the sequence has changed."""
 _NEVER: Final = Seen(b"", 0, 0)
 
 
 class PeerStores:
-    """Started before the first link may come up, stopped before the last goes."""
+    """Exchanges store incarnations with peers.
+
+    Start it once links can be established, and stop it before they are closed.
+    """
 
     def __init__(
         self,
@@ -62,13 +66,14 @@ class PeerStores:
         self._seen: dict[NodeId, Seen] = {}
         self._written_ms: dict[NodeId, int] = {}
         self._aware: set[NodeId] = set()
-        """Peers that were right about what this node lost, and do not know that it knows."""
+        """Peers that reported a loss on this node and have not yet received its confirmation."""
         self.met: set[NodeId] = set()
-        """Peers that were greeted since they came: both know what became of the other's store."""
+        """Peers that exchanged a hello since they connected, so each side knows the other's
+        store."""
         self._judged: set[NodeId] = set()
-        """Peers whose memory of this node's earlier runs has been looked at."""
+        """Peers whose record of this node's earlier runs has been checked."""
         self._greeted_now: set[NodeId] = set()
-        """Peers whose answer is awaited."""
+        """Peers to which a hello is in flight."""
         self._listeners: list[Callable[[NodeId], None]] = []
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -76,7 +81,8 @@ class PeerStores:
         cluster.endpoints.serve(HELLO, self._on_hello)
 
     def on_met(self, listener: Callable[[NodeId], None]) -> None:
-        """`listener(node)` runs when a peer that came (back) has been greeted."""
+        """Call `listener(node)` after the first hello with a peer that has connected or
+        reconnected."""
         self._listeners.append(listener)
 
     def start(self) -> None:
@@ -88,21 +94,23 @@ class PeerStores:
             await asyncio.gather(self._task, return_exceptions=True)
 
     def hurry(self) -> None:
-        """Somebody may have come: greet it now."""
+        """Send a hello to any newly connected peer now."""
         self._wake.set()
 
-    # --- what is remembered
+    # --- records of peers
 
     def seen(self, node: NodeId) -> Seen:
-        """From memory or disk. Raises StorageFailed."""
+        """Return the record of a peer's store, from memory or disk. Raises StorageFailed."""
         if node not in self._seen:
             stored = self._state.get(_row(node))
             self._seen[node] = _NEVER if stored is None else Seen.decode(stored)
         return self._seen[node]
 
     def silent_ms(self, node: NodeId) -> int:
-        """For how long nothing was heard of a peer; from the first time this is asked on, if
-        nothing ever was."""
+        """Return the time since the peer was last heard from.
+
+        For a peer that was never heard from, the time counts from the first call.
+        """
         if node == self._cluster.node:
             return 0
         seen, now_ms = self.seen(node), self._now_ms()
@@ -111,7 +119,7 @@ class PeerStores:
         return now_ms - seen.at_ms
 
     async def missed(self, nodes: Iterable[NodeId]) -> None:
-        """Tombstones are about to be forgotten without these nodes. Durable on return."""
+        """Record durably that tombstones are about to be collected without these nodes."""
         for node in nodes:
             if not self.seen(node).missed:
                 await self._remember(node, replace(self.seen(node), missed=True), durable=True)
@@ -122,11 +130,13 @@ class PeerStores:
             self._written_ms[node] = seen.at_ms
             await self._state.set(_row(node), seen.encode())
 
-    # --- words
+    # --- hello exchange
 
     async def greet(self, node: NodeId) -> None:
-        """Both know on return what the other remembers, and act on it. Raises what a call
-        raises, StorageFailed."""
+        """Exchange records with `node`. On return both sides have acted on the other's record.
+
+        Raises RPC errors and StorageFailed.
+        """
         aware = node in self._aware
         reply = await self._cluster.call(
             node,
@@ -159,8 +169,11 @@ class PeerStores:
         raise InvalidArgument("a peer sent no greeting")
 
     def _own(self, node: NodeId) -> list[Any]:
-        """As this run found the store for who may remember an earlier one: by what was written
-        since, a few lost records would look like none."""
+        """Return this node's store id and the sequence number to compare with the record of `node`.
+
+        Until that record has been checked, use the sequence at which the store was opened. Later
+        writes could otherwise mask the loss of a few records.
+        """
         store, sequence = self._store.position
         return [store, sequence if node in self._judged else self._store.opened_at]
 
@@ -178,7 +191,8 @@ class PeerStores:
         await self._remember(node, seen, durable=durable)
 
     async def _told(self, node: NodeId, memory: Any) -> bool:
-        """Whether a peer remembers more of this node than there is; then it recovers."""
+        """Check a peer's record of this node. If it shows a loss, begin recovery and return
+        True."""
         match memory:
             case [bytes() as store, int() as sequence, bool() as missed]:
                 lost = not Seen(store, sequence, 0, missed).follows(*self._own(node))
@@ -195,10 +209,10 @@ class PeerStores:
         self._recovering.became_sure()
         return lost
 
-    # --- rounds
+    # --- background loop
 
     async def _run(self) -> None:
-        # Each on its own: a peer that hangs must not keep this node from what another would say.
+        # One task per peer, so that a hung peer does not delay the reports of the others.
         async with asyncio.TaskGroup() as greetings:
             next_round, known = 0.0, self._store.position
             while True:

@@ -1,9 +1,12 @@
-"""Whether rows may be missing here that this node has acknowledged once.
+"""Tracks whether this node may have lost rows that it once acknowledged.
 
-A node's store may be new, restored from an older state or damaged, or the node was away when
-tombstones were forgotten. Then, place by place, until it has merged the rows of enough other
-owners, it takes rows but answers no reads and deletes no block. Its peers remember its store; what
-they say decides, and before the first of them has spoken the node is not sure of itself.
+The node's store may be new, restored from an older state or damaged, or the node may have been
+offline during a tombstone collection. It then recovers shard by shard. Until it has merged a
+shard's rows from enough other replicas, it accepts writes to the shard but serves no reads and
+deletes no blocks.
+
+Peers remember the node's store, and their reports determine whether rows were lost. After a start,
+the node's state is unconfirmed until the first peer has reported.
 """
 
 from __future__ import annotations
@@ -27,16 +30,17 @@ from garage_lite.core.sync.recovery import Recovery, recovered
 log = logging.getLogger("garage_lite.core.cluster.recovering")
 
 UNSURE_SECONDS: Final = 10.0
-"""After a start: how long to wait for a peer's word before answering without it, so that the last
-one of two nodes still answers. Whoever comes later is waited for again."""
+"""How long after a start the node waits for a peer's report before it serves reads without one.
+This lets the survivor of a two-node cluster serve reads. A peer that connects later is waited for
+again."""
 WORD_SECONDS: Final = 1.0
-"""How long who asks is kept waiting for a peer's word."""
+"""How long a request waits for a peer's report."""
 _STATE: Final = "recovering"
 _DAMAGE: Final = "recovered damage"
 
 
 class Recovering:
-    """See the module."""
+    """The recovery state of this node's shards."""
 
     def __init__(self, store: MetadataStore, state: NodeState, layout: ClusterLayout) -> None:
         self._store = store
@@ -52,32 +56,32 @@ class Recovering:
         self._sure_at = asyncio.get_running_loop().time() + UNSURE_SECONDS
         self._changing = asyncio.Lock()
         self.connected: Callable[[], Collection[NodeId]] = frozenset
-        """The peers that may have something to say."""
+        """Returns the connected peers, which may report on this node's store."""
         self.mute: set[NodeId] = set()
-        """Those among them that were asked in vain."""
+        """The connected peers whose hello request failed."""
 
     @property
     def round(self) -> int:
-        """Rises with each new loss: what was merged before it does not count after."""
+        """A counter incremented by each new loss. Merges from an earlier round do not count."""
         return self._round
 
     @property
     def sure(self) -> bool:
-        """Whether a peer has said what it remembers of this node, or none is there that could."""
+        """Whether a peer has reported on this node's store, or no peer is available to do so."""
         if self._told.is_set():
             return True
         late = asyncio.get_running_loop().time() >= self._sure_at
         return late and self.mute.issuperset(self.connected())
 
     def is_recovering(self, place: Place) -> bool:
-        """Whether acknowledged rows of the place may be missing here, as far as is known."""
+        """Return whether the shard is known to be possibly missing acknowledged rows."""
         if self._under_way is None or place in self._under_way.done:
             return False
         lookup = self._layout.lookup
         return not lookup.ready or bool(sources(lookup, place, self._here).others)
 
     def may_answer(self, key: bytes) -> bool:
-        """Whether a read of this row may be answered."""
+        """Return whether this node may serve a read of the row."""
         if self._under_way is None and self._told.is_set():
             return True
         place = _place_to_read(key)
@@ -85,48 +89,54 @@ class Recovering:
             return True
         if not self.sure:
             lookup = self._layout.lookup
-            # One that has lost its disk knows no layout either.
+            # A node that has lost its disk has also lost the layout.
             others = sources(lookup, place, self._here).others if lookup.ready else self.connected()
             if others:
                 return False
         return not self.is_recovering(place)
 
     def knows_newest(self, key: bytes) -> bool:
-        """Whether this node can say that nothing newer than an object row was acknowledged. Where
-        the word of one owner is enough (two copies), that of the other decides."""
+        """Return whether this node can vouch that nothing newer than an object row was
+        acknowledged.
+
+        If one replica is enough to recover from (two copies), the other replica's response decides.
+        """
         if self.may_answer(key):
             return True
         place = _place_to_read(key)
         return place is None or sources(self._layout.lookup, place, self._here).needed < 2
 
     def is_stale(self, place: Place) -> bool:
-        """Whether rows here may have been deleted since, with nothing left that says so."""
+        """Return whether the shard may contain deleted rows for which no tombstone remains."""
         under_way = self._under_way
         return under_way is not None and under_way.hides(place) and self.is_recovering(place)
 
     def hides(self, place: Place) -> bool:
-        """Whether no peer may see the rows of a place, nor get them."""
+        """Return whether the shard's rows must be neither served nor pushed to peers."""
         return not self.sure or self.is_stale(place)
 
     def may_empty(self, place: Place, whole: set[NodeId], partial: set[NodeId]) -> bool | None:
-        """What to do with the rows of a stale place, given the peers that answer: True, drop
-        them, others have all that was acknowledged; False, keep them, nobody has more; None:
-        wait."""
+        """Decide what to do with a stale shard's rows, given the peers that respond.
+
+        Return True to drop them, because other replicas have everything that was acknowledged.
+        Return False to keep them, because no replica has more. Return None to wait.
+        """
         wanted = sources(self._layout.lookup, place, self._here)
         if len(wanted.others & whole) >= wanted.needed:
             return True
         return False if wanted.others <= whole | partial else None
 
     def any_data(self) -> bool:
-        """Whether references to blocks may be missing here."""
+        """Return whether any block references may be missing here."""
         return any(place.realm is Realm.DATA for place in self.left())
 
     def knows_references(self, block: BlockHash) -> bool:
-        """Whether all references to a block that should be here are: else it is not deleted."""
+        """Return whether this node has all its references to the block. If not, it keeps the
+        block."""
         return self.sure and not self.is_recovering(Place(Realm.DATA, partition_of(block)))
 
     def left(self) -> list[Place]:
-        """The places not yet recovered."""
+        """Return the shards that are not yet recovered."""
         if self._under_way is None:
             return []
         places = places_of(self._layout.lookup, self._here)
@@ -134,18 +144,18 @@ class Recovering:
 
     @property
     def why(self) -> str | None:
-        """What was lost, in words; None: nothing."""
+        """A description of the loss, or None if no recovery is in progress."""
         return None if self._under_way is None else self._under_way.why
 
-    # --- changes
+    # --- state changes
 
     async def look_at_damage(self) -> None:
-        """At the start: damage that was not recovered from before means a recovery."""
+        """Begin a recovery at startup if the store has damage that no earlier recovery handled."""
         damage = "\n".join(self._store.status().damage)
         known = blake3(damage.encode()).digest()
         if damage and self._state.get(_DAMAGE) != known:
-            # Emptied too: what can't be read is then overwritten, and what a read of a damaged
-            # place would say is unknown anyway.
+            # Treat the shards as stale so that they are emptied. That overwrites the unreadable
+            # rows, and the content of a damaged shard is unknown anyway.
             await self.begin("metadata is damaged", stale=True)
             await self._state.set(_DAMAGE, known)
 
@@ -153,7 +163,8 @@ class Recovering:
         self._told.set()
 
     async def was_told(self) -> bool:
-        """Whether this node was not sure, and a peer has spoken within a moment."""
+        """If the store is unconfirmed, wait briefly for a peer's report. Return whether one
+        arrived."""
         if self.sure:
             return False
         try:
@@ -163,12 +174,15 @@ class Recovering:
             return False
 
     async def begin(self, why: str, *, stale: bool) -> None:
-        """Rows may be missing, whatever was merged until now; `stale`: and some may be there
-        that were deleted. Durable on return."""
+        """Begin a recovery, discarding any earlier progress. The state is durable on return.
+
+        `stale` means that the store may also contain deleted rows.
+        """
         async with self._changing:
             log.warning("This node gets back what it may have lost from its peers: %s.", why)
             stale = stale or (self._under_way is not None and self._under_way.stale)
-            self._under_way = Recovery(why, stale)  # holds at once, whatever becomes of the disk
+            # This takes effect at once, even if the write below fails.
+            self._under_way = Recovery(why, stale)
             self._round += 1
             self._whole.clear()
             self._partial.clear()
@@ -177,8 +191,11 @@ class Recovering:
     async def merged(
         self, places: Iterable[Place], node: NodeId, begun: int, partial: Collection[Place]
     ) -> None:
-        """All rows that `node` has of the places are here, by exchanges begun in round `begun`;
-        in those named `partial` the node itself was recovering."""
+        """Record that all rows of `shards` were merged from `node`.
+
+        `begun` is the round in which the exchanges began. `partial` are the shards in which `node`
+        was itself recovering.
+        """
         async with self._changing:
             under_way = self._under_way
             if under_way is None or begun != self._round:
@@ -196,7 +213,7 @@ class Recovering:
         return recovered(wanted, self._whole.get(place, ()), self._partial.get(place, ()))
 
     async def show(self, places: Collection[Place], begun: int) -> None:
-        """Nothing stale is left in the places, as of round `begun`."""
+        """Record that `shards` contain no stale rows any more, as of round `begun`."""
         async with self._changing:
             under_way = self._under_way
             if places and under_way is not None and begun == self._round:
@@ -207,7 +224,7 @@ class Recovering:
         self._under_way = under_way
 
     async def end_if_done(self) -> None:
-        """Forget about it once every place of this node has its rows again."""
+        """End the recovery if every shard of this node is recovered."""
         async with self._changing:
             if self._under_way is None or not self._layout.lookup.ready or self.left():
                 return
@@ -221,7 +238,7 @@ class Recovering:
 
 
 def _place_to_read(key: bytes) -> Place | None:
-    """Inline bytes and counters are as complete as the versions they belong to."""
+    """Return the shard that a read depends on. Inline data and counters follow their versions."""
     place = place_of(key)
     if place is None and 0x10 <= key[0] < 0x20:
         return Place(Realm.METADATA, key[1])

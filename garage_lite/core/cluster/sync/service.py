@@ -1,15 +1,16 @@
-"""What this node tells its peers of its rows, so that both come to hold the same.
+"""The server side of anti-entropy: serves this node's digests, row hashes and rows.
 
-Digests first, then keys and hashes of the buckets that differ, then rows; what the other lacks it
-gets by rows/write. A place is [realm, partition]; every answer is bounded, whatever is asked.
+A peer first compares digests, then the keys and hashes in the slots that differ, and then fetches
+rows. It sends the rows that this node lacks with rows/write. A shard is encoded as [group,
+partition]. Every response is bounded, whatever the request.
 
-    sync/digests: [layout version, [[realm, partition, summary], ...]]
+    sync/digests: [layout version, [[group, partition, summary], ...]]
                   -> [[true | digest | nil, recovering], ...]
-                     true: the same rows; nil: nothing to tell yet, ask again
-    sync/hashes:  [layout version, realm, partition, buckets, after, up to | nil]
-                  -> [[key, hash, ...], reach | nil]          rows of after < key <= up to
-    sync/rows:    [layout version, realm, partition, [key, ...]]
-                  -> [[[key, value] | [key, value, inline bytes], ...], how many keys that covers]
+                     true: the rows are the same; nil: not available yet, retry later
+    sync/hashes:  [layout version, group, partition, slots, after, up to | nil]
+                  -> [[key, hash, ...], covered to | nil]          rows with after < key <= up to
+    sync/rows:    [layout version, group, partition, [key, ...]]
+                  -> [[[key, value] | [key, value, inline data], ...], number of keys covered]
 """
 
 from __future__ import annotations
@@ -34,15 +35,16 @@ DIGESTS: Final = "sync/digests"
 HASHES: Final = "sync/hashes"
 ROWS: Final = "sync/rows"
 PLACES_MAX: Final = 64
-"""Of one question for digests."""
+"""Maximum number of shards in one digest request."""
 COMPUTE_SECONDS: Final = 5.0
-"""How long an answer may take to compute digests; what takes longer goes on without it."""
+"""How long a response waits for digests to be computed. Slower computations continue in the
+background."""
 _ANSWERS_AT_ONCE: Final = 4
 _REALMS: Final = frozenset(Realm)
 
 
 class SyncService:
-    """Serves at the cluster's endpoints from now on."""
+    """The anti-entropy endpoints, which the constructor registers."""
 
     def __init__(
         self,
@@ -53,7 +55,7 @@ class SyncService:
         endpoints: Endpoints,
         counts: TableCounts,
     ) -> None:
-        """`view`: durable rows."""
+        """`view` must contain only durable rows."""
         self._view = view
         self._digests = digests
         self._layout = layout
@@ -65,7 +67,11 @@ class SyncService:
         endpoints.serve(ROWS, self._on_rows)
 
     def _refuse_stale(self, version: int) -> None:
-        """Rivals may ask: rows that both sides hold by an older layout are worth having."""
+        """Reject an obsolete layout version.
+
+        Forked peers are allowed, because rows that both sides share from an older layout are still
+        worth syncing.
+        """
         if version < self._layout.lookup.ack_floor:
             raise StaleLayout(f"layout version {version} is no longer in use")
 
@@ -82,7 +88,7 @@ class SyncService:
         raise InvalidArgument("a peer asked for what are no digests")
 
     async def _compute(self, places: list[Place]) -> dict[Place, Digest]:
-        """Those that are there in time."""
+        """Return the digests that are available within COMPUTE_SECONDS."""
         places = [place for place in places if not self._recovering.hides(place)]
         unknown = [place for place in places if self._digests.at_once(place) is None]
         if unknown:

@@ -1,8 +1,10 @@
-"""Forgetting tombstones together: asks all owners to hold them, then tells all to drop them.
+"""Two-phase tombstone collection: all replicas first store a tombstone, then all drop it.
 
-tombstones/hold:   [layout version, [node not waited for, ...], [[key, value], ...]]
-                   -> [index of a row that is durable here in these very bytes, ...]
-tombstones/forget: [layout version, [node not waited for, ...], [[key, value], ...]] -> nil
+    tombstones/hold:   [layout version, [dead node, ...], [[key, value], ...]]
+                       -> [index of each row that is durable here with exactly this value, ...]
+    tombstones/forget: [layout version, [dead node, ...], [[key, value], ...]] -> nil
+
+The dead nodes are the replicas that the collection does not wait for.
 """
 
 from __future__ import annotations
@@ -27,13 +29,13 @@ HOLD: Final = "tombstones/hold"
 FORGET: Final = "tombstones/forget"
 CALL_SECONDS: Final = 30.0
 ROWS_MAX: Final = 256
-"""In one message."""
+"""Maximum number of tombstones in one message."""
 
 Row = tuple[bytes, bytes]
 
 
 class TombstoneCalls:
-    """Serves at the cluster's endpoints from now on, and asks others."""
+    """The client and server of tombstone collection. The constructor registers the endpoints."""
 
     def __init__(
         self,
@@ -43,7 +45,7 @@ class TombstoneCalls:
         rows: RowService,
         peers: PeerStores,
     ) -> None:
-        """`view`: durable rows."""
+        """`view` must contain only durable rows."""
         self._cluster = cluster
         self._layout = layout
         self._view = view
@@ -53,8 +55,10 @@ class TombstoneCalls:
         cluster.endpoints.serve(FORGET, self._on_forget)
 
     async def forget(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
-        """Drop tombstones at all owners, this node among them; which were dropped. Raises
-        Unavailable while an owner is away that is not dead, and what a call raises."""
+        """Drop tombstones on all replicas, including this node, and return those that were dropped.
+
+        Raises Unavailable if a replica is unreachable but not yet considered dead, and RPC errors.
+        """
         dead = [node for node in owners if self._peers.silent_ms(node) >= DEAD_MS]
         waited = [node for node in owners if node not in dead]
         away = [node for node in waited if not self._cluster.is_up(node)]
@@ -84,7 +88,7 @@ class TombstoneCalls:
         )
         return reply.payload
 
-    # --- for peers
+    # --- RPC handlers
 
     async def _on_hold(self, request: Request) -> list[int]:
         _, rows = self._read(request)

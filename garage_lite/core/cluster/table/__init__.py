@@ -1,0 +1,16 @@
+"""Replicated tables over the network: the coordinator, the replica service and compare-and-set by
+Paxos. The pure rules are in core/table and core/paxos.py.
+
+    coordinator      reads and writes any row on behalf of core/store
+    quorum_io        quorum reads and writes, with read repair
+    service          the replica side: applies writes and serves reads
+    messages         parses and validates row messages from peers
+    scan             iterators for range scans; fills the gaps of prefix listings
+    prefetch         rows fetched along with an object's versions
+    version_cache    current versions of recently read objects, on a single node
+    settings_lease   the lease under which the catalog is read locally
+    node_state       small durable values that are local to this node
+    paxos_acceptor   handles prepare, accept and learn
+    paxos_proposer   sends the phases of one operation to the acceptors
+    paxos_registers  runs compare-and-set operations, with queueing and backoff
+"""

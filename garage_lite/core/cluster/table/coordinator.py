@@ -1,12 +1,12 @@
-"""The replicated tables: write to and read from a quorum of the replicas of each row.
+"""The coordinator of the replicated tables: quorum reads and writes of rows.
 
-The layout says who holds a row: rows of buckets and keys are on every node and read here, local
-ones nowhere else, all others on the owners of their partition. What the verbs of core/store see is
-the same whether they are one node or many. A node alone goes straight to its replica.
+The layout determines a row's replicas. Catalog rows are stored on every node and read locally.
+Local rows never leave the node. All other rows are stored on the replicas of their partition. The
+operations in core/store see the same behaviour on one node as on many; a single node goes directly
+to its own replica.
 
-The tables, with every read and write timed: what a node works with.
-
-Only the outermost call counts, as its caller sees it. Must not change what a call does.
+A running node uses the subclass that times every read and write. It records only the outermost
+call, as the caller sees it, and must not change what a call does.
 """
 
 from __future__ import annotations
@@ -60,9 +60,9 @@ from garage_lite.core.table.version_history import rows_that_decide
 
 _NEWEST_STAMP: Final = local_row(Table.NODE, b"newest stamp")
 _STAMP_AHEAD_US: Final = 1_000_000
-"""The persisted bound runs this far ahead, so that it is written once a second at most."""
+"""How far the persisted timestamp bound runs ahead, so that it is written at most once a second."""
 _PAGE_ROWS: Final = 1_100
-"""Rows of one answer to a scan: the thousand keys of a listing, and some that don't count."""
+"""Rows per response to a scan: the 1,000 keys of a listing, plus some rows that are not listed."""
 
 _SETTLE_TRIES_MAX: Final = 5
 
@@ -72,7 +72,7 @@ T = TypeVar("T")
 
 
 class Tables:
-    """Every row of the cluster, as the verbs see it."""
+    """Reads and writes any row of the cluster on behalf of the operations in core/store."""
 
     def __init__(
         self,
@@ -82,7 +82,8 @@ class Tables:
         clock: Clock,
         entropy: Entropy,
     ) -> None:
-        """Serves this node's rows at the cluster's endpoints from now on."""
+        """Create the coordinator and register the endpoints that serve this node's rows to
+        peers."""
         self.clock = clock
         self.entropy = entropy
         self._replica = replica
@@ -94,7 +95,7 @@ class Tables:
         self._bound = int.from_bytes(stored, "big") if stored else 0
         self._stamps = HybridClock(self._bound)
         self.rows = RowService(replica, layout, clock, self._stamps.observe)
-        """This node's own rows, as its peers see them."""
+        """The replica service for this node's own rows."""
         self.rows.serve(cluster.endpoints)
         self._quorum = QuorumRows(cluster, self.rows, clock)
         ballots = BallotService(replica, self.rows, clock, self._stamps.observe)
@@ -102,21 +103,23 @@ class Tables:
         self.registers = Registers(
             cluster, layout, ballots, replica.durable, entropy, self.sure_stamp, self.catch_up
         )
-        """What is decided by ballot."""
+        """Compare-and-set by Paxos."""
         self.settings = SettingsLease(
             replica, self.rows, self._quorum, layout, cluster, clock, entropy, self.catch_up
         )
-        """Whether the rows that every node holds are all there is, here and now."""
+        """The lease that guarantees that the local catalog is up to date."""
         self.rows.know_settings = self.settings.fresh
         self.carried = Carried()
-        """What came with versions of which this node has no rows."""
+        """Rows prefetched with versions for which this node is not a replica."""
         self._pull: Pull | None = None
         self.current = CurrentVersions(layout, self._is_alone)
         replica.object_written = self.current.forget
 
     def pull_layout_by(self, pull: Pull) -> None:
-        """`pull(node)` makes this node know the layout that `node` knows; asked for when a
-        replica finds this node's one too old."""
+        """Set the function that fetches the layout from a peer.
+
+        `pull(node)` is called when a replica rejects this node's layout as outdated.
+        """
         self._pull = pull
 
     def now_ms(self) -> int:
@@ -124,45 +127,51 @@ class Tables:
 
     @property
     def newest_stamp(self) -> int:
-        """The highest stamp this node has issued or met, before its last stop too."""
+        """The highest timestamp that this node has issued or seen, including before a restart."""
         return self._stamps.newest
 
     def stamp(self, above: int = 0) -> int:
-        """The next stamp of this node's hybrid clock, microseconds, greater than `above`. Raises
-        ClockInsane while this node's clock can't be trusted."""
+        """Return the next hybrid clock timestamp, in microseconds and greater than `above`.
+
+        Raises ClockInsane while this node's clock cannot be trusted.
+        """
         if not self._cluster.clock_is_sane():
             raise ClockInsane
         return self._stamps.next(self.clock.now_us(), above)
 
     async def sure_stamp(self, above: int = 0) -> int:
-        """As `stamp`, and no restart brings it back; that costs a write once a second at most."""
+        """Return a timestamp like `stamp`, but one that is never issued again after a restart.
+
+        This costs at most one write per second.
+        """
         stamp = self.stamp(above)
         await self.write(())
         return stamp
 
     @property
     def alone(self) -> bool:
-        """Whether this node is the only one: then what it sees is all there is."""
+        """Whether this is the only node, so that its own rows are complete."""
         return self._is_alone(self._layout.lookup)
 
     def _is_alone(self, lookup: Lookup) -> bool:
         return lookup.nodes == (self._here,) or not lookup.ready
 
     def latest(self) -> View:
-        """This node's rows as a guard must see them: also what is written but not yet durable."""
+        """Return this node's rows including writes that are not yet durable, as a guard must see
+        them."""
         return self._replica.latest
 
     def durable(self) -> View:
-        """This node's rows that a power cut can't take back."""
+        """Return this node's durable rows."""
         return self._replica.durable
 
     async def wait_for_cascades(self) -> None:
-        """Until a write may have left something for the cascade worker."""
+        """Wait until a write may have queued work for the cascade worker."""
         await self._replica.cascades.wait()
         self._replica.cascades.clear()
 
     def on_applied(self, listener: Listener) -> None:
-        """Tell `listener(key, value)` of each durable change of a row that every node holds."""
+        """Call `listener(key, value)` for each durable change to a catalog row."""
         self._replica.listen(listener)
 
     # --- writing
@@ -177,17 +186,21 @@ class Tables:
         new: bool = True,
         offered: Offered | None = None,
     ) -> None:
-        """Join the changes into their rows, with all they bring along; durable at a write quorum
-        of each row's replicas on return. Changes with the same replicas are one record at each.
+        """Merge `changes` into their rows, together with all derived changes.
 
-        `checks` hold at each replica that applies it, right before. `guard` runs against
-        `latest()` of this node, and right before only where it is alone. What they raise is
-        raised here, and then no quorum has applied anything. `deletes_only` lets the write use
-        the room that a full disk keeps for deletions. `new` False: its object rows were written
-        before, so they can't come late. `offered`: see offers.py.
+        On return each row is durable on a write quorum of its replicas. Changes that have the same
+        replicas form one atomic record on each of them.
 
-        Raises WrittenLate (object rows; never alone), QuorumNotReached, DiskFull; ValueError
-        above TRANSACTION_BYTES_MAX.
+        Each replica evaluates `checks` immediately before it applies the write. `guard` runs
+        against this node's `latest()`, and is atomic with the write only on a single node. Their
+        errors propagate, and in that case no quorum has applied anything.
+
+        `deletes_only` lets the write use the space that a full disk reserves for deletions.
+        `new=False` means that the object rows were written before, so they cannot be late. For
+        `offered`, see core/cluster/block/pipelined_commit.py.
+
+        Raises WrittenLate (only for object rows, and never on a single node), QuorumNotReached or
+        DiskFull. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
         """
         bound = self._bound
         if self._stamps.newest > bound:
@@ -242,7 +255,8 @@ class Tables:
     def _split(
         self, lookup: Lookup, changes: Sequence[Change]
     ) -> tuple[list[Change], dict[Placement, list[Change]]]:
-        """This node's own rows, and the others by the replicas that hold them."""
+        """Split the changes into local rows and replicated rows, the latter grouped by their
+        replicas."""
         local: list[Change] = []
         parts: dict[Placement, list[Change]] = {}
         known: dict[bytes, list[Change]] = {}
@@ -258,19 +272,20 @@ class Tables:
         return local, parts
 
     async def catch_up(self, node: NodeId) -> None:
-        """Learn the layout by which `node` found this node's one too old. Raises Unavailable."""
+        """Fetch the layout from `node`, which rejected this node's as outdated. Raises
+        Unavailable."""
         if self._pull is None:
             raise QuorumNotReached("the cluster layout is changing")
         await self._pull(node)
 
     async def unlearn(self, key: bytes) -> None:
-        """Drop a row from this node alone; others that hold more will bring it back."""
+        """Drop a row on this node only. Replicas that still have it will restore it."""
         await self._replica.apply([Removal(key)], self.now_ms(), None, True)
 
     # --- reading
 
     async def get(self, key: bytes) -> bytes | None:
-        """The value of a row. Of a counter: what the highest of its owners has counted."""
+        """Return the value of a row. For a counter, return the maximum over its replicas."""
         table = key[0]
         if self._is_here(key):
             value = self._replica.durable.get(key)
@@ -283,8 +298,10 @@ class Tables:
         return None if value == b"" and table in EMPTY_IS_REMOVED else value
 
     async def get_latest(self, key: bytes) -> bytes | None:
-        """As `get`, to decide a write on: on a node alone what is on its way to the disk, once
-        it is there."""
+        """Read a row like `get`, for a caller that bases a write on it.
+
+        A single node returns the latest written value, after waiting for it to become durable.
+        """
         if not self.alone:
             return await self.get(key)
         value = self._replica.latest.get(key)
@@ -293,7 +310,10 @@ class Tables:
         return value
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
-        """The rows whose key without its table's suffix is `prefix`, ascending; meant for few."""
+        """Return the rows whose key, without its table's suffix, is `prefix`, in ascending order.
+
+        This is meant for small results.
+        """
         if self._is_here(prefix):
             return self._replica.durable.with_prefix(prefix)
         joined = await self._read(prefix, Question.PREFIX, prefix)
@@ -301,13 +321,16 @@ class Tables:
         return sorted(row for row in joined.rows.items() if row[1] or not hides_empty)
 
     def known_version(self, prefix: bytes) -> ObjectVersion | None:
-        """The current version of an object key, if it was read lately (CurrentVersions)."""
+        """Return the current version of an object key if it is in the version cache."""
         return self.current.get(prefix)
 
     async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
-        """Rows of an object key, newest first, on which it is decided what its current version is
-        and, with `named`, whether those and the null version survive (core/table/history.py).
-        However many versions there are, these are few."""
+        """Return the rows that determine the current version of an object key, newest first.
+
+        With `named`, also return the rows that determine whether those versions and the null
+        version are live (see core/table/version_history.py). The result is small however many
+        versions the key has.
+        """
         if self._is_here(prefix):
             return rows_that_decide(self._replica.durable, prefix, named)
         keys = None if named is None else list(named)
@@ -320,7 +343,7 @@ class Tables:
             self.carried.take(joined.inline.items())
             current, inline_key = _current(prefix, rows)
             if inline_key is not None and inline_key not in joined.inline and overtaken < 3:
-                overtaken += 1  # by the next version, which has taken the bytes away
+                overtaken += 1  # A newer version has deleted the inline data.
                 along = Along.INLINE
                 continue
             if cas.must_settle(joined.undecided, current):
@@ -333,8 +356,11 @@ class Tables:
     async def named(
         self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
     ) -> dict[bytes, list[Row]]:
-        """See core/table/named_versions.py; not of a node alone. Raises QuorumNotReached, and
-        InvalidArgument where replicas are too old to know the question."""
+        """Look up versions of many keys in one request (see core/table/version_history.py).
+
+        Not for a single node. Raises QuorumNotReached, or InvalidArgument if the replicas run a
+        release that lacks this operation.
+        """
         start = in_bucket(Table.OBJECT, bucket)
         joined = await self._read(start, Question.NAMED, start, prefixes, keys)
         return version_history.told(joined, prefixes + [key[:-STAMP_BYTES] for key in keys])
@@ -342,32 +368,37 @@ class Tables:
     def scan(
         self, start: bytes, end: bytes, *, told: Sequence[Update] = ()
     ) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
-        """Rows from `start` up to `end` (excluded), ascending, in batches. Of one partition,
-        unless they are this node's. In a cluster each replica is `told` some rows before it
-        answers: what it takes after that it checks against those."""
+        """Iterate over the rows from `start` to `end` (exclusive) in ascending batches.
+
+        The range must lie in one partition unless it is read locally. In a cluster each replica
+        stores `pushed_rows` before it responds, and so checks all later writes against them.
+        """
         if self._is_here(start):
             return Batches(self._replica.durable.scan(start, end), start[0])
         return Pages(functools.partial(self._page, most=_PAGE_ROWS, told=told), start, end)
 
     async def tell(self, node: NodeId, rows: Sequence[Update]) -> None:
-        """Join rows into those of one node, durably. Raises as a call."""
+        """Merge rows durably into one node's replica. Raises RPC errors."""
         await self._quorum.tell(self._layout.lookup, node, rows)
 
     async def _page(
         self, start: bytes, end: bytes, most: int, told: Sequence[Update] = ()
     ) -> tuple[list[Row], bytes | None]:
-        """The rows from `start` on, and where to read on."""
+        """Return one page of rows from `start`, and the key to continue at."""
         joined = await self._settled(start, Question.RANGE, start, end, most, told=told)
         rows = sorted(joined.rows.items())
         return rows, None if joined.reach is None else joined.reach + b"\x00"
 
     async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
-        """Rows of objects or uploads of one bucket from `start` on, in one page of at most so
-        many of each replica, without most of what is in common prefixes. Not of a node alone."""
+        """Read one page of a bucket's objects or uploads, skipping most rows under common prefixes.
+
+        The page begins at `start`, and each replica returns at most `most` rows. Not for a single
+        node.
+        """
         most = min(most, _PAGE_ROWS)
         joined = await self._settled(start, Question.FOLD, start, end, fold, most)
         runs = runs_of(joined, start, end)
-        # Where all said the same, each has left out only what the rows decide.
+        # If all replicas agreed, the returned rows already decide every skipped prefix.
         return await with_gaps(runs, fold, self._page) if joined.lacking else runs
 
     async def _settled(
@@ -382,7 +413,10 @@ class Tables:
     async def _settle(
         self, registers: Iterable[bytes], holders: frozenset[NodeId], tries: int
     ) -> int:
-        """Finish what a read met undecided, for the read to begin again; returns how often."""
+        """Resolve the undecided proposals that a read found, so that it can be retried.
+
+        Return the updated number of tries.
+        """
         if tries == _SETTLE_TRIES_MAX:
             raise QuorumNotReached("a conditional write stays undecided")
         await asyncio.gather(*(self.registers.settle(register, holders) for register in registers))
@@ -396,7 +430,7 @@ class Tables:
         return await self._asked(ask)
 
     async def _inline_row(self, key: bytes) -> bytes | None:
-        """It never changes, so whoever has it is right."""
+        """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
         value = self._replica.durable.get(key)
         if value is None:
             value = self.carried.get(key)
@@ -432,23 +466,27 @@ class Tables:
             raise QuorumNotReached("the cluster layout is changing") from still
 
     def leads(self, key: bytes) -> bool:
-        """Whether this node is the first, of those it can reach, that hold the row: what any one
-        of them can do for all is its work."""
+        """Return whether this node is the first reachable replica of the row.
+
+        That replica does the work that only one of them needs to do.
+        """
         if self.alone:
             return True
         holders = _readers(self._layout.lookup, key).nodes
         return next((node for node in holders if self._cluster.is_up(node)), None) == self._here
 
     def _is_here(self, key: bytes) -> bool:
-        """Whether this node's own rows are all that is to be read."""
+        """Return whether the row can be read from this node without a quorum."""
         return is_everywhere(key) or is_local(key) or self.alone
 
     def _holds(self, key: bytes) -> bool:
         return self._here in _readers(self._layout.lookup, key).nodes
 
     async def close(self) -> None:
-        """Give up what is under way to slow nodes. Write down the newest stamp, so that a restart
-        does not run ahead of the clock."""
+        """Cancel the requests in flight to slow nodes and persist the exact newest timestamp.
+
+        The exact value keeps timestamps from running ahead of the clock after a restart.
+        """
         await self.settings.stop()
         await self.registers.close()
         await self._quorum.close()
@@ -482,8 +520,10 @@ def _readers(lookup: Lookup, key: bytes) -> NodeSet:
 
 
 def _current(prefix: bytes, rows: Sequence[Row]) -> tuple[bytes, bytes | None]:
-    """The key of the current version's row (where there is none, one after all versions), and
-    that of its inline row, if it has one."""
+    """Return the keys of the current version's row and of its inline row, if it has one.
+
+    If no version is live, the first key sorts after all versions.
+    """
     alive = survivors([ObjectVersion.decode(stamp_of(key), value) for key, value in rows])
     if not alive:
         return prefix + b"\xff" * STAMP_BYTES, None
@@ -496,7 +536,7 @@ Batch = tuple[list[bytes], list[bytes]]
 
 
 class CountedTables(Tables):
-    """As `Tables`; counts in those of the replica."""
+    """A `TableCoordinator` that records call durations in the replica's table metrics."""
 
     def __init__(
         self,
@@ -507,7 +547,7 @@ class CountedTables(Tables):
         entropy: Entropy,
     ) -> None:
         super().__init__(replica, layout, cluster, clock, entropy)
-        # Looked up once: every small request reads twice, and each call counts.
+        # Bound once, because every small request reads twice and the lookups add up.
         self._time = asyncio.get_running_loop().time
         self._got = replica.counts.got
 
@@ -577,7 +617,11 @@ class CountedTables(Tables):
 
 
 class _TimedBatches:
-    """Each batch of a scan is a read. No generator: one left early would wait for the loop."""
+    """Times each batch of a scan as one read.
+
+    It is not an async generator, because an abandoned generator stays open until the event loop
+    finalizes it.
+    """
 
     def __init__(self, batches: AsyncIterator[Batch], start: bytes, counts: TableCounts) -> None:
         self._batches = batches

@@ -1,5 +1,7 @@
-"""The parts of messages about rows (row_service.py), checked as they come from a peer: what is not
-as it should be raises InvalidArgument."""
+"""Parses and validates the fields of row messages from peers (see service.py).
+
+A malformed field raises InvalidArgument.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ def read_changes(sent: list[Any]) -> list[Change]:
 
 
 def read_checks(sent: list[Any]) -> list[Check]:
-    """Checks as they come from a peer. Raises InvalidArgument."""
+    """Parse a peer's preconditions. Raises InvalidArgument."""
     found: list[Check] = []
     for one in sent:
         match one:
@@ -53,13 +55,13 @@ def read_fold(sent: Any) -> Fold:
 
 
 def sent_gaps(answer: Answer) -> list[tuple[int, int]]:
-    """Each by the place of its row among the rows."""
+    """Encode the response's gaps, each by the index of the row that it follows."""
     places = {key: place for place, key in enumerate(answer.rows)} if answer.gaps else {}
     return [(places[gap.after], gap.common) for gap in answer.gaps]
 
 
 def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[Gap, ...]:
-    """Gaps as they come from a peer with these rows. Raises StorageFailed."""
+    """Parse the gaps that a peer sent with the rows `keys`. Raises StorageFailed."""
     found: list[Gap] = []
     for one in sent:
         match one:
@@ -83,7 +85,7 @@ def object_key(key: bytes) -> bytes:
 
 
 def shared(key: bytes) -> bytes:
-    """`key`, if it is one that peers may speak of."""
+    """Return `key`, or raise InvalidArgument if peers may not access it."""
     if len(key) < 2 or is_local(key):
         raise InvalidArgument("a peer asked for a row that is none of its business")
     return key

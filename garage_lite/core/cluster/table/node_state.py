@@ -1,4 +1,4 @@
-"""Small state of this node by name, as rows of the NODE table: durable, never sent to a peer."""
+"""Small named values in this node's NODE table. They are durable and never sent to peers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from garage_lite.core.table.schema import Update
 
 
 class NodeState:
-    """What a disk, a worker or the layout wants to find again after a restart."""
+    """State that a disk, a worker or the layout needs to keep across restarts."""
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
@@ -17,7 +17,7 @@ class NodeState:
         return self._tables.durable().get(_row(name))
 
     async def set(self, name: str, value: bytes | None) -> None:
-        """Durable on return; None or empty removes."""
+        """Store a value durably. None or an empty value deletes it."""
         await self._tables.write([Update(_row(name), value or b"")], deletes_only=True)
 
 

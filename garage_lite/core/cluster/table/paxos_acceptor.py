@@ -1,22 +1,25 @@
-"""The replica's side of ballots: promises, accepts and learns for the registers it holds.
+"""The Paxos acceptor: handles prepare, accept and learn for the registers on this replica.
 
-A register is named by the common start of an object's versions, or by the key of an alias row.
-What is answered is durable before, in one record with the rows that came along. Must not know why
-something is proposed. Whatever comes from a peer is checked before it is used.
+A register is identified by an object prefix or by the key of an alias row. The acceptor's state is
+durable before it responds, in the same record as the rows that came with the request. All input
+from peers is validated before use. This module must not know why a value is proposed.
 
     ballot   = [clock, node]
     proposal = [name, [[row key, value], ...], [name, ...]], then [condition, ...] if there are any
     chosen   = [ballot, [[row key, value], ...], [name, ...]]
-    ballot/prepare: [layout version, register, ballot, chosen | nil, down to, checks]
-        -> [row key, value, ...], reach | nil, ballot, proposal, [[name, clock], ...], forgot
+
+    ballot/prepare: [layout version, register, ballot, chosen | nil, down to, preconditions]
+        -> [row key, value, ...], covered to | nil, ballot, proposal, [[name, clock], ...],
+           highest clock among the dropped notes
     ballot/accept:  [layout version, register, ballot, proposal, [[row key, value], ...],
-                     [[name, clock], ...], checks] -> []
+                     [[name, clock], ...], preconditions] -> []
     ballot/learn:   [layout version, register, chosen] -> nil
-    ballot/forget:  [layout version, register, ballot | nil]
-        -> ballot | nil       nil asked: the promise there, nil while something is undecided;
-                              else: drop all memory of the register up to that ballot
-    ballot/left:    [layout version, partition] -> [register, ...]     undecided here, some of them
-    A refused prepare or accept is answered with the ballot that was promised: [clock, node].
+    ballot/forget:  [layout version, register, ballot | nil] -> ballot | nil
+        with nil:      return the promised ballot, or nil while a proposal is undecided
+        with a ballot: drop all state of the register up to that ballot
+    ballot/left:    [layout version, partition] -> [register, ...]     some of the undecided ones
+
+The response to a rejected prepare or accept is the promised ballot: [clock, node].
 """
 
 from __future__ import annotations
@@ -68,22 +71,23 @@ FORGET: Final = "ballot/forget"
 LEFT: Final = "ballot/left"
 _FENCED: Final = (PendingState.FENCED, UploadState.FENCED)
 LOOK_MAX: Final = 512
-"""Registers that are looked at in one go."""
+"""Number of registers examined in one batch."""
 
 
 class Promised(NamedTuple):
     promise: Promise
     reach: bytes | None
-    """Of the register's rows, all up to this key are here; None: all."""
+    """The promise has all of the register's rows up to this key. None means all rows."""
 
 
 class BallotService:
-    """This node's acceptors, for itself (direct calls) and for its peers (the endpoints)."""
+    """Serves this node's acceptors to the local proposer by direct calls, and to peers by RPC."""
 
     def __init__(
         self, replica: Replica, rows: RowService, clock: Clock, observe: Callable[[int], None]
     ) -> None:
-        """`observe` is told of every ballot's clock, so that this node's next stamp is greater."""
+        """`observe` is called with each ballot's clock, so that this node's next timestamp is
+        greater."""
         self._replica = replica
         self._rows = rows
         self._clock = clock
@@ -97,7 +101,7 @@ class BallotService:
         endpoints.serve(LEFT, self._on_left)
 
     def state(self, register: bytes) -> Acceptor:
-        """As the next writer must see it. Raises StorageFailed."""
+        """Return the acceptor's state, including changes not yet durable. Raises StorageFailed."""
         row = self._replica.latest.get(ballot_row(register))
         if row is not None:
             return Acceptor.decode(row)
@@ -112,8 +116,11 @@ class BallotService:
         down_to: bytes = b"",
         checks: Sequence[Check] = (),
     ) -> Promised | Ballot:
-        """A durable promise with what is here, or the ballot promised to another. Raises what a
-        check raises, Recovering (it may have forgotten), DiskFull, StorageFailed."""
+        """Return a durable promise with the register's rows, or the higher ballot already promised.
+
+        Raises the error of a failed precondition, Recovering (the acceptor may have lost state),
+        DiskFull or StorageFailed.
+        """
         if not too_far_ahead(ballot.clock, self._clock.now_us()):
             self._observe(ballot.clock)
         await self._rows.prepare_for(checks)
@@ -139,10 +146,15 @@ class BallotService:
     async def accept(
         self, register: bytes, request: Accept, checks: Sequence[Check] = ()
     ) -> Ballot | None:
-        """Durably accepted (None), or the ballot promised to another. Raises as `prepare`, and
-        Fenced where what is proposed, by whomever, is being given up here: a replica that has
-        accepted it refuses to give it up, so of the two at most one finds a quorum. Refused too
-        where that is so of what it was decided on, until it is known how that ends."""
+        """Accept a proposal durably and return None, or return the ballot already promised.
+
+        Raises the same errors as `prepare`. Raises Fenced if the proposed data is being aborted
+        here, whichever node proposed it. A replica that has accepted the proposal rejects the
+        fence, so at most one of the two reaches a quorum.
+
+        The request is also rejected if a row that it was decided on is being aborted, until that
+        outcome is known.
+        """
         await self._rows.prepare_for(checks)
         changes: list[Change] = []
         refused: list[Ballot] = []
@@ -162,7 +174,8 @@ class BallotService:
             self._hold(before, request.proposal)
             changes.extend(_updates(request.carry))
             if any(fence_against(Update(*row), get) for row in request.carry):
-                # What was removed is void here from now on: the next who asks is told so.
+                # A carried row whose data was removed is aborted here now, and the next proposer
+                # will see that.
                 refused.append(before.promised)
                 return
             changes.extend(_remembered(register, before, after))
@@ -171,8 +184,11 @@ class BallotService:
         return refused[0] if refused else None
 
     def _hold(self, before: Acceptor, proposal: Proposal) -> None:
-        """Raises Fenced where a condition of what is proposed does not hold. What was accepted or
-        chosen here once is not asked again: it may stand already."""
+        """Raise Fenced if a precondition of the proposal fails.
+
+        A proposal that was already accepted or learned here is not checked again, because it may be
+        chosen.
+        """
         if not proposal.conditions or before.proposal.name == proposal.name:
             return
         latest = self._replica.latest
@@ -184,7 +200,7 @@ class BallotService:
             raise Fenced from error
 
     async def learn(self, register: bytes, chosen: Chosen) -> None:
-        """Take over what was chosen. Raises StorageFailed, DiskFull."""
+        """Apply a chosen value. Raises StorageFailed or DiskFull."""
         changes: list[Change] = []
 
         def guard() -> None:
@@ -195,9 +211,11 @@ class BallotService:
         await self._apply(changes, guard)
 
     async def forget(self, register: bytes, up_to: Ballot) -> None:
-        """Drop what is remembered of a register where all is decided and nothing above `up_to`
-        was promised. From then on nothing up to that is promised in the whole partition.
-        Raises StorageFailed."""
+        """Drop a register's state if nothing is undecided and no ballot above `up_to` was promised.
+
+        The partition's promise floor is raised to `up_to`, so older ballots stay rejected. Raises
+        StorageFailed.
+        """
         changes: list[Change] = []
 
         def guard() -> None:
@@ -213,7 +231,7 @@ class BallotService:
         await self._apply(changes, guard)
 
     def _standing(self, rows: Rows) -> list[Change]:
-        """What is learnt, without versions beside it that may be given up yet."""
+        """Return the learned rows, except accompanying versions that may still be aborted."""
         get = self._replica.latest.get
         return [
             change
@@ -222,8 +240,10 @@ class BallotService:
         ]
 
     def left_behind(self, start: bytes, end: bytes) -> set[bytes]:
-        """Some registers (`LOOK_MAX`) of which something undecided is durable here, by a range of
-        the UNDECIDED table."""
+        """Return about `BATCH_REGISTERS` registers that have a durable undecided proposal here.
+
+        `start` and `end` are a key range of the UNDECIDED table.
+        """
         found: set[bytes] = set()
         for _, registers in self._replica.durable.scan(start, end):
             found.update(registers)
@@ -232,8 +252,10 @@ class BallotService:
         return found
 
     async def take_over(self, register: bytes, ballot: Ballot, known: Promise) -> None:
-        """Remember what another replica knew when it promised `ballot`, besides what is remembered
-        here. Raises StorageFailed, DiskFull."""
+        """Merge into this acceptor the state that another replica had when it promised `ballot`.
+
+        Raises StorageFailed or DiskFull.
+        """
         changes: list[Change] = []
         notes = tuple(sorted(known.notes.items(), key=lambda note: (-note[1], note[0])))
         theirs = Acceptor(ballot, known.accepted, known.proposal, notes, known.forgot)
@@ -245,8 +267,10 @@ class BallotService:
         await self._apply(changes, guard)
 
     async def promise_nothing_below(self, partition: int, ballot: Ballot) -> None:
-        """For all registers of a partition of which nothing is remembered. Raises StorageFailed,
-        DiskFull."""
+        """Reject ballots below `ballot` for all registers of the partition that have no state here.
+
+        Raises StorageFailed or DiskFull.
+        """
         row = bytes((Table.BALLOT, partition))
         stored = self._replica.latest.get(row)
         state = Acceptor() if stored is None else Acceptor.decode(stored)
@@ -254,20 +278,22 @@ class BallotService:
         await self._apply([Update(row, higher.encode())], lambda: None)
 
     def promised(self, register: bytes) -> Ballot | None:
-        """The promise that is remembered; None while something is undecided."""
+        """Return the promised ballot, or None while a proposal is undecided."""
         state = self.state(register)
         return None if state.undecided else state.promised
 
     async def _apply(
         self, changes: Sequence[Change], guard: Callable[[], None], *, decided: bool = True
     ) -> None:
-        """`guard` fills `changes` at the moment they are applied. `decided`: what they say of
-        objects was chosen."""
+        """Apply `changes`, which `guard` fills in atomically with the write.
+
+        `decided` means that the object rows among them were chosen.
+        """
         now_ms = self._clock.now_us() // 1000
         await self._replica.apply(changes, now_ms, guard, False, decided=decided)
 
     async def _promised(self, register: bytes, state: Acceptor, down_to: bytes) -> Promised:
-        """What is durable now is at least what was there when the promise was made."""
+        """Build the response. The durable rows are at least as new as when the promise was made."""
         reach = None
         if register[0] == Table.OBJECT:
             answer = await self._rows.read(Question.VERSIONS, register, [], down_to, False)
@@ -281,7 +307,7 @@ class BallotService:
         promise = Promise(rows, state.accepted, state.proposal, dict(state.notes), state.forgot)
         return Promised(promise, reach)
 
-    # --- for peers
+    # --- RPC handlers
 
     async def _on_prepare(self, request: Request) -> list[Any]:
         match request.payload:
@@ -357,12 +383,12 @@ class BallotService:
 
 
 def _floor_row(register: bytes) -> bytes:
-    """Holds an acceptor too: of all registers of the partition that are forgotten."""
+    """Return the key of the promise floor, an acceptor for the partition's forgotten registers."""
     return ballot_row(register)[:2]
 
 
 def _remembered(register: bytes, before: Acceptor, after: Acceptor) -> list[Change]:
-    """How an acceptor's rows change."""
+    """Return the row changes that persist an acceptor's transition from `before` to `after`."""
     if before == after:
         return []
     gone = undecided_rows(register, before.proposal)
@@ -378,13 +404,16 @@ def _updates(rows: Rows) -> list[Update]:
 
 
 def _is_settled(row: Update) -> bool:
-    """A version without it was not chosen, whatever it came with."""
+    """Return False for a version whose order is not final.
+
+    Such a version was not chosen, even if it arrived together with a chosen one.
+    """
     if row.key[0] != Table.OBJECT:
         return True
     return ObjectVersion.decode(stamp_of(row.key), row.value).settled
 
 
-# --- on the wire
+# --- wire format
 
 
 def pack_promised(promised: Promised) -> list[Any]:
@@ -400,7 +429,7 @@ def pack_promised(promised: Promised) -> list[Any]:
 
 
 def read_promised(register: bytes, packed: Any) -> Promised | Ballot:
-    """Raises InvalidArgument."""
+    """Parse the response to a prepare. Raises InvalidArgument."""
     match packed:
         case [int() as clock, bytes() as node, *_]:
             return Ballot(clock, node)
@@ -437,7 +466,7 @@ def read_ballot(packed: Any) -> Ballot:
 
 
 def read_registers(packed: Any) -> list[bytes]:
-    """Raises InvalidArgument."""
+    """Parse a list of registers. Raises InvalidArgument."""
     if isinstance(packed, list) and all(isinstance(one, bytes) for one in packed):
         return [_register(one) for one in packed]
     raise InvalidArgument("a peer answered what are no registers")

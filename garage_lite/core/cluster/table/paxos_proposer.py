@@ -1,7 +1,7 @@
-"""The messages of one operation on one register: to all who vote, and what their answers amount to.
+"""The Paxos proposer's I/O: sends each phase to the acceptors and evaluates their responses.
 
-Carries out the phases that core/ballot.py plans; must not know why something is proposed, nor when
-it is tried again (registers.py).
+It executes the phases that core/paxos.py plans. It must not know why a value is proposed or when an
+operation is retried (see paxos_registers.py).
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _ROW_BYTES: Final = 64
 
 
 class Proposer:
-    """The messages of one operation on one register."""
+    """Sends the messages of one operation on one register."""
 
     def __init__(
         self,
@@ -70,12 +70,13 @@ class Proposer:
     ) -> None:
         self.checks: Sequence[Check] = ()
         self.above = NEVER
-        """The highest ballot that refused one of ours."""
+        """The highest ballot for which an acceptor rejected one of this proposer's."""
         self.why: Exception | None = None
-        """Why the last phase had no quorum, where that was no other ballot."""
+        """Why the last phase had no quorum, unless the cause was a competing ballot."""
         self.holders: frozenset[NodeId] = frozenset()
-        """Replicas whose promise is wanted besides a quorum's: they hold something undecided that
-        the others may not know of. Who of them does not answer is not asked again."""
+        """Acceptors whose promise is needed in addition to a quorum's, because they have an
+        undecided proposal that the others may not know. One that does not respond is removed from
+        the set."""
         self._cluster = cluster
         self._calls = calls
         self._service = service
@@ -88,8 +89,11 @@ class Proposer:
         return voters(self._lookup, self._register)
 
     def phase_seconds(self) -> float:
-        """What a phase takes: as long as one took already, and at least the way to a quorum. A slow
-        disk is not seen in a round trip."""
+        """Estimate the duration of a phase.
+
+        The estimate is the slowest phase so far, and at least the round-trip time to a quorum.
+        Round-trip times alone would not reveal a slow disk.
+        """
         worst = self._slowest
         for one in self.sets():
             trips = sorted(self._cluster.round_trip(node) for node in one.nodes)
@@ -97,7 +101,8 @@ class Proposer:
         return worst
 
     async def prepare(self, request: Prepare) -> Promises | Refused:
-        """Asks deeper where the answers do not reach down to what stands now."""
+        """Run the prepare phase, and repeat it for older rows until they include the current
+        version."""
         down_to = b""
         while True:
             holders = [NodeSet(0, (node,), 1) for node in self.holders]
@@ -117,7 +122,7 @@ class Proposer:
             down_to = current
 
     async def prepare_at(self, node: NodeId, request: Prepare) -> Promised | Ballot:
-        """Ask one replica alone."""
+        """Send a prepare to a single replica."""
         return await self._preparing(request, b"")(node)
 
     def _preparing(
@@ -197,7 +202,7 @@ class Proposer:
         return asked
 
     def _refused(self, asked: Round) -> Refused:
-        """Raises what the operation ends by."""
+        """Interpret a phase that reached no quorum. Raises the error if it ends the operation."""
         above = [one for one in asked.answers.values() if isinstance(one, Ballot)]
         self.above = max([self.above, *above])
         self.why = None if above else asked.error()
@@ -216,8 +221,10 @@ class Proposer:
         return Refused(max(above, default=NEVER))
 
     def _is_void(self, asked: Round) -> bool:
-        """Whether so many hold a fence against what was proposed that it can't be chosen, or one
-        knows that they did."""
+        """Return whether so many acceptors have a fence that the proposal cannot be chosen.
+
+        One acceptor that knows of a completed abort is enough.
+        """
         if asked.failed_with(GivenUp):
             return True
         fenced = asked.failed_with(Fenced)
@@ -231,14 +238,14 @@ class Proposer:
 
 
 def voters(lookup: Lookup, register: bytes) -> Sequence[NodeSet]:
-    """Who votes on a register."""
+    """Return the acceptor sets of a register."""
     if is_everywhere(register):
         return lookup.everywhere_sets()
     return lookup.write_sets(register[1])
 
 
 def rules_of(register: bytes) -> Rules:
-    """How the rows of this kind of register are handled."""
+    """Return the rules for handling the rows of this kind of register."""
     return NAMES if is_everywhere(register) else VERSIONS
 
 

@@ -1,9 +1,9 @@
-"""Decides registers among their replicas: carries out what core/ballot.py plans.
+"""Runs compare-and-set operations on registers, by driving the steps of core/paxos.py.
 
-One register is decided by one proposer of this node at a time (others wait their turn), so that
-many racing clients cost each other little; proposers of several nodes that meet give way for a
-random while. The layout's ack lock is held over all phases. Must not know what rows mean: that is
-the judge's business.
+A node runs one proposer per register at a time and queues the others, so that racing clients
+interfere little with each other. Competing proposers on different nodes back off for a random time.
+The layout's ack lock is held across all phases. This module must not interpret rows; the change
+function does that.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ from garage_lite.core.table.schema import View
 log = logging.getLogger("garage_lite.core.cluster.registers")
 
 DECIDE_SECONDS: Final = 20.0
-"""After it an operation that others keep interrupting, or that finds no quorum, gives up."""
+"""Deadline for an operation that keeps being preempted or finds no quorum."""
 _PAUSE_SECONDS_MIN: Final = 0.005
 _PAUSE_SECONDS_MAX: Final = 2.0
 
@@ -67,7 +67,7 @@ T = TypeVar("T")
 
 
 class Registers:
-    """Every register of the cluster, as this node's verbs see it."""
+    """Gives this node's operations access to every Paxos register of the cluster."""
 
     def __init__(
         self,
@@ -79,8 +79,10 @@ class Registers:
         stamp: Callable[[int], Awaitable[int]],
         catch_up: Callable[[NodeId], Awaitable[None]],
     ) -> None:
-        """`stamp(above)` gives a new stamp of this node that a restart can't give again;
-        `catch_up(node)` gets to know the layout that `node` knows."""
+        """`stamp(above)` returns a new timestamp that is never reissued, even after a restart.
+
+        `catch_up(node)` fetches the layout from `node`.
+        """
         self._cluster = cluster
         self._layout = layout
         self._service = service
@@ -95,12 +97,14 @@ class Registers:
 
     @property
     def exact(self) -> bool:
-        """Whether quorums overlap, so that there is one winner."""
+        """Whether quorums intersect, which guarantees a single winner."""
         return self._layout.mode is Consistency.CONSISTENT
 
     async def prepared(self, register: bytes, checks: Sequence[Check] = ()) -> Prepared | None:
-        """For `decide`; None where that has to begin for itself. Raises what a check raises,
-        StorageFailed."""
+        """Run the prepare phase ahead of `decide`. Return None if `decide` must run it itself.
+
+        Raises the error of a failed precondition, or StorageFailed.
+        """
         with self._layout.writing() as lookup:
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
             proposer.checks = checks
@@ -120,13 +124,15 @@ class Registers:
         checks: Sequence[Check] = (),
         prepared: Prepared | None = None,
     ) -> T:
-        """What `judge` makes of the register, once that stands: two round trips, one for a
-        refusal on what is settled.
+        """Apply the change function to the register, and return its result once that is chosen.
 
-        `checks` hold at each replica that accepts. `prepared` saves a round trip. Raises what a
-        check raises (nothing was proposed then), NotImplementedHere outside the consistent mode,
-        QuorumNotReached, Unavailable (then it may have taken effect), OperationAborted where so
-        many replicas refuse what was proposed that it can't be.
+        This takes two round trips, or one for a rejection based on a final value. `prepared` saves
+        one round trip. Each acceptor evaluates `checks` before it accepts.
+
+        Raises the error of a failed precondition, in which case nothing was proposed. Raises
+        NotImplementedHere outside the consistent mode, QuorumNotReached, or Unavailable, after
+        which the change may have taken effect. Raises OperationAborted if so many replicas reject
+        the proposal that it cannot be chosen.
         """
         if not self.exact:
             raise NotImplementedHere(
@@ -140,11 +146,11 @@ class Registers:
         )
 
     async def settle(self, register: bytes, holders: Iterable[NodeId] = ()) -> None:
-        """Finish what is undecided; what is chosen is in the rows of a quorum on return. Raises
-        QuorumNotReached, Unavailable.
+        """Resolve any undecided proposal. On return, a quorum stores the chosen rows.
 
-        `holders` are known to hold something undecided. They are heard besides a quorum that may
-        know nothing of it: else it would stay there.
+        `acceptors` are known to have an undecided proposal. They are consulted in addition to a
+        quorum, which may not know of the proposal and would leave it undecided. Raises
+        QuorumNotReached or Unavailable.
         """
         heard = frozenset(holders)
         if self._service.state(register).undecided:
@@ -158,15 +164,19 @@ class Registers:
         )
 
     def left_behind(self) -> set[bytes]:
-        """Some registers (`LOOK_MAX`) of which something undecided is durable here."""
+        """Return about `BATCH_REGISTERS` registers that have a durable undecided proposal here."""
         return self._service.left_behind(bytes((Table.UNDECIDED,)), bytes((Table.UNDECIDED + 1,)))
 
     async def recall(self, node: NodeId, partition: int) -> None:
-        """For a replica that has lost its memory and may not vote yet: settle all of which `node`,
-        another owner, knows something undecided in a partition, or where the others are too few
-        for that take over what it knows; and promise nothing up to now. It may vote once it has
-        recalled so many owners that each quorum has one of them. Raises as `settle`, and as a
-        call."""
+        """Recover a partition's Paxos state from `node`, for a replica that lost its own.
+
+        Every register that is undecided on `node` is resolved. If the other replicas are too few
+        for that, this replica copies the state of `node` instead. It then rejects all ballots up to
+        the present.
+
+        The replica may act as an acceptor again after recovering from enough replicas to intersect
+        every quorum. Raises the errors of `settle`, and RPC errors.
+        """
         sent = [self._layout.lookup.versions[-1], partition]
         reply = await self._cluster.call(node, LEFT, sent, timeout=DEADLINE_SECONDS)
         for register in read_registers(reply.payload):
@@ -178,13 +188,13 @@ class Registers:
         await self._service.promise_nothing_below(partition, ballot)
 
     def _needs_all(self, register: bytes) -> bool:
-        """Whether no quorum is had without this node."""
+        """Return whether a quorum is impossible without this node."""
         sets = voters(self._layout.lookup, register)
         here = self._cluster.node
         return any(here in one.nodes and one.needed == len(one.nodes) for one in sets)
 
     async def _take_over(self, node: NodeId, register: bytes) -> None:
-        """Remember of a register what `node` does, which promises nothing older from now on."""
+        """Copy a register's state from `node`, which rejects older ballots from now on."""
         with self._layout.writing() as lookup:
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
             ballot = Ballot(await self._stamp(0), self._cluster.node)
@@ -194,8 +204,10 @@ class Registers:
             await self._service.take_over(register, ballot, promised.promise)
 
     async def settle_left_behind(self) -> None:
-        """Settle all of which something undecided is here: the owners of every live layout know
-        then what was chosen. Raises as `settle`."""
+        """Resolve every register that is undecided here. Raises the same errors as `settle`.
+
+        The replicas of every active layout version then know the chosen values.
+        """
         settled: set[bytes] = set()
         while left := self.left_behind() - settled:
             for register in sorted(left):
@@ -203,7 +215,7 @@ class Registers:
             settled |= left
 
     def remembered(self, start: bytes = b"") -> list[tuple[bytes, Acceptor]]:
-        """BALLOT rows from `start` on, not more than `LOOK_MAX` and some."""
+        """Return the BALLOT rows from `start` on, at most slightly more than `BATCH_REGISTERS`."""
         first, end = bytes((Table.BALLOT,)), bytes((Table.BALLOT + 1,))
         found: list[tuple[bytes, Acceptor]] = []
         for keys, values in self._durable.scan(max(first, start), end):
@@ -214,15 +226,17 @@ class Registers:
         return found
 
     def is_first_owner(self, register: bytes) -> bool:
-        """Whether this node is the one that sees to a register on its own."""
+        """Return whether this node is responsible for the register's background maintenance."""
         sets = voters(self._layout.lookup, register)
         return bool(sets) and sets[-1].nodes[0] == self._cluster.node
 
     async def forget(self, register: bytes, before_us: int) -> bool:
-        """Let all owners forget the ballots of a register in which nothing is undecided and
-        nothing was promised since `before_us`; whether they did. No message of then may be still
-        on its way, and every owner must answer: one that kept an old proposal could bring it
-        back."""
+        """Drop a register's Paxos state on all replicas, and return whether that succeeded.
+
+        Nothing may be undecided, and nothing may have been promised since `before_us`. The caller
+        must choose `before_us` so that no older message can still be in flight. Every replica must
+        respond, because one that kept an old proposal could resurrect it.
+        """
         with self._layout.writing() as lookup:
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
             nodes = {node for one in proposer.sets() for node in one.nodes}
@@ -239,7 +253,7 @@ class Registers:
             return not any(failed)
 
     async def close(self) -> None:
-        """Give up what is under way to slow nodes."""
+        """Cancel the requests in flight to slow nodes."""
         for task in self._learning:
             task.cancel()
         await asyncio.gather(*self._learning, return_exceptions=True)
@@ -274,7 +288,8 @@ class Registers:
         holders: frozenset[NodeId],
         prepared: Prepared | None = None,
     ) -> T:
-        """`thorough`: what was chosen is told to a quorum before it returns."""
+        """Run an operation under one layout. With `await_learn`, a quorum learns the result
+        first."""
         with self._layout.writing() as lookup:
             if prepared is not None:
                 fits = prepared.layout == lookup.versions[-1] and not prepared.used
@@ -322,7 +337,10 @@ class Registers:
         await asyncio.sleep(part * longest)
 
     def _learn(self, register: bytes, chosen: Chosen) -> None:
-        """Tell all replicas, in the background: who misses it is told by the next proposer."""
+        """Send the chosen value to all replicas in the background.
+
+        A replica that misses it learns it from the next proposer.
+        """
         task = asyncio.create_task(self._tell(register, chosen))
         self._learning.add(task)
         task.add_done_callback(self._learning.discard)
@@ -346,7 +364,7 @@ class Registers:
 
 
 class _Turn:
-    """Whose turn it is with one register."""
+    """The lock that serializes this node's proposers on one register."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()

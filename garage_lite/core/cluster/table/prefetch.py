@@ -1,9 +1,9 @@
-"""Rows that came along with the versions of an object: what a reader of it asks for next.
+"""Prefetches, with an object's versions, the rows that a reader will need next.
 
-A node that holds none of a bucket's rows would ask once for the version and once more for what
-leads to its bytes. Such rows never change while their version lives, so whoever has them is right.
-The pages that a reader has asked for ahead are kept here too.
-Holds a bounded number of bytes; what was not used for longest goes first.
+Without this, a node that is not a replica of the bucket would need one round trip for the version
+and another for its data or block list. These rows never change while their version exists, so any
+replica's copy is valid. The cache also keeps the block-list pages that a reader fetched ahead. It
+is bounded in bytes and evicts the least recently used entries.
 """
 
 from __future__ import annotations
@@ -28,17 +28,18 @@ Row = tuple[bytes, bytes]
 
 _BYTES_MAX: Final = 1024 * 1024
 _PAGES: Final = 16
-"""Of one run of bytes: by the time their blocks are read the next ones are there."""
+"""Block-list pages prefetched per data id. The following pages arrive while these blocks are
+read."""
 
 
 class Along(IntEnum):
-    """What is to come with the versions of an object."""
+    """What a replica returns along with the versions of an object."""
 
     NOTHING = 0
     INLINE = 1
-    """The bytes of the current one, if it has them in a row."""
+    """The current version's inline data, if it has any."""
     WAY = 2
-    """As INLINE, or what leads to its first blocks."""
+    """The inline data, or else the rows that locate the first blocks."""
 
 
 class Carried:
@@ -57,8 +58,11 @@ class Carried:
         return dict(self._rows.get(_start(key)) or ()).get(key)
 
     def run(self, prefix: bytes) -> list[Row]:
-        """The first rows of a list that is kept in several, ascending; none if they are not here.
-        `prefix`: see `rowkeys.pages_prefix`, `part_lists_prefix`."""
+        """Return the first rows of a multi-row list in ascending order, or none if it is not
+        cached.
+
+        For `prefix`, see `rowkeys.pages_prefix` and `rowkeys.part_lists_prefix`.
+        """
         return self._rows.get(prefix) or []
 
 
@@ -69,7 +73,7 @@ def _start(key: bytes) -> bytes:
 def rows_along(
     view: View, bucket: BucketId, current: ObjectVersion, along: Along
 ) -> tuple[Row, ...]:
-    """What is here of what comes with a version. Raises StorageFailed."""
+    """Return the local rows to prefetch with a version. Raises StorageFailed."""
     if current.kind is Kind.INLINE:
         key = inline_row(bucket, current.id)
         content = view.get(key)

@@ -1,7 +1,8 @@
-"""Rows written to and read from the replicas that a layout names, with repair of what differs.
+"""Quorum reads and writes of rows, with read repair.
 
-What a read returns is at a write quorum, or is brought there before: a later read can't go back.
-Which replicas hold what it is told with each call; must not know how a layout comes about.
+A read returns only rows that are on a write quorum, repairing replicas first if necessary, so a
+later read never returns older data. The caller passes the replicas with each call; this module must
+not know how a layout is made.
 """
 
 from __future__ import annotations
@@ -43,24 +44,27 @@ from garage_lite.core.table.read_merge import Answer, Joined, join, rows_of_vers
 from garage_lite.core.table.schema import Change, Removal, Update
 
 _ROW_BYTES: Final = 32
-"""What a row costs in a message besides its key and value, at most."""
+"""Upper bound on a row's overhead in a message, beyond its key and value."""
 _FEW_ROWS: Final = 8
 _REPAIR_BYTES_MAX: Final = TRANSACTION_BYTES_MAX // 2
 _RANGES: Final = (Question.RANGE, Question.FOLD)
-"""The questions about ranges, of which the first argument is where they start."""
+"""The range reads. Their first argument is the start key."""
 _REPAIR: Final = Flags.MERGE | Flags.REPAIR
 _CARRIED_MAX: Final = 1000
-"""Rows that come with a version: one, or the part lists of 10,000 parts."""
+"""Maximum number of rows that accompany a version: one inline row, or the part lists of 10,000
+parts."""
 _INLINE_AT_ONCE: Final = ROWS_ANSWER_BYTES_MAX // INLINE_BYTES_MAX
 _LISTS_AT_ONCE: Final = 16
-"""Versions whose rows are fetched in one round trip: a node may have missed a whole page."""
+"""Number of versions whose part lists are fetched concurrently. A node may have missed a whole page
+of versions."""
 
 Offered = Mapping[NodeId, asyncio.Task[bool]]
-"""Whether each has taken a write that it was offered (offers.py): durably, and on time."""
+"""For each node, whether it accepted a pipelined write durably and on time (see
+core/cluster/block/pipelined_commit.py)."""
 
 
 class Stale(Exception):
-    """`node` refused the layout version: it knows a newer layout."""
+    """`node` rejected the request because it knows a newer layout."""
 
     def __init__(self, node: NodeId) -> None:
         super().__init__(node)
@@ -68,8 +72,10 @@ class Stale(Exception):
 
 
 class WrittenLate(Exception):
-    """Too many replicas had met something stamped higher: the write may not be what readers see.
-    `clock`: of the highest stamp met."""
+    """Too many replicas already had a higher timestamp, so readers may not see the write.
+
+    `clock` is the clock value of the highest such timestamp.
+    """
 
     def __init__(self, clock: int) -> None:
         super().__init__(clock)
@@ -77,7 +83,7 @@ class WrittenLate(Exception):
 
 
 class QuorumRows:
-    """Asks the replicas of rows for one node, which may be one of them."""
+    """Sends row reads and writes to their replicas, which may include this node."""
 
     def __init__(self, cluster: Cluster, rows: RowService, clock: Clock) -> None:
         self._cluster = cluster
@@ -86,7 +92,7 @@ class QuorumRows:
         self._calls = QuorumCalls(cluster)
 
     async def close(self) -> None:
-        """Give up what is still under way to slow nodes."""
+        """Cancel the requests still in flight to slow nodes."""
         await self._calls.close()
 
     # --- writing
@@ -100,12 +106,13 @@ class QuorumRows:
         flags: int = Flags.NONE,
         offered: Offered | None = None,
     ) -> None:
-        """Durable at the quorum of each set on return, each replica having applied all or nothing.
+        """Write `changes` durably to a quorum of each set. Each replica applies all of them or
+        none.
 
-        Raises the error of a check that a quorum can't be had without (VersioningChanged where any
-        replica says so and there is no quorum), WrittenLate, Stale, Undecided, DiskFull,
-        QuorumNotReached: then some replicas may have applied it. ValueError above
-        TRANSACTION_BYTES_MAX.
+        Raises the error of a precondition whose failures rule out a quorum. If there is no quorum,
+        one replica's VersioningChanged is enough to raise it. Also raises WrittenLate,
+        LayoutOutdated, Undecided, DiskFull and QuorumNotReached. After an error some replicas may
+        have applied the write. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
         """
         size = size_of(changes)
         if size > TRANSACTION_BYTES_MAX:
@@ -116,7 +123,8 @@ class QuorumRows:
         async def send(node: NodeId) -> list[Late]:
             if node == self._cluster.node:
                 if len(changes) > _FEW_ROWS:
-                    await asyncio.sleep(0)  # the messages leave first, and travel meanwhile
+                    # Yield so that the requests to peers are sent before the local write starts.
+                    await asyncio.sleep(0)
                 return await self._rows.write(changes, checks, flags)
             if offered and node in offered:
                 return await _unless_taken(offered[node], self._write_at(node, payload))
@@ -139,12 +147,15 @@ class QuorumRows:
         written: Round,
         begun_us: int,
     ) -> bool:
-        """Whether nothing stamped higher had ended when a write that came late began: of each
-        quorum that could have had it, one replica says that it was not there. Then the write
-        stands as it is. Readers may have seen it by now, so it is never replaced for having been
-        slow alone. Who was silent is asked too: it may be the one that had it on time."""
+        """Return whether a late write began before any write with a higher timestamp had completed.
+
+        This holds if, in every possible write quorum, some replica reports that it had no such
+        write at that time. The late write then keeps its timestamp. Readers may already have seen
+        it, so it is never replaced merely for being slow. Replicas that did not respond to the
+        write are queried too, because one of them may have received it on time.
+        """
         if not written.heard():
-            return False  # it is at too few
+            return False  # Too few replicas have the write.
         keys = [change.key for change in changes if change.key[0] == Table.OBJECT]
         known = {node: True for node, late in written.answers.items() if not late}
         elapsed_us = self._clock.monotonic_us() - begun_us
@@ -158,7 +169,7 @@ class QuorumRows:
 
         meeting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
         asked = await self._calls.write(meeting, send, size_of(changes), bool, known)
-        # A slow answer to the write itself may have come meanwhile, and made its quorum.
+        # A slow response to the write itself may have completed its quorum in the meantime.
         return Verdict.DONE in (asked.verdict(), written.verdict())
 
     async def _write_at(self, node: NodeId, payload: list[Any]) -> list[Late]:
@@ -171,7 +182,7 @@ class QuorumRows:
     # --- reading
 
     async def tell(self, lookup: Lookup, node: NodeId, rows: Sequence[Update]) -> None:
-        """Rows are joined into those of one node, durably. Raises as a call."""
+        """Merge rows durably into one node's replica. Raises RPC errors."""
         if node == self._cluster.node:
             await self._rows.write(rows, (), Flags.MERGE)
         elif rows:
@@ -186,11 +197,13 @@ class QuorumRows:
         *arguments: Any,
         told: Sequence[Update] = (),
     ) -> dict[NodeId, Answer]:
-        """The answers of a read quorum. Each is `told` some rows before it answers. Raises Stale,
-        QuorumNotReached."""
+        """Return the responses of a read quorum. Each replica first stores `pushed_rows`.
+
+        Raises LayoutOutdated or QuorumNotReached.
+        """
         payload = [lookup.versions[-1], int(question), *arguments]
-        # What is here costs nothing to say: by the time the others have answered, the bytes of a
-        # version that is being replaced may be gone.
+        # Always include local inline data, which is free to return. If the version is being
+        # replaced, its data may be deleted by the time the other replicas respond.
         own = (*arguments[:-1], Along.INLINE) if question is Question.VERSIONS else arguments
 
         async def send(node: NodeId) -> Answer:
@@ -231,8 +244,10 @@ class QuorumRows:
         *arguments: Any,
         told: Sequence[Update] = (),
     ) -> Joined[NodeId]:
-        """What a read quorum knows, at a write quorum on return. A range ends where the first of
-        the answers does. Raises as `ask`."""
+        """Return the merged rows of a read quorum, after repairing them onto a write quorum.
+
+        A range ends where the shortest response ends. Raises the same errors as `read_responses`.
+        """
         answers = await self.ask(lookup, readers, question, *arguments, told=told)
         start = arguments[0] if question in _RANGES else None
         while True:
@@ -247,7 +262,7 @@ class QuorumRows:
                 continue
             return joined._replace(inline={**joined.inline, **carried})
 
-    # --- repair
+    # --- read repair
 
     async def _void_of(
         self,
@@ -256,8 +271,10 @@ class QuorumRows:
         answers: Mapping[NodeId, Answer],
         joined: Joined[NodeId],
     ) -> set[bytes]:
-        """Rows that will never have a quorum: what they say was given up. The other ones have one
-        on return."""
+        """Repair the rows one at a time, and return the keys of those that a fence rejects.
+
+        Those rows were aborted and will never reach a quorum. All others are on a quorum on return.
+        """
         void: set[bytes] = set()
         for key in {row.key for rows in joined.lacking.values() for row in rows}:
             lacking = {
@@ -278,8 +295,10 @@ class QuorumRows:
         answers: Mapping[NodeId, Answer],
         joined: Joined[NodeId],
     ) -> dict[bytes, bytes]:
-        """Tell those that lack rows, and those that were not asked, until each set has a quorum
-        that holds them all. Returns the inline rows that went along."""
+        """Send missing rows to the replicas until a quorum of each set has all of them.
+
+        Replicas that were not read are included. Return the inline rows that were sent along.
+        """
         wanted = {row.key: row for rows in joined.lacking.values() for row in rows}
         carried = await self._carried_by(lookup, wanted.values(), answers)
 
@@ -309,8 +328,11 @@ class QuorumRows:
     async def _carried_by(
         self, lookup: Lookup, rows: Iterable[Update], answers: Mapping[NodeId, Answer]
     ) -> dict[bytes, list[Update]]:
-        """By row: those that must come with it (inline bytes, part lists). A version whose rows
-        nobody has any more (it is being replaced) is not among them."""
+        """Fetch the rows that must accompany each row (inline data, part lists), by row key.
+
+        A version is omitted if no replica has those rows any more, which means that it is being
+        replaced.
+        """
         ranges = {row.key: rows_of_version(row) for row in rows}
         found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
 
@@ -340,7 +362,7 @@ class QuorumRows:
 async def _unless_taken(
     offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[Late]]
 ) -> list[Late]:
-    """A node's answer to a write, or to the offer of it where that says yes before."""
+    """Return a node's response to a write, or succeed early if it accepts the pipelined write."""
     written = asyncio.create_task(write)
     try:
         await asyncio.wait([offer, written], return_when=asyncio.FIRST_COMPLETED)
@@ -353,7 +375,7 @@ async def _unless_taken(
 
 
 def size_of(changes: Iterable[Change]) -> int:
-    """Bytes of a message that carries the changes, about; never less."""
+    """Return an estimate of the changes' size in a message, in bytes. It is never too low."""
     return sum(
         [
             _ROW_BYTES + len(one.key) + (0 if isinstance(one, Removal) else len(one.value))
@@ -392,7 +414,7 @@ def _fail(asked: Round, late: Sequence[Late] = ()) -> NoReturn:
 
 
 def _parts(rows: Iterable[Update], carried: Mapping[bytes, list[Update]]) -> Iterable[list[Update]]:
-    """Bounded messages that carry the rows; what must come with a row is in the same one."""
+    """Split the rows into bounded messages, keeping each row with the rows that accompany it."""
     part: list[Update] = []
     size = 0
     for row in rows:

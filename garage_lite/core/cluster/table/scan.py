@@ -1,10 +1,11 @@
-"""Rows in order, a batch at a time, as readers of ranges get them.
+"""Iterators for range scans, and the follow-up reads of listings with common prefixes.
 
-What lies between the runs of a folded page, where it may matter after all.
+A scan yields rows in ascending order, one batch at a time.
 
-Replicas leave out what they see decided. Where another of them knows more, the rows that decided
-may be gone: what was left out is asked for then, of all such places at once, so that a page costs
-a few round trips however many folders differ. Must not know how rows are read.
+In a listing with a delimiter, a replica skips the rest of a common prefix once one of its rows
+proves that the prefix is listed. Another replica may know that this row was removed. The skipped
+ranges are then read, all concurrently, so that a page costs a few round trips however many prefixes
+differ. This module must not know how rows are read.
 """
 
 from __future__ import annotations
@@ -18,12 +19,15 @@ from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
 Row = tuple[bytes, bytes]
 Page = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]
-"""(start, end) -> rows from the start on, and where to read on."""
+"""Reads one page: (start, end) -> the rows from `start`, and the key to continue at."""
 
 
 class Batches:
-    """An iterator as an asynchronous one. No generator: one that is left early would wait for
-    the loop to close it, and keep the segments it reads alive meanwhile."""
+    """Adapts an iterator of batches to an asynchronous iterator.
+
+    It is not an async generator, because an abandoned generator would keep its SSTables open until
+    the event loop finalizes it.
+    """
 
     def __init__(self, batches: Iterator[tuple[list[bytes], list[bytes]]], table: int) -> None:
         self._batches = batches
@@ -41,7 +45,7 @@ class Batches:
 
 
 class Pages:
-    """Rows of a range, a page of joined answers at a time."""
+    """Iterates over a range, one page of merged responses at a time."""
 
     def __init__(self, page: Page, start: bytes, end: bytes) -> None:
         self._page = page
@@ -65,15 +69,16 @@ def _unzipped(rows: Iterable[Row]) -> tuple[list[bytes], list[bytes]]:
 
 
 GAPS_AT_ONCE: Final = 64
-"""More than so many in one page are asked for when the listing comes to them."""
+"""Maximum number of gaps filled per page. Further gaps are read when the listing reaches them."""
 _ROWS: Final = 64
-"""Of one question about one gap: more removed names in a row than that are rare."""
+"""Rows per request for one gap. Longer sequences of removed names are rare."""
 _QUESTIONS: Final = 4
 _MANY: Final = 1 << 30
 
 
 class LimitedPage(Protocol):
-    """Reads rows from a key on and before another, at most so many; and where to read on."""
+    """Reads up to `most` rows from `start` to `end`, and returns them with the key to continue
+    at."""
 
     def __call__(
         self, start: bytes, end: bytes, most: int
@@ -81,8 +86,11 @@ class LimitedPage(Protocol):
 
 
 async def with_gaps(runs: Sequence[Run], fold: Fold, page: LimitedPage) -> list[Run]:
-    """The runs, with more of them between two where the first does not decide that the rest of its
-    folder is passed over. Raises what `page` raises."""
+    """Return the runs, with an extra run in each gap that the preceding run does not justify.
+
+    A gap is justified if the run proves that the rest of its common prefix can be skipped. Raises
+    whatever `page` raises.
+    """
     open_: dict[int, FoldedRows] = {}
     for place, (run, following) in enumerate(zip(runs, runs[1:], strict=False)):
         seen = FoldedRows(fold, run.first, _MANY)
@@ -105,7 +113,7 @@ async def with_gaps(runs: Sequence[Run], fold: Fold, page: LimitedPage) -> list[
 
 
 async def _between(start: bytes, end: bytes, seen: FoldedRows, page: LimitedPage) -> Run:
-    """What follows from `start` on, until it is decided or `end` is reached."""
+    """Read from `start` until the common prefix is decided or `end` is reached."""
     first = start
     keys: list[bytes] = []
     values: list[bytes] = []

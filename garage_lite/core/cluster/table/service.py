@@ -1,20 +1,20 @@
-"""The replica's side of the tables: applies what coordinators send, answers what they ask.
+"""The replica side of the tables: applies coordinators' writes and serves their reads.
 
-Answers hold rows as they are, tombstones too; it is the coordinator that joins them. Messages of
-a layout older than every node has acknowledged are refused: their sender may be missing owners.
-Whatever comes from a peer is checked before it is used.
+Responses contain the rows as stored, including tombstones, and the coordinator merges them. A
+request is rejected if its layout version is older than the one that every node has acknowledged,
+because its sender may not know all replicas. All input from peers is validated before use.
 
-    rows/write: [layout version, [[key, value] | [key], ...], flags, [[rule, key, value], ...]]
-                -> [[row key, newest row key], ...]       the object rows that came late; see `Late`
-    rows/read:  [layout version, question, argument, ...]
-                -> [[key, value, ...], reach | nil, [undecided row key, ...],
-                    [[inline row key, bytes], ...], [[row, bytes in common], ...]]
+    rows/write: [layout version, [[key, value] | [key], ...], flags, [[kind, key, value], ...]]
+                -> [[row key, newest row key], ...]       the late object rows; see `LateRow`
+    rows/read:  [layout version, op, argument, ...]
+                -> [[key, value, ...], covered to | nil, [undecided row key, ...],
+                    [[inline row key, bytes], ...], [[row index, prefix length], ...]]
       GET       [key, ...]
-      RANGE     start, end, rows at most      rows of start <= key < end
-      FOLD      start, end, fold, rows at most    a range with gaps, see core/table/folding.py
-      PREFIX    prefix                        see `View.with_prefix`; meant for few
-      VERSIONS  prefix, [key, ...] | nil, down to, Along      see `rows_that_decide`
-      NAMED     start, [prefix, ...], [key, ...]    of one bucket; see core/table/named_versions.py
+      RANGE     start, end, max rows               rows with start <= key < end
+      FOLD      start, end, delimiter, max rows    a range with gaps; see core/table/prefix_skip.py
+      PREFIX    prefix                             for small results; see `View.with_prefix`
+      VERSIONS  prefix, [key, ...] | nil, down to, prefetch        see `rows_that_decide`
+      NAMED     start, [prefix, ...], [key, ...]   in one bucket; see core/table/version_history.py
 """
 
 from __future__ import annotations
@@ -64,22 +64,26 @@ WRITE: Final = "rows/write"
 READ: Final = "rows/read"
 FIRST: Final = "rows/first"
 _READ_ON_BATCHES: Final = 3
-"""Batches of rows that are left out which are read before seeking: a seek costs as much."""
+"""Number of skipped batches to read through before seeking instead. A seek costs about as much."""
 _TURN_ROWS: Final = 256
-"""Rows read before others get a turn of the event loop."""
+"""Number of rows read before yielding to the event loop."""
 
 
 class Flags(IntEnum):
-    """Of a write, joined by `|`: plain numbers then, for every write of a cluster looks at them."""
+    """Options of a write, combined with `|`.
+
+    Combinations are plain integers for speed, because every write in a cluster tests them.
+    """
 
     NONE = 0
     DELETES = 1
-    """May use the room that a full disk keeps for deletions."""
+    """The write may use the space that a full disk reserves for deletions."""
     MERGE = 2
-    """Rows that were written before (repair, sync): neither new nor late."""
+    """The rows were written before (read repair, anti-entropy), so they are neither new nor
+    late."""
     REPAIR = 4
-    """Whoever sends them must know that they are taken: refused, all of them, where a fence stands
-    against one (others that merge pass that one over)."""
+    """The sender must know that the rows were stored. If a fence conflicts with one row, the whole
+    write is rejected; other merges just skip that row."""
 
 
 class Question(IntEnum):
@@ -92,15 +96,15 @@ class Question(IntEnum):
 
 
 class Late(NamedTuple):
-    """An object row that a replica took after one stamped higher."""
+    """An object row that a replica received after one with a higher timestamp."""
 
     key: bytes
     newest: bytes
-    """Key of the newest row that was there before."""
+    """Key of the newest row that the replica had before."""
 
 
 class RowService:
-    """This node's rows, for itself (direct calls) and for its peers (the endpoints)."""
+    """Serves this node's rows to the local coordinator by direct calls, and to peers by RPC."""
 
     def __init__(
         self,
@@ -109,21 +113,23 @@ class RowService:
         clock: Clock,
         observe: Callable[[int], None],
     ) -> None:
-        """`observe` is told of every stamp met, so that this node's next one is greater."""
+        """`observe` is called with every timestamp seen, so that this node's next one is
+        greater."""
         self.counts = replica.counts
         self._replica = replica
         self.layout = layout
         self._clock = clock
         self._observe = observe
         self.may_answer: Callable[[bytes], bool] = _always
-        """Whether all acknowledged rows near a key are here: else reads are refused."""
+        """Returns whether this node has all acknowledged rows of a key's shard. If not, reads are
+        rejected."""
         self.was_told: Callable[[], Awaitable[bool]] = _never
-        """Waits a moment for a peer's word, where refusals are for want of it alone: whether it
-        came."""
+        """Reads are rejected until a peer confirms that this store has lost no rows. If that is the
+        only obstacle, this waits briefly for the confirmation and returns whether it arrived."""
         self.knows_newest: Callable[[bytes], bool] = _always
-        """Whether a new object row can be told to be on time."""
+        """Returns whether this replica can determine that a new object row is on time."""
         self.know_settings: Callable[[], Awaitable[None]] = _at_once
-        """This node's settings are as new as any that was acknowledged, on return."""
+        """Waits until the local catalog contains every acknowledged change."""
         self._arrivals = Arrivals()
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -136,10 +142,11 @@ class RowService:
     async def write(
         self, changes: Sequence[Change], checks: Sequence[Check] = (), flags: int = Flags.NONE
     ) -> list[Late]:
-        """Apply in one record; durable on return. Which new object rows came late.
+        """Apply the changes durably in one record, and return the new object rows that were late.
 
-        Raises what a check raises, Fenced, Recovering (it may have forgotten what decides that),
-        QuorumNotReached (it can't learn it), DiskFull, StorageFailed; then nothing has changed.
+        Raises the error of a failed precondition, Fenced, DiskFull or StorageFailed. Raises
+        Recovering if rows needed for the decision may have been lost, and QuorumNotReached if they
+        cannot be fetched. Nothing is changed after an error.
         """
         await self.prepare_for(checks)
         late: list[Late] = []
@@ -164,8 +171,11 @@ class RowService:
         return late
 
     def _refuse_fenced(self, changes: Sequence[Change]) -> None:
-        """Raises Fenced where a fence stands against one; Recovering where what has been forgotten
-        here may speak for it: others take the refusal for final."""
+        """Raise Fenced if a fence conflicts with one of the changes.
+
+        Raise Recovering instead if lost rows might contradict the fence, because coordinators treat
+        the rejection as final.
+        """
         for change in changes:
             if isinstance(change, Removal):
                 continue
@@ -174,17 +184,22 @@ class RowService:
                 raise refusal(fence)
 
     async def prepare_for(self, checks: Sequence[Check]) -> None:
-        """A replica that was away has missed changes of versioning: what it let pass would remove
-        versions that were meant to stay, once others take it over. Raises QuorumNotReached."""
+        """Refresh the catalog if a precondition depends on the bucket's versioning.
+
+        A replica that was offline may have missed a versioning change. A write that it wrongly
+        accepted would spread to other replicas and remove versions that should be kept. Raises
+        QuorumNotReached.
+        """
         if any(check.rule is Rule.VERSIONING_KNOWN for check in checks):
             await self.know_settings()
 
     def was_first(self, keys: Iterable[bytes], elapsed_us: int) -> bool:
-        """Whether none of these object rows had one stamped as high or higher beside it here so
-        long ago: what came since was written at the same time, and may come after them.
+        """Return whether each row's key had no equal or higher timestamp here `elapsed_us` ago.
 
-        A row that came before the higher one, be it by a reader's repair, shows that by itself. A
-        slow question makes "so long ago" later than it was."""
+        Rows that arrived since then are concurrent writes, and may be ordered after these. A row
+        that arrived before the higher one, even by read repair, passes without the time comparison.
+        Delay of the request makes the reference time later than the write's real start.
+        """
         then_us = self._clock.monotonic_us() - elapsed_us
         for key in keys:
             prefix = key[:-STAMP_BYTES]
@@ -198,8 +213,10 @@ class RowService:
         return True
 
     async def drop_equal(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        """Drop the rows that still are what is given, in one record. Raises StorageFailed,
-        DiskFull."""
+        """Drop, in one record, the rows that still have the given values.
+
+        Raises StorageFailed or DiskFull.
+        """
         changes: list[Change] = []
 
         def guard() -> None:
@@ -209,7 +226,8 @@ class RowService:
         await self._replica.apply(changes, self._clock.now_us() // 1000, guard, True)
 
     def _looks_for_blocks(self, changes: Sequence[Change]) -> list[Change]:
-        """References that come by repair or sync come without their blocks."""
+        """Return resync entries for block references that repair or sync delivers without
+        blocks."""
         references = [
             (change.key, change.value)
             for change in changes
@@ -228,7 +246,7 @@ class RowService:
             if not too_far_ahead(clock, now_us):
                 self._observe(clock)
             if not new and clock < now_us - MAX_LEAD_US:
-                continue  # no write that is under way now is about what is so old
+                continue  # No write in flight can concern a row this old.
             met = self._newest(key[:-STAMP_BYTES])
             is_sure = self.knows_newest(key)
             if clock > (before := _clock_of(met)) and is_sure:
@@ -244,7 +262,7 @@ class RowService:
                 late.append(Late(key, met))
 
     def _newest(self, prefix: bytes) -> bytes | None:
-        """The key of the newest row that is here or that a ballot may have chosen."""
+        """Return the key of the newest row that is stored here or that Paxos may have chosen."""
         latest = self._replica.latest
         rows = latest.with_prefix(prefix, 1)
         for key, value in latest.with_prefix(undecided_row(prefix), 1):
@@ -269,8 +287,11 @@ class RowService:
         raise InvalidArgument("a peer sent what is no write")
 
     def _refuse_moved(self, key: bytes) -> None:
-        """Raises StaleLayout for rows that this node holds in no version any more: whoever asked
-        for them was so slow that all others read elsewhere since, and they may be gone here."""
+        """Raise StaleLayout if no active layout version assigns the row to this node.
+
+        The request was so delayed that all other readers have moved to the new replicas, and the
+        rows may have been dropped here.
+        """
         lookup, data = self.layout.lookup, key[0] == Table.BLOCK_REF
         if is_everywhere(key) or not lookup.ready:
             return
@@ -280,12 +301,15 @@ class RowService:
     # --- reading
 
     async def may_answer_soon(self, key: bytes) -> bool:
-        """As `may_answer`, for who would rather wait for a moment than be refused: after a start
-        that is all it takes, and another node may be silent."""
+        """Check like `can_serve`, but wait briefly for a peer's confirmation before returning
+        False.
+
+        After a restart a short wait is usually enough, and another replica may be unresponsive.
+        """
         return self.may_answer(key) or (await self.was_told() and self.may_answer(key))
 
     async def read(self, question: Question, *arguments: Any) -> Answer:
-        """Durable rows. Raises DamagedRow, StorageFailed, Recovering."""
+        """Serve a read from the durable rows. Raises DamagedRow, StorageFailed or Recovering."""
         try:
             return await self._read(question, *arguments)
         except Recovering:
@@ -319,7 +343,7 @@ class RowService:
         raise InvalidArgument("a peer asked what is no question")
 
     def readable(self, key: bytes) -> bytes:
-        """`key`. Raises Recovering where rows near it may be missing here."""
+        """Return `key`, or raise Recovering if rows of its shard may be missing here."""
         if not self.may_answer(shared(key)):
             raise Recovering
         return key
@@ -334,7 +358,7 @@ class RowService:
 
     async def _range(self, start: bytes, end: bytes, most: int) -> Answer:
         self.readable(start)
-        # First, so that what is learnt while the rows are read is among these or those.
+        # Read these first, so that a proposal learned during the scan is in one of the two results.
         undecided = self._undecided(start, end)
         rows: dict[bytes, bytes] = {}
         size = turn = 0
@@ -353,7 +377,7 @@ class RowService:
     async def _folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> Answer:
         if self.readable(start)[0] not in FOLDED:
             raise InvalidArgument("a peer asked to fold what has no names")
-        # First, so that what is chosen while the rows are read is among these or those.
+        # Read these first, so that a proposal chosen during the scan is in one of the two results.
         undecided = self._undecided(start, end)
         folded = FoldedRows(fold, start, most)
         seek = True
@@ -385,13 +409,14 @@ class RowService:
         reach = None if history.complete else max(key for key in rows if history.reaches(key))
         found: tuple[tuple[bytes, bytes], ...] = ()
         if along and (current := _current(rows)) is not None:
-            # The bytes of the current version, while they are sure to be there.
+            # Read the current version's data now, while it is certain to exist.
             found = rows_along(view, BucketId(prefix[2:34]), current, along)
         undecided = view.with_prefix(undecided_row(prefix))
         return Answer(rows, reach, tuple(prefix[:1] + key[1:] for key, _ in undecided), found)
 
     def _undecided(self, start: bytes, end: bytes) -> tuple[bytes, ...]:
-        """The object rows of a range that this replica has accepted and knows no end of."""
+        """Return the object rows in a range that this replica accepted and that are still
+        undecided."""
         if start[0] != Table.OBJECT:
             return ()
         scanned = self._replica.durable.scan(undecided_row(start), undecided_row(end))
@@ -411,7 +436,8 @@ class RowService:
 
 
 _KEPT_IN_MIND: Final = (Rule.VERSIONING_KNOWN, Rule.BUCKET_EXISTS, Rule.CLOSING_NOT)
-"""Checks of rows by which one replica stands for others: not for one that may have lost them."""
+"""Preconditions for which one replica's rows represent a quorum. A replica that may have lost those
+rows must not pass them."""
 _QUESTIONS: Final = frozenset(Question)
 _ALONG: Final = frozenset(Along)
 
@@ -429,11 +455,11 @@ async def _at_once() -> None:
 
 
 def _clock_of(key: bytes | None) -> int:
-    """Of an object row's stamp; below all where there is none."""
+    """Return the clock value of an object row's timestamp, or -1 if there is no row."""
     return stamp_of(key).clock if key else -1
 
 
 def _current(rows: dict[bytes, bytes]) -> ObjectVersion | None:
-    """The newest survivor of rows that are in order."""
+    """Return the newest live version. `rows` must be in key order."""
     alive = survivors([ObjectVersion.decode(stamp_of(key), rows[key]) for key in rows])
     return alive[0] if alive else None

@@ -1,19 +1,22 @@
-"""The settings that every node holds (buckets, names, keys), read here and yet never stale.
+"""A lease that lets a node read the catalog (buckets, aliases, keys) locally, never stale.
 
-A node reads its own rows of these tables under a lease (core/lease.py): it asks its peers, again
-and again while it serves requests, what has changed since it asked last, and takes that in. A
-quorum of answers makes its rows as good as a read from a quorum, for some seconds. What a request
-needs beyond that (the lease has lapsed; a name is unknown here and may be new) is one more such
-round, shared by all who wait. A change of a setting is acknowledged only when every node has it, or
-has lost its lease. A node alone does none of this. Must not know what the rows say.
+While it serves requests, a node repeatedly polls its peers for catalog changes and applies them. A
+quorum of responses grants it a lease (see core/lease.py), which makes local reads equivalent to
+quorum reads for a few seconds. If the lease has expired, or a name is unknown locally and may be
+new, a request waits for one more polling round. All waiting requests share that round.
+
+A catalog change is acknowledged only when every node has applied it or has lost its lease. A single
+node does none of this. This module must not interpret the rows.
 
     settings/lease:   [layout version, [run, number] | nil]
                       -> [run, number, [key, value, ...] | nil]
-        `run` names one life of the answering node, `number` its last change; the rows are those
-        changed since the number that was told. nil: too much to tell; all rows must be read.
+        `run` identifies one run of the responding node, and `number` its latest change.
+        The rows are those changed since the number in the request.
+        nil means that there are too many changes, and the caller must read all rows.
     settings/applied: [layout version, [[key, value], ...]]
-                      -> [anybody us, {node: us, ...}]
-        The rows are applied on return; what grants given before may still be held, and how long.
+                      -> [any node: us, {node: us, ...}]
+        The rows are applied on return. The response says which earlier grants may still
+        be held, and for how many microseconds.
 """
 
 from __future__ import annotations
@@ -70,21 +73,24 @@ log = logging.getLogger("garage_lite.core.cluster.settings_lease")
 RENEW: Final = "settings/lease"
 APPLIED: Final = "settings/applied"
 IDLE_US: Final = 300_000_000
-"""A node that nobody asks for so long renews no lease: its next request takes one round more."""
+"""A node that serves no request for this long stops renewing its lease. Its next request then costs
+one extra round."""
 LOOKS_APART_SECONDS: Final = 0.05
-"""Strangers may ask for unknown names as often as they like; all who ask meanwhile share one."""
+"""Minimum interval between on-demand rounds. Unauthenticated clients can request unknown names at
+any rate, so all requests in an interval share one round."""
 _FLAGS: Final = Flags.MERGE | Flags.DELETES
-"""A node whose disk is full must still learn of what was revoked."""
+"""A node with a full disk must still be able to apply revocations."""
 _PAGE_ROWS: Final = 1_000
 _PART_BYTES: Final = TRANSACTION_BYTES_MAX // 2
 _SETTINGS: Final = (bytes((Table.BUCKET, 0)), bytes((Table.OBJECT, 0)))
 
 Position = tuple[bytes, int]
-"""Up to where this node knows the changes of another: the name of its run, the change's number."""
+"""A position in a peer's change feed: the id of the peer's run, and a change number."""
 
 
 class SettingsLease:
-    """One for the node, made by `Tables`."""
+    """Holds this node's lease and grants leases to peers. `TableCoordinator` creates one per
+    node."""
 
     def __init__(
         self,
@@ -97,7 +103,7 @@ class SettingsLease:
         entropy: Entropy,
         catch_up: Callable[[NodeId], Awaitable[None]],
     ) -> None:
-        """Answers peers from now on. `catch_up(node)`: learn the layout that `node` knows."""
+        """Register the endpoints. `catch_up(node)` fetches the layout from `node`."""
         self._replica = replica
         self._rows = rows
         self._quorum = quorum
@@ -129,7 +135,7 @@ class SettingsLease:
 
     @property
     def valid(self) -> bool:
-        """Whether this node's rows hold now every change that was acknowledged."""
+        """Whether the local catalog currently contains every acknowledged change."""
         if self._cluster.is_twin():
             return False
         if self._alone:
@@ -139,24 +145,29 @@ class SettingsLease:
 
     @property
     def holds(self) -> bool:
-        """Whether what is written goes to this node, too: not to one without a role."""
+        """Whether catalog writes are sent to this node. A node without a role receives none."""
         return self._alone or self._here in self._layout.lookup.nodes
 
     async def fresh(self) -> None:
-        """This node's rows hold every change acknowledged before the call. Raises
-        QuorumNotReached, RunsTwice, NodeStopping, StorageFailed."""
+        """Wait until the local catalog contains every change acknowledged before the call.
+
+        Raises QuorumNotReached, RunsTwice, NodeStopping or StorageFailed.
+        """
         if not self.valid:
             await self.look()
 
     async def look(self) -> None:
-        """As `fresh`, and also what is new and was acknowledged before the call: a bucket, a
-        name, a key. Raises as it does."""
+        """Poll the peers even if the lease is valid.
+
+        Unlike `fresh`, this also finds the buckets, aliases and keys that were newly created before
+        the call. It raises the same errors.
+        """
         if self._cluster.is_twin():
             raise RunsTwice
         if self._alone:
             return
         if self._looking is not None:
-            # It began too early to know all that was acknowledged by now.
+            # The round in flight began too early to see everything acknowledged by now.
             await asyncio.wait([self._looking])
         if self._looking is None:
             self._looking = asyncio.create_task(self._look())
@@ -181,7 +192,7 @@ class SettingsLease:
     # --- holding a lease
 
     def start(self) -> None:
-        """Keep the lease while it is used, once there are other nodes."""
+        """Start renewing the lease whenever it is in use and the cluster has other nodes."""
         self._started = True
         self._layout_changed()
 
@@ -201,7 +212,7 @@ class SettingsLease:
     def _reckon(self) -> None:
         lookup = self._layout.lookup
         self._alone = not lookup.ready or lookup.nodes == (self._here,)
-        # Writers don't wait for a node without a role.
+        # Writers do not wait for a node without a role.
         holds = self._here in lookup.nodes
         readers = map(_quorum, lookup.everywhere_readers())
         self._until_us = self._lease.until(readers) if holds else NEVER
@@ -218,8 +229,10 @@ class SettingsLease:
             self._keeping = None
 
     async def _renew(self) -> None:
-        """What a read quorum had applied before the call is applied here on return. Raises
-        QuorumNotReached, StorageFailed."""
+        """Apply everything that a read quorum had applied before the call.
+
+        Raises QuorumNotReached or StorageFailed.
+        """
         lookup = self._layout.lookup
         stale = await self._ask_all(lookup)
         if stale is not None:
@@ -229,7 +242,7 @@ class SettingsLease:
                 raise QuorumNotReached("the cluster layout is changing")
 
     async def _ask_all(self, lookup: Lookup) -> NodeId | None:
-        """The node that found this node's layout too old, if one did."""
+        """Poll the peers. Return the node that rejected this node's layout as outdated, if any."""
         asked_us = self._clock.monotonic_us()
         readers = lookup.everywhere_readers()
         own = await self._rows.may_answer_soon(_SETTINGS[0])
@@ -253,7 +266,7 @@ class SettingsLease:
         raise asked.error()
 
     async def _ask(self, node: NodeId, lookup: Lookup, asked_us: int) -> None:
-        """Take in what `node` knows and this node may not."""
+        """Fetch and apply the changes of `node` that this node may lack."""
         known = self._known.get(node)
         payload = [lookup.versions[-1], None if known is None else list(known)]
         reply = await self._cluster.call(
@@ -280,7 +293,7 @@ class SettingsLease:
                     lookup, only, Question.RANGE, start, end, _PAGE_ROWS
                 )
             except Stale as stale:
-                raise StaleLayout from stale  # as the node answers when it is asked for the lease
+                raise StaleLayout from stale  # The same error as for a rejected lease request.
             await self._take(_settings(answers[node].rows.items()))
             reach = answers[node].reach
             if reach is None:
@@ -336,8 +349,10 @@ class SettingsLease:
     # --- writing
 
     async def settle(self, changes: Sequence[Change]) -> None:
-        """After a write quorum has applied `changes`: every node that may read by its lease has
-        applied them, on return; as long as a lease lasts at most."""
+        """Wait until every node that may hold a lease has applied `changes`.
+
+        Call this after a write quorum has applied them. It takes at most the duration of a lease.
+        """
         if self._alone:
             return
         lookup = self._layout.lookup
@@ -385,7 +400,7 @@ class SettingsLease:
 
 
 def _settings(rows: Iterable[Any]) -> list[Update]:
-    """Rows as a peer has sent them. Raises StorageFailed."""
+    """Parse catalog rows from a peer. Raises StorageFailed."""
     found: list[Update] = []
     for row in rows:
         match row:
@@ -405,7 +420,11 @@ def _quorum(nodes: NodeSet) -> tuple[tuple[NodeId, ...], int]:
 
 
 async def _ended(tasks: Collection[asyncio.Task[None]]) -> None:
-    """Nodes that can't be told are waited for instead; anything else that went wrong is raised."""
+    """Await the tasks and raise any unexpected error.
+
+    A failure to reach a node is ignored, because the caller waits for that node's lease to expire
+    instead.
+    """
     for outcome in await asyncio.gather(*tasks, return_exceptions=True):
         if isinstance(outcome, Exception) and not isinstance(
             outcome, GarageLiteError | TimeoutError

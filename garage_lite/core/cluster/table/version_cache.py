@@ -1,8 +1,8 @@
-"""The current versions of objects that were read lately, on a node that is alone.
+"""A cache of the current versions of recently read objects, for a single node.
 
-What was read is often read again soon: a page, a picture, an avatar. To find the rows of its key,
-decode them and see which is current is a fifth of what a small object costs. In a cluster a read
-asks a quorum, and nothing is kept.
+Objects such as web pages and images are often read again soon. Finding a key's rows, decoding them
+and picking the current version is a fifth of the cost of a small read. In a cluster every read goes
+to a quorum, and nothing is cached.
 """
 
 from __future__ import annotations
@@ -17,24 +17,27 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import STAMP_BYTES
 
 _ENTRY_BYTES: Final = KIB
-"""What a decoded version takes, with its place here, but for its headers."""
+"""Memory used by a decoded version and its cache entry, excluding its headers."""
 
 
 class Layout(Protocol):
-    """What is used of ClusterLayout."""
+    """The part of ClusterLayout that the cache uses."""
 
     @property
     def lookup(self) -> Lookup: ...
 
 
 class CurrentVersions:
-    """By object prefix. Each durable change of an object row must be told to `forget` in the very
-    moment in which readers begin to see it."""
+    """Current versions by object prefix.
+
+    `invalidate` must be called for each durable change to an object row, at the moment when the
+    change becomes visible to readers.
+    """
 
     def __init__(
         self, layout: Layout, alone: Callable[[Lookup], bool], bytes_max: int = MEMORY_VERSIONS
     ) -> None:
-        """`alone(lookup)`: whether this node is the only one by that layout."""
+        """`is_single_node(lookup)` returns whether this is the only node in that layout."""
         self._layout = layout
         self._alone = alone
         self._bytes_max = bytes_max
@@ -42,22 +45,25 @@ class CurrentVersions:
         self._keeps = False
         self._versions: ByteCache[ObjectVersion] = ByteCache(bytes_max)
         self.turn = 0
-        """Counts what has changed; see `put`."""
+        """Incremented by every invalidation; see `put`."""
 
     def get(self, prefix: bytes) -> ObjectVersion | None:
-        """None: it is not known here."""
+        """Return the cached version, or None on a miss."""
         if self._layout.lookup is not self._lookup:
             self._begin_anew()
         return self._versions.get(prefix)
 
     def put(self, prefix: bytes, version: ObjectVersion, turn: int) -> None:
-        """What was read after `turn` was taken; it is kept if nothing has changed since."""
+        """Cache a version, unless anything has changed since `generation` was read.
+
+        The caller must read `generation` before it reads the version.
+        """
         if turn == self.turn and self._keeps and self._layout.lookup is self._lookup:
             headers = sum([len(name) + len(value) for name, value in version.meta.headers])
             self._versions.put(prefix, version, _ENTRY_BYTES + headers)
 
     def forget(self, row: bytes) -> None:
-        """An object row has changed."""
+        """Drop the entry for an object row that has changed."""
         self.turn += 1
         self._versions.drop(row[:-STAMP_BYTES])
 

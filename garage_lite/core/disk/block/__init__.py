@@ -1,0 +1,8 @@
+"""Block files in this node's data directories. It knows nothing of references, peers or clients.
+
+files          `BlockFiles`: asynchronous put, get and delete, with a small-block cache
+blocking_io    the blocking file operations behind `files`
+directories    opening the data directories, and batched directory syncs
+locks          per-block locks, and leases for long reads
+doctor         offline check of the data directories
+"""

@@ -1,8 +1,8 @@
-"""What is done to block files, call by call: the blocking half of the block store.
+"""Blocking I/O on block files: the synchronous half of local block storage.
 
-Every method blocks and runs in a pool's thread. Methods on one block exclude each other by their
-caller; methods on different blocks run side by side, so what they share is only touched by calls
-that the interpreter makes whole. OSErrors pass through; `block_files.py` gives them their meaning.
+Every method blocks and runs on a pool thread. The caller serializes operations on the same block.
+Operations on different blocks run concurrently, so shared state is only accessed by calls that are
+atomic in the interpreter. OSError propagates, and `files.py` translates it.
 """
 
 from __future__ import annotations
@@ -40,13 +40,14 @@ log = logging.getLogger("garage_lite.core.disk.block_shelf")
 T = TypeVar("T")
 
 CACHED_FILES_MAX: Final = 32
-"""Files just written that stay in the page cache: what was uploaded is often read at once."""
+"""Number of newly written files left in the page cache, since uploads are often read back at
+once."""
 _STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * 1024
-"""No block file is longer; of one that is, no more is read before it is found corrupt."""
+"""Maximum size of a block file. A longer file is read only this far and then found corrupt."""
 
 
 class Copy(NamedTuple):
-    """One file of a block, there or not."""
+    """The location of one file of a block, whether or not the file exists."""
 
     directory: BlockDirectory
     name: BlockName
@@ -57,7 +58,7 @@ class Copy(NamedTuple):
 
 
 class Unsynced(NamedTuple):
-    """A change whose names are durable once these directories are synced."""
+    """A change that becomes durable once the directories in `paths` are synced."""
 
     directory: BlockDirectory
     paths: list[str]
@@ -79,11 +80,11 @@ class UnreadableFolder(StorageFailed):
     def __init__(self, path: str, leaf: int) -> None:
         super().__init__(f"the folder {path} can't be read")
         self.leaf = leaf
-        """The last one that is in it."""
+        """Number of the last leaf within the unreadable directory."""
 
 
 class Shelf:
-    """The files of blocks in several directories."""
+    """Blocking operations on the block files in several data directories."""
 
     def __init__(
         self,
@@ -103,15 +104,15 @@ class Shelf:
         self._decompressors: deque[zstandard.ZstdDecompressor] = deque()
         self._serial = count()
         self.read_bytes = 0
-        """Read from files since the start. Several threads add to it without a lock: should one
-        addition be lost, it is only a figure."""
+        """Bytes read from files since startup. Threads update it without a lock, since a lost
+        update affects only a statistic."""
         self._cached: deque[str] = deque()
-        """Files just written, oldest first."""
+        """Paths of recently written files, oldest first."""
 
-    # --- finding
+    # --- lookup
 
     def candidates(self, block: BlockHash) -> Iterator[Copy]:
-        """Where files of a block can be, the likeliest first."""
+        """Yield the possible locations of a block's files, most likely first."""
         for id in self.placement.search_order(block, self.directories):
             directory = self.directories[id]
             yield Copy(directory, BlockName(block))
@@ -121,27 +122,29 @@ class Shelf:
         return [copy for copy in self.candidates(block) if self._files.exists(copy.path)]
 
     def check_mounted(self) -> None:
-        """Raises StorageFailed if the disk of a directory has gone: then nothing is missing."""
+        """Raise StorageFailed if a directory's disk is unmounted, so that no block is reported
+        missing."""
         for directory in self.directories.values():
             directory.check_mounted()
 
     # --- reading
 
     def read(self, copy: Copy) -> bytes:
-        """The verified content. Raises CorruptCopy, FileNotFoundError, OSError."""
+        """Return the verified content. Raises CorruptCopy, FileNotFoundError, OSError."""
         return self._verified(copy, self._stored(copy, sync=False))
 
     def read_stored(self, copy: Copy) -> StoredBlock:
-        """What is in the file, once it was verified. Raises as `read`."""
+        """Return the file's stored bytes after verifying them. Raises the same errors as `read`."""
         stored = self._stored(copy, sync=False)
         self._verified(copy, stored)
         return StoredBlock(copy.name.compressed, [stored])
 
     def fetch(self, block: BlockHash, read: Callable[[Copy], T], skip: Sequence[Copy] = ()) -> T:
-        """What `read` makes of any copy but those in `skip`.
+        """Return the result of `read` for the first readable copy that is not in `skip`.
 
-        Raises CorruptCopy on the first bad one, BlockMissing, StorageFailed (a directory is
-        gone), OSError. Looks twice, because a block that is just being moved may be missed once.
+        The search runs twice, because one pass can miss a block that is being moved. Raises
+        CorruptCopy for the first corrupt copy, BlockMissing, StorageFailed (a directory is
+        unmounted), OSError.
         """
         unreadable: OSError | None = None
         for _ in range(2):
@@ -178,7 +181,8 @@ class Shelf:
             raise CorruptCopy(copy) from error
 
     def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
-        """The verified content of a block that came from elsewhere. Raises BlockCorrupt."""
+        """Return the verified, uncompressed content of a block from another node. Raises
+        BlockCorrupt."""
         with self._decompressor(stored.compressed) as decompressor:
             return plain_content(block, stored, decompressor)
 
@@ -201,9 +205,9 @@ class Shelf:
     def put(
         self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool, verify: bool
     ) -> Unsynced:
-        """Make sure that a good copy is there, synced but for its directories.
+        """Ensure that a good, synced copy exists. The caller must still sync its directories.
 
-        Raises BlockCorrupt (the parts are not this block), DiskFull, StorageFailed, OSError.
+        Raises BlockCorrupt (the parts do not match the hash), DiskFull, StorageFailed, OSError.
         """
         if verify and not matches(block, parts):
             raise BlockCorrupt(f"the content received for block {block.hex()} does not match it")
@@ -217,12 +221,13 @@ class Shelf:
         return self.write(copy, parts if frame is None else frame)
 
     def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
-        """The block as it will be stored here and elsewhere: compressed where that pays."""
+        """Return the block in the form in which every node stores it, compressed if that is
+        worthwhile."""
         frame = self._compressed(parts, sum(map(len, parts))) if compress else None
         return StoredBlock(frame is not None, parts if frame is None else frame)
 
     def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> Unsynced:
-        """As `put`, of what was prepared here or elsewhere."""
+        """Like `put`, for a block that was prepared on this or another node."""
         if verify and stored.compressed:
             self.expand(block, stored)
         elif verify and not matches(block, stored.buffers):
@@ -236,7 +241,7 @@ class Shelf:
         )
 
     def write(self, copy: Copy, buffers: Sequence[Buffer]) -> Unsynced:
-        """Write the file of a copy as stored and rename it into its place."""
+        """Write the stored bytes to a temporary file and rename it into place."""
         block = copy.name.block
         leaf = leaf_of(block)
         temporary = f"{copy.directory.temporary_path}/{block.hex()}-{next(self._serial)}"
@@ -259,18 +264,19 @@ class Shelf:
         return self._unsynced(copy.directory, block, sum(len(buffer) for buffer in buffers))
 
     def _keep_cached(self, path: str) -> None:
-        """Of the files written, only the last few stay in the page cache.
+        """Keep only the last few written files in the page cache.
 
-        A backup would fill the memory of a small board with content that nobody is about to read,
-        at the cost of metadata that is read all the time; and the pages that are given back here
-        are used for the next blocks while they are warm. Measured on a virtual machine whose host
-        takes back free memory: 0.5 to 1.2 CPU-s/GB to write and sync files, 1.8 to 3.2 without.
-        The price: what is read for the first time later than that comes from the disk, for 0.2
-        CPU-s/GB.
+        Otherwise a backup would fill the memory of a small board with data that is unlikely to be
+        read soon, and evict frequently read metadata. The released pages are also reused for the
+        next blocks while they are still warm.
+
+        On a virtual machine whose host reclaims free memory, writing and syncing files was measured
+        at 0.5 to 1.2 CPU-s/GB with this eviction and 1.8 to 3.2 without. In exchange, a block that
+        is first read after its eviction comes from the disk, which costs 0.2 CPU-s/GB.
         """
         self._cached.append(path)
         if len(self._cached) > CACHED_FILES_MAX:
-            with suppress(OSError):  # a hint, about a file that may be gone
+            with suppress(OSError):  # only a hint, and the file may have been deleted
                 self._files.uncache(self._cached.popleft())
 
     def _discard(self, temporary: str) -> None:
@@ -287,7 +293,8 @@ class Shelf:
         return Unsynced(directory, paths, leaf, stored)
 
     def _good_copy(self, block: BlockHash) -> Copy | None:
-        """A copy that was just read, verified and synced; corrupt ones met are set aside."""
+        """Return a copy that has just been read, verified and synced, or None. Quarantine corrupt
+        copies."""
         for copy in self.copies(block):
             if copy.directory.failed is not None:
                 continue
@@ -296,14 +303,14 @@ class Shelf:
             except CorruptCopy:
                 self.set_aside(copy)
             except OSError:
-                # Unreadable or not to be synced: what is written now takes its place.
+                # The copy cannot be read or synced, so the new write replaces it.
                 continue
             else:
                 return copy
         return None
 
     def _roomy(self, block: BlockHash, size: int) -> BlockDirectory:
-        """The directory that takes a new block: its home, or another while that is full."""
+        """Return the directory for a new block: its home, or another one while the home is full."""
         full: BlockDirectory | None = None
         broken: str | None = None
         for id in self.placement.search_order(block, self.directories):
@@ -333,10 +340,13 @@ class Shelf:
         self._compressors.append(compressor)
         return frame
 
-    # --- setting aside, moving, removing
+    # --- quarantining, moving, removing
 
     def set_aside(self, copy: Copy) -> bool:
-        """Rename a copy that, read again, still does not match; False where it does, or can't."""
+        """Read a copy again and quarantine it if it is still corrupt.
+
+        Return False if it is good, missing or in a read-only directory.
+        """
         try:
             self.read(copy)
         except FileNotFoundError:
@@ -352,7 +362,8 @@ class Shelf:
         return True
 
     def restore(self, copy: Copy) -> bool:
-        """Take back a file that was set aside if, read again, it does match its name."""
+        """Read a quarantined file again and restore it if it matches its hash. Return whether it
+        did."""
         try:
             self.read(copy)
         except CorruptCopy:
@@ -363,14 +374,17 @@ class Shelf:
         return True
 
     def copy_to(self, source: Copy, target: BlockDirectory) -> Unsynced:
-        """Write a verified copy as it is stored into another directory."""
+        """Verify a copy and write its stored bytes to another directory."""
         stored = self._stored(source, sync=False)
         self._verified(source, stored)
         return self.write(Copy(target, source.name), [stored])
 
     def remove(self, copy: Copy) -> Unsynced:
-        """Remove this file, if it is there. Its folder is to be synced either way: an earlier
-        removal may have got no further than this."""
+        """Remove the file if it exists.
+
+        Its directory must be synced either way, because an earlier removal may have stopped before
+        the sync.
+        """
         try:
             self._files.remove(copy.path)
         except FileNotFoundError:
@@ -380,7 +394,8 @@ class Shelf:
         return Unsynced(copy.directory, paths, leaf)
 
     def remove_all(self, block: BlockHash) -> list[Unsynced]:
-        """Remove every file of a block, those set aside too, where that is allowed."""
+        """Remove every file of a block, including quarantined ones, except in read-only
+        directories."""
         self.check_mounted()
         changed = []
         for copy in self.candidates(block):
@@ -396,8 +411,10 @@ class Shelf:
     # --- walking
 
     def next_leaf(self, directory: BlockDirectory, leaf: int) -> tuple[int, list[Copy]] | None:
-        """The first leaf folder from number `leaf` on, and the block files in it. Raises
-        UnreadableFolder, StorageFailed (the directory is gone), OSError."""
+        """Return the number and block files of the first leaf directory at or after `leaf`.
+
+        Raises UnreadableFolder, StorageFailed (the data directory is unmounted), OSError.
+        """
         directory.check_mounted()
         for folder in self._numbered(directory.path, leaf // LEAVES_PER_FOLDER):
             first = folder * LEAVES_PER_FOLDER
@@ -414,7 +431,8 @@ class Shelf:
         return None
 
     def _numbered(self, path: str, least: int) -> list[int]:
-        """The two-digit folders in a folder, from `least` on."""
+        """Return the numbers of the two-digit hexadecimal subdirectories of `path`, from `least`
+        on."""
         folders = [name[:2] for name in self._files.names(path) if len(name) == 3]
         numbers = [int(digits, 16) for digits in folders if _is_folder(digits)]
         return [number for number in numbers if number >= least]

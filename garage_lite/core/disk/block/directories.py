@@ -1,14 +1,14 @@
-"""The data directories of a node: opened only when each is plainly the right one.
+"""The data directories of a node: opening them safely, and syncing them in batches.
 
-Markers and placement are decided by `core/block/{markers,placement}.py`; here they are read,
-written and kept. After opening, a `BlockDirectory` is what the block store writes into: it knows
-whether it may be written to, how much room it must leave, and which folders are durable.
+A directory is opened only if it is clearly the expected one. `core/block/{markers,placement}.py`
+make the decisions about markers and placement; this module reads, writes and persists them. Blocks
+are then written to a `BlockDirectory`, which knows whether it is writable, how much space it must
+leave free, and which of its subdirectories are durable.
 
-Directory syncs in rounds: what is asked during one round is done together in the next.
-
-The first sync of a round makes the file system commit its journal, with the renames of all the
-others in it; theirs then find nothing left to do. So any number of writers cost about one
-journal commit at a time.
+Directory syncs run in rounds: all syncs requested during one round are done together in the next.
+The first sync of a round makes the file system commit its journal, which includes the renames of
+all other writers, so their syncs have nothing left to do. Any number of concurrent writers
+therefore costs about one journal commit at a time.
 """
 
 from __future__ import annotations
@@ -43,9 +43,10 @@ from garage_lite.core.ports import Entropy, Files, OpenMode
 TEMPORARY: Final = "tmp"
 RESERVE_BYTES_MAX: Final = GIB
 RESERVE_PART: Final = 100
-"""One part in so many of the file system stays free, up to the above."""
+"""1/RESERVE_PART of the file system is kept free, up to RESERVE_BYTES_MAX."""
 BLOCKS_LOST: Final = "blocks/lost"
-"""Set from when a directory is given up until all that it may have held is queued for resync."""
+"""Flag that is set when a directory is abandoned, until every block that it may have held is queued
+for resync."""
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
@@ -54,17 +55,17 @@ _NOT_ALLOWED = {errno.EACCES, errno.EPERM, errno.EROFS}
 
 
 class SmallState(Protocol):
-    """Small named values of this node, kept in its metadata."""
+    """A store for small named values of this node, kept in its metadata."""
 
     def get(self, name: str) -> bytes | None: ...
 
     async def set(self, name: str, value: bytes | None) -> None:
-        """Durable on return; None forgets the name."""
+        """Store a value and return once it is durable. None deletes the name."""
         ...
 
 
 class BlockDirectory:
-    """One open data directory. Its methods block; they may be called from several threads."""
+    """An open data directory. Its methods block and may be called from several threads."""
 
     def __init__(self, files: Files, id: bytes, directory: DataDirectory, reserve: int) -> None:
         self.id = id
@@ -73,7 +74,7 @@ class BlockDirectory:
         self.capacity = directory.capacity
         self.reserve_bytes = reserve
         self.failed: str | None = None
-        """Why it takes no more blocks until the node restarts."""
+        """Reason why the directory accepts no more blocks until the node restarts, or None."""
         self._files = files
         self._durable_leaves = bytearray(LEAVES)
 
@@ -86,11 +87,12 @@ class BlockDirectory:
         return f"{self.path}/{TEMPORARY}"
 
     def mounted(self) -> bool:
-        """Whether its marker is still there; a disk may go while the node runs."""
+        """Return whether the marker file still exists. A disk can be unmounted while the node
+        runs."""
         return self._files.exists(f"{self.path}/{MARKER_NAME}")
 
     def check_mounted(self) -> None:
-        """Raises StorageFailed if it is not: then nothing is missing."""
+        """Raise StorageFailed if the disk is unmounted, so that no block is reported missing."""
         if not self.mounted():
             raise StorageFailed(f"the data of {self.path} has gone; is its disk mounted?")
 
@@ -98,12 +100,12 @@ class BlockDirectory:
         return self._files.free_bytes(self.path) >= self.reserve_bytes + size
 
     def make_leaf(self, leaf: int) -> None:
-        """Make sure that a leaf folder is there."""
+        """Ensure that a leaf directory exists."""
         if not self._durable_leaves[leaf]:
             self._files.make_directory(leaf_path(self.path, leaf))
 
     def unsynced_parents(self, leaf: int) -> list[str]:
-        """The directories to sync so that a leaf folder itself stays."""
+        """Return the directories that must be synced to make a leaf directory itself durable."""
         if self._durable_leaves[leaf]:
             return []
         folder = folder_path(self.path, leaf)
@@ -113,12 +115,15 @@ class BlockDirectory:
         self._durable_leaves[leaf] = 1
 
     def doubt(self, leaf: int) -> None:
-        """A write into a leaf folder failed: it may have gone, and the folder above it."""
+        """Forget that a leaf and its siblings are durable, after a write to the leaf failed.
+
+        The leaf directory or its parent may have been removed.
+        """
         self._durable_leaves[_neighbours(leaf)] = bytes(LEAVES_PER_FOLDER)
 
 
 def _neighbours(leaf: int) -> slice:
-    """All leaves in the folder of this one."""
+    """Return the range of all leaves that have the same parent directory as this one."""
     first = leaf - leaf % LEAVES_PER_FOLDER
     return slice(first, first + LEAVES_PER_FOLDER)
 
@@ -131,10 +136,10 @@ async def open_directories(
     node: str,
     reserve_bytes: int | None,
 ) -> tuple[list[BlockDirectory], Placement]:
-    """Open, or make, the configured directories. Raises DataDirError in plain words.
+    """Open or create the configured directories. Raises DataDirError with a user-facing message.
 
-    First what is decided becomes durable, then the markers are written, then they are noted as
-    made: a crash in between is taken up by the next start.
+    The decisions are made durable first, then the markers are written, and then the directories are
+    recorded as created. After a crash between these steps, the next startup completes them.
     """
     wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
     before = decode_remembered(state.get(_REMEMBERED))
@@ -202,7 +207,8 @@ def _look(files: Files, directory: DataDirectory) -> Found:
 
 
 def _prepare(files: Files, decision: Decision, node: str) -> None:
-    """Make what is new, prove that it can be written to, remove what a crash left behind."""
+    """Create the directory if it is new, check that it is writable, and remove leftover temporary
+    files."""
     path = decision.directory.path
     if decision.directory.read_only:
         return
@@ -221,7 +227,8 @@ def _prepare(files: Files, decision: Decision, node: str) -> None:
 
 
 def _probe(files: Files, path: str) -> None:
-    """Make and remove a file. A full disk passes: its blocks can still be read and deleted."""
+    """Create and remove a test file. A full disk passes, since its blocks can still be read and
+    deleted."""
     try:
         files.open(path, OpenMode.CREATE).close()
     except OSError as error:
@@ -247,7 +254,7 @@ def _write_marker(files: Files, decision: Decision, node: str) -> None:
 
 
 def _plainly(path: str, verb: str, action: Callable[[], T]) -> T:
-    """Run `action`; an OSError becomes a DataDirError that says what to do."""
+    """Run `action`, converting an OSError to a DataDirError that suggests a remedy."""
     try:
         return action()
     except OSError as error:
@@ -276,7 +283,8 @@ class _Round:
 
 
 class DirectorySyncs:
-    """At most one round runs at a time; cancelling a waiter disturbs nobody else."""
+    """A batcher of directory syncs. One round runs at a time, and cancelling a waiter does not
+    affect others."""
 
     def __init__(self, files: Files, pool: Executor) -> None:
         self._files = files
@@ -285,7 +293,8 @@ class DirectorySyncs:
         self._running = False
 
     async def sync(self, paths: Iterable[str]) -> None:
-        """The names in these directories are durable on return. Raises OSError otherwise."""
+        """Return once the entries of these directories are durable. Raises OSError if a sync
+        fails."""
         wanted = list(paths)
         if not wanted:
             return

@@ -1,7 +1,8 @@
-"""An offline look at the data directories: whether they are the right ones, which blocks are there
-and, if wanted, whether each is what its name says.
+"""Offline check of the data directories.
 
-Reads only, but for `set_aside`. Knows nothing of objects.
+It checks that the directories are the expected ones, finds the blocks that they hold, and
+optionally verifies each block against its hash. Everything except `quarantine` is read-only. The
+module knows nothing of objects.
 """
 
 from __future__ import annotations
@@ -36,13 +37,13 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files, OpenMode
 
 CORRUPT_MAX: Final = 100_000
-"""Corrupt files that are remembered; where there are more, the disk is done for."""
+"""Maximum number of corrupt files to record. A disk with more has failed as a whole."""
 _MARKER_BYTES_MAX: Final = 4096
 _HEX: Final = frozenset("0123456789abcdef")
 
 
 class BlockCheck:
-    """The block files of some data directories."""
+    """An offline checker for the block files of some data directories."""
 
     def __init__(
         self, files: Files, directories: Sequence[DataDirectory], findings: Findings
@@ -56,12 +57,12 @@ class BlockCheck:
         self._findings = findings
         self._decompressor = zstandard.ZstdDecompressor()
         self.corrupt: dict[str, BlockHash] = {}
-        """By path: files that do not hold what their names say."""
+        """Files whose content does not match their hash, by path."""
         self.counted = 0
         self.verified_bytes = 0
 
     def check_markers(self, remembered: Mapping[bytes, Remembered]) -> None:
-        """Whether each directory is the one that this node knows."""
+        """Check that each directory is the one that this node has on record."""
         try:
             recognise(self._wanted, [self._look(p) for p in self._paths], remembered, _no_id)
         except DataDirError as error:
@@ -81,11 +82,11 @@ class BlockCheck:
             raise DataDirError(f"{marker} can't be read: {error}") from error
 
     def has(self, block: BlockHash) -> bool:
-        """Whether a file of the block is here that was not found corrupt."""
+        """Return whether the block has a file that was not found corrupt."""
         return any(path not in self.corrupt for path in self._present(block))
 
     def is_corrupt(self, block: BlockHash) -> bool:
-        """Whether the only files of it here are corrupt, or were set aside."""
+        """Return whether the block has files and all of them are corrupt or quarantined."""
         if self.has(block):
             return False
         aside = (BlockName(block, zst, corrupted=True) for zst in (False, True))
@@ -107,9 +108,11 @@ class BlockCheck:
         verify: bool,
         progress: Callable[[int], None],
     ) -> list[BlockHash]:
-        """Look at every file; `verify`: at its content too. `needed`: whether this node has a use
-        for a block. Returns the blocks of which there are files without a use, and of which some
-        file is corrupt; `progress` is told how many files were looked at."""
+        """Check every file, and with `verify` also its content.
+
+        `needed(block)` says whether this node needs a block. `progress` receives the number of
+        files checked so far. Return the blocks that have an unneeded file or a corrupt one.
+        """
         look_again: dict[BlockHash, None] = {}
         for directory in self._paths:
             try:
@@ -126,7 +129,7 @@ class BlockCheck:
     def _check(
         self, path: str, name: BlockName, needed: Callable[[BlockHash], bool], verify: bool
     ) -> bool:
-        """Whether the block should be looked at by the running node."""
+        """Check one file, and return whether the running node should resync its block."""
         if name.corrupted:
             self._findings.note("block file", path, "set aside before: it was corrupt")
             return not self.has(name.block)
@@ -177,8 +180,10 @@ class BlockCheck:
         return [int(n[:2], 16) for n in names if len(n) == 3 and _HEX.issuperset(n[:2])]
 
     def set_aside(self) -> list[str]:
-        """Give corrupt files the names of such, but for those in read-only directories; what was
-        done, in words. Raises OSError."""
+        """Rename the corrupt files to `.corrupted`, except those in read-only directories.
+
+        Return descriptions of the actions taken. Raises OSError.
+        """
         done = []
         fixed = tuple(f"{each.path}/" for each in self._wanted if each.read_only)
         for path, block in self.corrupt.items():

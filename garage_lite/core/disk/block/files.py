@@ -1,17 +1,17 @@
-"""The block files of this node, in all its data directories.
+"""The block files of this node, across all its data directories.
 
-A block is written to a temporary file, synced, renamed into its place, and acknowledged when its
-folder is synced too; so a name never holds anything but the whole block. Every read is verified
-against the name. What does not match is set aside (`.corrupted`), never served, never deleted
-while it is all there is. An error from write, sync or close is never retried and acknowledged.
+A block is written to a temporary file, synced and renamed into place. It is acknowledged once its
+directory is synced too, so a block's name never refers to partial content. Every read is verified
+against the hash in the name. A file that does not match is quarantined (renamed to `.corrupted`).
+It is never served, and never deleted while it is the only copy. A failed write, sync or close is
+never retried and then acknowledged.
 
-Knows nothing of references, peers or clients. Callers that add references or delete hold the
-block's lock (`block_locks.py`) around the whole of it.
+Recently read small blocks are cached in memory after verification. A website page is a typical
+example: it is requested repeatedly, and waking a thread to read it costs more than the rest of the
+request. Large blocks are left to the operating system's page cache.
 
-Small blocks that were read lately, verified as they are, in memory.
-
-A page of a website is such a block, asked for again and again: to wake a thread that reads it costs
-more than all else that the page takes. Big blocks are left to the system's own cache.
+The module knows nothing of references, peers or clients. A caller that adds references or deletes a
+block must hold the block's lock (`locks.py`) for the whole operation.
 """
 
 from __future__ import annotations
@@ -52,13 +52,14 @@ BLOCK_BYTES_MAX: Final = 64 * 1024
 
 
 class SmallBlocks:
-    """Those read last, `most` bytes of them; a block's name is its content, so none is ever old."""
+    """An LRU cache of at most `most` bytes. Blocks are content-addressed, so entries are never
+    stale."""
 
     def __init__(self, most: int = 0) -> None:
         self._most = most
         self._held = 0
         self._blocks: dict[BlockHash, bytes] = {}
-        """The one read last at the end."""
+        """Ordered from least to most recently used."""
 
     def get(self, block: BlockHash) -> bytes | None:
         content = self._blocks.pop(block, None)
@@ -67,7 +68,7 @@ class SmallBlocks:
         return content
 
     def put(self, block: BlockHash, content: bytes) -> None:
-        """Keep it, if it is small and there is room for it at all."""
+        """Cache a block if it is small and does not exceed the cache's capacity."""
         if len(content) > min(BLOCK_BYTES_MAX, self._most):
             return
         self.drop(block)
@@ -77,33 +78,33 @@ class SmallBlocks:
             self.drop(next(iter(self._blocks)))
 
     def drop(self, block: BlockHash) -> None:
-        """Its file goes."""
+        """Evict a block whose file is being removed."""
         self._held -= len(self._blocks.pop(block, b""))
 
 
 T = TypeVar("T")
 
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
-"""What a disk says of a bad sector, and a file system of what it finds damaged."""
+"""Errors that indicate a bad sector or file system corruption."""
 _UNREADABLE_MAX: Final = 10_000
 _READ_ATTEMPTS: Final = 8
-"""Copies of one block that a read finds corrupt before it gives up."""
+"""Maximum number of corrupt copies of one block that a read encounters before it fails."""
 
 
 @dataclass(frozen=True, slots=True)
 class BlockOptions:
-    """How blocks are kept."""
+    """Options for storing blocks."""
 
     fsync: bool = True
     level: int | None = 1
-    """zstd level; None stores all blocks plain."""
+    """zstd compression level, or None to store all blocks uncompressed."""
     reserve_bytes: int | None = None
-    """Room that each file system keeps free; None: a hundredth of it, at most 1 GiB."""
+    """Space to keep free on each file system. None means 1% of its size, at most 1 GiB."""
     node: str = "-"
-    """How marker files name this node."""
+    """Name of this node in marker files."""
     reads_max: int = 16
     threads: int = 4
-    """For writing, and as many for reading."""
+    """Number of writer threads, and also of reader threads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,12 +116,12 @@ class DirectoryStatus:
     read_only: bool
     failed: str | None
     slices: int
-    """Of 1,024: its share of new blocks."""
+    """The directory's share of new blocks, out of 1,024 slices."""
 
 
 @dataclass(slots=True)
 class BlockCounts:
-    """Since the start. Bytes are of plain content, but for stored_bytes."""
+    """Counters since startup. Byte counts refer to uncompressed content, except `stored_bytes`."""
 
     written: int = 0
     written_bytes: int = 0
@@ -133,20 +134,22 @@ class BlockCounts:
 
 
 class Checked(Enum):
-    """What a scrub found of one file."""
+    """Result of scrubbing one file."""
 
     GOOD = "good"
     GONE = "gone"
     CORRUPT = "corrupt"
-    """It was set aside now."""
+    """The file was quarantined by this check."""
     ASIDE = "aside"
-    """It was set aside before, and still is all there is."""
+    """The file was quarantined earlier and is still the only copy."""
     HEALED = "healed"
-    """It was set aside before; it matches now and is back, or a good copy made it needless."""
+    """The file was quarantined earlier. It now matches and was restored, or a good copy made it
+    redundant."""
 
 
 class BlockFiles:
-    """Puts, gets and deletes blocks. Made by `open`; to be closed."""
+    """Local block storage with put, get and delete. Create it with `open`, and `close` it after
+    use."""
 
     def __init__(
         self,
@@ -160,12 +163,14 @@ class BlockFiles:
         self.counts = BlockCounts()
         self.read_times, self.write_times = Histogram(), Histogram()
         self.on_corrupt: Callable[[BlockHash], Awaitable[None]] | None = None
-        """Called after a file was set aside, or can't be read: have the block looked at."""
+        """Callback that queues a block for resync after its file was quarantined or could not be
+        read."""
         self._unreadable: set[BlockHash] = set()
-        """Their files stay, for this may pass; but they count for nothing until read or written
-        again."""
+        """Blocks whose files could not be read. The files are kept, since the error may be
+        transient, but the blocks count as missing until they are read or written successfully."""
         self.small = SmallBlocks()
-        """None are kept unless a server says so: a simulated node is to meet its disk."""
+        """The cache is disabled unless the server enables it, so that simulated nodes always read
+        their disks."""
         self._files = files
         self._shelf = shelf
         self._state = state
@@ -188,9 +193,10 @@ class BlockFiles:
         options: BlockOptions | None = None,
         pool: Executor | None = None,
     ) -> BlockFiles:
-        """Open the data directories, making those that are new.
+        """Open the data directories, creating any that are new.
 
-        `pool`: where blocking calls run, in place of threads of its own. Raises DataDirError.
+        If `pool` is given, blocking calls run there instead of on dedicated threads. Raises
+        DataDirError.
         """
         options = options or BlockOptions()
         opened, placement = await open_directories(
@@ -200,7 +206,7 @@ class BlockFiles:
         return cls(files, shelf, state, options, pool)
 
     async def close(self) -> None:
-        """Wait for what is under way. Nothing may be asked afterwards."""
+        """Wait for the operations in flight. No method may be called afterwards."""
         loop = asyncio.get_running_loop()
         for pool in self._owned:
             await loop.run_in_executor(None, pool.shutdown)
@@ -210,24 +216,25 @@ class BlockFiles:
     async def put(
         self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool, verify: bool
     ) -> None:
-        """The block is here and durable on return.
+        """Store a block and return once it is durable.
 
-        Where a good copy is present (it is read and verified) nothing is written. A second put of
-        the same block waits for the first. `verify` checks the parts against the name first; a
-        caller that just computed the name needn't. Raises BlockCorrupt (they don't match),
+        Nothing is written if an existing copy can be read and verified. A concurrent put of the
+        same block waits for the first. `verify` checks the parts against the hash first, which a
+        caller that has just computed the hash can skip. Raises BlockCorrupt (hash mismatch),
         DiskFull, StorageFailed.
         """
         put = partial(self._shelf.put, block, parts, compress=compress, verify=verify)
         await self._put(block, put, sum(len(part) for part in parts))
 
     async def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
-        """A block's content as it is to be stored, here by `put_stored` and on other nodes."""
+        """Convert a block's content to its stored form, for `put_stored` here and on other
+        nodes."""
         return await self._write(
             partial(self._shelf.prepare, parts, compress=compress), "a block was not compressed"
         )
 
     async def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
-        """As `put`, of a block that was prepared or came from another node."""
+        """Like `put`, for a block that came from `prepare` or from another node."""
         put = partial(self._shelf.put_stored, block, stored, verify=verify)
         await self._put(block, put, stored.size)
 
@@ -242,20 +249,22 @@ class BlockFiles:
         self.counts.stored_bytes += done.stored_bytes
 
     async def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
-        """The verified content of a block that came from another node. Raises BlockCorrupt."""
+        """Return the verified, uncompressed content of a block from another node. Raises
+        BlockCorrupt."""
         return await self._read(partial(self._shelf.expand, block, stored))
 
     async def get(self, block: BlockHash) -> bytes:
-        """The plain content, verified.
+        """Return a block's verified, uncompressed content.
 
-        A copy that does not match is set aside and the next one is tried. Raises BlockMissing
-        (and never where a disk has gone), BlockCorrupt when the last copy was set aside, and
-        StorageFailed when none could be read.
+        A corrupt copy is quarantined and the next copy is tried. Raises BlockCorrupt if the last
+        copy was quarantined, StorageFailed if no copy could be read, and BlockMissing if there is
+        none. BlockMissing is never raised while a disk is unmounted.
         """
         return await self.get_range(block, 0, None)
 
     async def get_range(self, block: BlockHash, start: int, end: int | None) -> bytes:
-        """The bytes [start, end) of a block that was verified whole. Raises as `get`."""
+        """Return the bytes [start, end) of a block, after verifying all of it. Raises the same
+        errors as `get`."""
         known = self.small.get(block)
         if known is None:
 
@@ -273,7 +282,8 @@ class BlockFiles:
         return content
 
     async def get_stored(self, block: BlockHash) -> StoredBlock:
-        """What the file holds, once it was verified: for a node that asks. Raises as `get`."""
+        """Return a block in its stored form, verified, for sending to a peer. Raises the same
+        errors as `get`."""
         stored = await self._from_good_copy(block, self._shelf.read_stored)
         self.counts.read += 1
         self.counts.read_bytes += stored.size
@@ -302,19 +312,22 @@ class BlockFiles:
 
     @property
     def disk_read_bytes(self) -> int:
-        """Read from files since the start, as they are stored."""
+        """Bytes read from files since startup, counted as stored."""
         return self._shelf.read_bytes
 
     def has(self, block: BlockHash) -> bool:
-        """Whether a file of this block is here, and no read of it has failed; its content is not
-        looked at. Raises StorageFailed where the disk can't say."""
+        """Return whether a file of this block exists and no read of it has failed.
+
+        The content is not checked. Raises StorageFailed if the lookup fails.
+        """
         try:
             return block not in self._unreadable and bool(self._shelf.copies(block))
         except OSError as error:
             raise _failure(error, f"block {block.hex()} can't be looked for") from error
 
     def stored_size(self, block: BlockHash) -> int | None:
-        """Bytes of a file of this block; None if there is none. Raises StorageFailed."""
+        """Return the size of a file of this block, or None if there is none. Raises
+        StorageFailed."""
         try:
             return next(
                 (self._files.file_size(copy.path) for copy in self._shelf.copies(block)), None
@@ -323,9 +336,10 @@ class BlockFiles:
             raise _failure(error, f"block {block.hex()} can't be looked for") from error
 
     async def delete(self, block: BlockHash) -> None:
-        """Every file of this block is gone, durably, but for those in read-only directories.
+        """Durably delete every file of this block, except those in read-only directories.
 
-        No error if there is none. Raises StorageFailed, also where a disk has gone.
+        A block without files is not an error. Raises StorageFailed, including when a disk is
+        unmounted.
         """
         self.small.drop(block)
         async with self._busy.hold(block):
@@ -336,24 +350,25 @@ class BlockFiles:
             await self._settle(done)
         self.counts.deleted += present
 
-    # --- for scrub and rebalance
+    # --- scrub and rebalance
 
     @property
     def directories(self) -> list[BlockDirectory]:
-        """In the order in which they are walked."""
+        """The data directories, in the order in which they are walked."""
         return [directory for _, directory in sorted(self._shelf.directories.items())]
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int
     ) -> tuple[int, list[Copy]] | None:
-        """The next folder of a directory from number `leaf` on, with its block files.
+        """Return the number and block files of the first leaf directory at or after `leaf`.
 
-        None after the last. Raises UnreadableFolder, StorageFailed.
+        Return None after the last one. Raises UnreadableFolder, StorageFailed.
         """
         return await self._read(partial(self._shelf.next_leaf, directory, leaf))
 
     async def check(self, copy: Copy) -> Checked:
-        """Read and verify one file; set it aside, or take it back, as it deserves."""
+        """Read and verify one file. Quarantine it if it is corrupt, or restore it if it is good
+        again."""
         if copy.name.corrupted:
             return await self._check_aside(copy)
         try:
@@ -383,14 +398,15 @@ class BlockFiles:
         return Checked.HEALED if restored else Checked.ASIDE
 
     def home(self, block: BlockHash) -> BlockDirectory:
-        """The directory where a block belongs."""
+        """Return the data directory that the placement assigns to a block."""
         return self._shelf.directories[self._shelf.placement.home(block)]
 
     async def move_home(self, copy: Copy) -> bool:
-        """Move a block's file to its home; True once it is not away from home any more.
+        """Move a block file to its home directory, and return True once it is no longer misplaced.
 
-        False where it can't move (no room, read-only). The new file is durable before the old one
-        goes. Raises BlockCorrupt after setting a bad file aside, StorageFailed.
+        Return False if it cannot be moved because of a full or read-only directory. The new file is
+        durable before the old one is removed. Raises BlockCorrupt after quarantining a corrupt
+        file, and StorageFailed.
         """
         home = self.home(copy.name.block)
         if home is copy.directory:
@@ -419,12 +435,12 @@ class BlockFiles:
         return self._shelf.copy_to(copy, home)
 
     async def rebalanced(self) -> None:
-        """After a whole walk of `move_home`: forget the former places."""
+        """Forget the previous placement, after `move_home` has been applied to every file."""
         self._shelf.placement = self._shelf.placement.settled()
         await keep_placement(self._state, self._shelf.placement)
 
     def status(self) -> tuple[list[DirectoryStatus], BlockCounts]:
-        """Each directory's room, and the counts since the start. Raises StorageFailed."""
+        """Return each directory's status and the counters since startup. Raises StorageFailed."""
         slices = self._shelf.placement.shares()
         try:
             directories = [
@@ -443,10 +459,11 @@ class BlockFiles:
             raise _failure(error, "a data directory can't be asked for its room") from error
         return directories, replace(self.counts)
 
-    # --- how
+    # --- internals
 
     async def _set_aside(self, copy: Copy) -> bool:
-        """Set a bad file aside and say so; False where it turns out to be good or gone."""
+        """Quarantine a corrupt file and report it. Return False if it turns out to be good or
+        missing."""
         self.small.drop(copy.name.block)
         async with self._busy.hold(copy.name.block):
             aside = await self._write(partial(self._shelf.set_aside, copy), f"{copy.path} stays")
@@ -458,7 +475,8 @@ class BlockFiles:
         return aside
 
     async def _note_unreadable(self, block: BlockHash, error: NodeError) -> None:
-        """If that is why a read failed, have the block written again, from another node's copy."""
+        """If a read failed because of a media error, have the block rewritten from another node's
+        copy."""
         cause = error.__cause__
         if not isinstance(cause, OSError) or cause.errno not in _UNREADABLE:
             return
@@ -476,7 +494,8 @@ class BlockFiles:
             log.error("block %s could not be queued for healing: %s", block.hex(), error.message)
 
     async def _settle(self, changes: Iterable[Unsynced]) -> None:
-        """Make names durable. A directory whose sync fails takes no more blocks."""
+        """Sync the changed directories. A data directory whose sync fails accepts no more
+        blocks."""
         for change in {change.directory.id: change for change in changes}.values():
             try:
                 await self._syncs.sync(change.paths)
@@ -496,7 +515,7 @@ class BlockFiles:
 
 @contextmanager
 def _timed(times: Histogram, name: str) -> Iterator[None]:
-    """Counted in `times`, and a step of the request it is for, if that is traced."""
+    """Record the duration in `times`, and as a span of the current request if that is traced."""
     parent = current()
     clock = asyncio.get_running_loop().time
     begun = clock()
@@ -514,8 +533,11 @@ def _failure(error: OSError, what: str) -> NodeError:
 
 
 async def _run(pool: Executor, job: Callable[[], T], what: str) -> T:
-    """Run a blocking job. Who is cancelled waits for it first, or its lock would be let go
-    while the job still works under it."""
+    """Run a blocking job in the pool.
+
+    A cancelled caller first waits for the job to finish. Otherwise its lock would be released while
+    the job still depends on it.
+    """
     future = asyncio.get_running_loop().run_in_executor(pool, job)
     try:
         return await asyncio.shield(future)
@@ -527,7 +549,7 @@ async def _run(pool: Executor, job: Callable[[], T], what: str) -> T:
 
 
 async def _ended(future: asyncio.Future[T]) -> None:
-    """Wait for the end of a job whose result nobody wants, however often cancelled."""
+    """Wait for a job whose result is no longer needed, ignoring further cancellations."""
     while not future.done():
         try:
             await asyncio.wait([future])

@@ -1,8 +1,9 @@
-"""Who may touch a block now: one lock a block, and leases of long reads.
+"""Per-block locks, and leases that protect blocks during long reads.
 
-In memory only. Adding a reference, putting a block again and deleting one exclude each other
-under the block's lock: the deletion recounts inside it, so no reference is ever added to a file
-that goes. Lock a block before anything that locks inside the block store.
+Both exist only in memory. Adding a reference, storing a block again and deleting a block are
+mutually exclusive under the block's lock. Deletion recounts the references while it holds the lock,
+so a reference is never added to a file that is being deleted. Acquire a block's lock before any of
+the block store's internal locks.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ class _Entry:
 
 
 class BlockLocks:
-    """An asyncio lock for each block in use; the table holds no more than its present users."""
+    """One asyncio lock per block in use. An entry exists only while it has a holder or a waiter."""
 
     def __init__(self) -> None:
         self._entries: dict[BlockHash, _Entry] = {}
@@ -33,9 +34,10 @@ class BlockLocks:
 
     @asynccontextmanager
     async def hold(self, *blocks: BlockHash) -> AsyncIterator[None]:
-        """Hold the locks of all these blocks; taken in one order, so no two callers deadlock.
+        """Hold the locks of all these blocks. They are acquired in sorted order to prevent
+        deadlocks.
 
-        Not reentrant. First come, first served for each block.
+        The locks are not reentrant. Each block's waiters are served in FIFO order.
         """
         if len(blocks) == 1:
             async with self._one(blocks[0]):
@@ -62,10 +64,11 @@ class BlockLocks:
 
 
 class BlockLeases:
-    """What long reads still need. A name is a block's hash, or the data id of a run of blocks.
+    """Leases on data that long reads still need, by block hash or by the data id of a run of
+    blocks.
 
-    A reader of one version that lasts longer than half the deletion delay holds the version's
-    data id, or the blocks ahead of it; whoever removes data asks `held` first and comes back
+    A read of one version that lasts longer than half the deletion delay leases the version's data
+    id or the blocks that it has yet to read. Code that deletes data checks `held` first and retries
     later.
     """
 

@@ -1,0 +1,10 @@
+"""File system primitives, and system information that Linux exposes as files. It knows none of the
+node's storage formats.
+
+    files          the production implementation of the `Files` port
+    atomic         atomic replacement of small files, durable creation of directories
+    lock           exclusive lock on a metadata directory
+    bad_sectors    reading files that have unreadable pages
+    mounts         mounted file systems and their disks
+    interfaces     the machine's IP addresses and default gateway
+"""

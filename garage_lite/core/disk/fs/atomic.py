@@ -1,6 +1,7 @@
-"""Small files that are read whole and replaced whole: a name never shows half of a content.
+"""Atomic replacement of small files, and durable creation of directories.
 
-Directories that a power cut does not take back.
+Small files are read and replaced as a whole, so a reader never sees partial content. Directories
+are created so that they survive a power cut.
 """
 
 from __future__ import annotations
@@ -9,11 +10,13 @@ from garage_lite.core.ports import Files, OpenMode
 
 
 def read_whole(files: Files, path: str, size_max: int) -> bytes | None:
-    """The first `size_max` bytes; None if there is no such file. Raises OSError."""
+    """Return the first `size_max` bytes of a file, or None if it does not exist. Raises OSError."""
     try:
         file = files.open(path, OpenMode.READ)
-    except (FileNotFoundError, NotADirectoryError):  # and nothing else: who takes a file for
-        return None  # missing makes a new one in its place
+    # Only these errors mean that the file is missing. A caller would replace a file that was
+    # wrongly reported missing.
+    except (FileNotFoundError, NotADirectoryError):
+        return None
     try:
         return file.read_at(0, size_max)
     finally:
@@ -21,8 +24,12 @@ def read_whole(files: Files, path: str, size_max: int) -> bytes | None:
 
 
 def replace_whole(files: Files, directory: str, name: str, content: bytes) -> None:
-    """Write beside (mode 0600), sync, rename, sync the directory: durable on return. One writer
-    of a name at a time. Raises OSError."""
+    """Replace a file atomically and return once it is durable.
+
+    The content is written to a temporary file (mode 0600) in the same directory, which is synced
+    and renamed. The directory is then synced. Only one writer may use a name at a time. Raises
+    OSError.
+    """
     temporary, target = f"{directory}/{name}.new", f"{directory}/{name}"
     if files.exists(temporary):
         files.remove(temporary)
@@ -37,10 +44,11 @@ def replace_whole(files: Files, directory: str, name: str, content: bytes) -> No
 
 
 def make_durably(files: Files, path: str) -> None:
-    """Make a directory so that neither it nor a parent made with it is lost in a power cut.
+    """Create a directory and any missing parents so that they survive a power cut.
 
-    Every ancestor is synced, whoever made it: an earlier attempt may have died between making one
-    and syncing it. One that we may not even read is none that we made. Raises OSError.
+    Every ancestor is synced, even if it already existed, because an earlier attempt may have
+    crashed between creating and syncing it. An ancestor that this process may not read was not
+    created by it, so syncing stops there. Raises OSError.
     """
     files.make_directory(path)
     ancestor = path

@@ -1,7 +1,7 @@
-"""Files on a disk that can no longer read all of them.
+"""Reads files from a disk that has unreadable sectors.
 
-What remains readable is worth having, so nothing here gives up at the first bad sector. Nor may a
-page be mapped before it was read once: to touch one that the disk can't read ends the process.
+The readable part of a file is still useful, so reading continues past bad sectors. Every page is
+read once before it is memory-mapped, because touching an unreadable mapped page kills the process.
 """
 
 from __future__ import annotations
@@ -17,9 +17,11 @@ _PIECE_BYTES: Final = MIB
 
 
 def read_around(files: Files, path: str) -> tuple[Buffer, list[int]]:
-    """The whole content of a file, and the numbers of its pages that can't be read: zeros stand in
-    for them. One without any is mapped, not held in memory. Raises OSError where it can't even be
-    opened."""
+    """Return the content of a file and the numbers of its unreadable pages.
+
+    Unreadable pages are replaced by zeros. A file without any is memory-mapped rather than copied
+    into memory. Raises OSError if the file cannot be opened.
+    """
     file = files.open(path, OpenMode.READ)
     try:
         return _read_around(file)
@@ -41,7 +43,7 @@ def _read_around(file: File) -> tuple[Buffer, list[int]]:
 
 
 def _holes(file: File, start: int) -> Iterator[int]:
-    """The pages that can't be read in the piece that begins at `start`."""
+    """Yield the numbers of the unreadable pages in the chunk that begins at `start`."""
     if _is_readable(file, start, _PIECE_BYTES):
         return
     for offset in range(start, min(start + _PIECE_BYTES, file.size()), PAGE_BYTES):

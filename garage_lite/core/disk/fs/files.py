@@ -1,7 +1,7 @@
-"""The real Files: thin, blocking calls to the operating system, nothing retried.
+"""The production implementation of `Files`: thin, blocking system calls without retries.
 
-It knows no format. Everything durable in a node goes through here, so that the simulated one
-in the tests sees each call that a disk can lose, tear or refuse.
+The module knows no file format. All durable state of a node is written through this interface, so
+the simulated implementation in the tests sees every call that a disk can lose, tear or reject.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from garage_lite.core.ports import Buffer, OpenMode
 
 PAGE_BYTES: Final = 4 * KIB
 _BUFFERS_MAX: Final = 512
-"""Buffers handed to one pwritev; the kernel takes 1024."""
+"""Maximum number of buffers passed to one pwritev call. The kernel accepts 1024."""
 _JOURNAL_BUFFER_BYTES: Final = MIB
 _DIRECT: Final[int] = getattr(os, "O_DIRECT", 0)
 
@@ -45,7 +45,7 @@ def _write_all(descriptor: int, offset: int, buffers: Sequence[Buffer]) -> None:
 
 
 class LocalFile:
-    """A file by its descriptor."""
+    """An open file, accessed through its descriptor."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -90,10 +90,10 @@ class LocalFile:
 
 
 class JournalFile(LocalFile):
-    """Every write is durable on return: O_DSYNC, past the page cache where that works.
+    """A file whose writes are durable on return. It uses O_DSYNC, and O_DIRECT where supported.
 
-    O_DIRECT wants aligned memory, so writes are gathered in a mapped buffer; a file system that
-    refuses it (some only at the first write) is written through the page cache instead.
+    O_DIRECT requires aligned memory, so writes are copied into a mapped buffer. If the file system
+    rejects O_DIRECT (some do so only at the first write), writes go through the page cache instead.
     """
 
     def __init__(self, descriptor: int, direct: bool) -> None:
@@ -148,7 +148,7 @@ def _open_journal(path: str) -> JournalFile:
 
 
 class LocalFiles:
-    """The file system of this machine."""
+    """The local file system."""
 
     def open(self, path: str, mode: OpenMode) -> LocalFile:
         if mode is OpenMode.JOURNAL:

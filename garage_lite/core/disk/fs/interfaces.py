@@ -1,4 +1,4 @@
-"""The machine's own IP addresses, read where Linux shows them."""
+"""Reads the machine's IP addresses and default gateway from the Linux /proc file system."""
 
 from __future__ import annotations
 
@@ -11,18 +11,22 @@ from garage_lite.core.wire.discovery.port_mapping import gateway_of
 
 _READ_BYTES_MAX: Final = MIB
 NETWORK: Final = "/proc/self/net"
-"""/proc/net leads there, and is hidden from a service that may see its own processes alone."""
+"""Target of the /proc/net link, which is hidden from a service that may see only its own
+processes."""
 
 
 def machine_hosts(files: Files) -> list[str]:
-    """But for loopback and link-local ones; empty where the system does not tell."""
+    """Return the machine's IP addresses, except loopback and link-local ones.
+
+    The list is empty if the system does not report them.
+    """
     return interfaces.machine_hosts(
         _text(files, f"{NETWORK}/fib_trie"), _text(files, f"{NETWORK}/if_inet6")
     )
 
 
 def gateway(files: Files) -> str | None:
-    """The IPv4 address of this network's router; None where there is none."""
+    """Return the IPv4 address of the default gateway, or None if there is none."""
     return gateway_of(_text(files, f"{NETWORK}/route"))
 
 

@@ -1,4 +1,4 @@
-"""One process at a time in a metadata directory."""
+"""An exclusive lock that allows only one process at a time in a metadata directory."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from garage_lite.core.errors import DataDirError
 
 @contextlib.contextmanager
 def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
-    """Hold the directory for this process; the kernel lets go when the process ends.
+    """Lock the directory for this process. The kernel releases the lock when the process exits.
 
-    Raises DataDirError if another process holds it, or if it can't be written to. Who only reads
-    may do so on a disk that takes no writes any more: nobody else changes anything there.
+    Raises DataDirError if another process holds the lock or the directory is not writable. With
+    `to_write=False`, a read-only file system is accepted without a lock, because no other process
+    can modify it either.
     """
     try:
         Path(directory).mkdir(mode=0o700, parents=True, exist_ok=True)

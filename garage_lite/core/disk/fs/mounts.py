@@ -1,6 +1,7 @@
-"""The file systems of this machine and the disks below them, as Linux shows them.
+"""Lists the machine's mounted file systems and their disks, as Linux reports them.
 
-Reads /proc/self/mountinfo and /sys/block; both tell anybody. Decides nothing.
+The information comes from /proc/self/mountinfo and /sys/block, which need no privileges. The module
+makes no decisions.
 """
 
 from __future__ import annotations
@@ -39,13 +40,15 @@ class Mount:
     path: str
     file_system: str
     device: str
-    """Its name below /sys/block, without the partition; "" if it is none there."""
+    """Name of the disk under /sys/block, without the partition; "" if it has no entry there."""
     read_only: bool
-    """Everywhere: a service that systemd shuts in sees its disk read-only but for some folders."""
+    """True only if every mount of the device is read-only. A service sandboxed by systemd sees its
+    disk as read-only except for a few directories."""
 
 
 def parse_mounts(text: str) -> list[Mount]:
-    """Of proc(5)'s mountinfo: those on disks, each device once, at its shortest path."""
+    """Parse mountinfo (see proc(5)) and return the disk-backed mounts, each device once at its
+    shortest path."""
     found: dict[str, Mount] = {}
     for line in text.splitlines():
         before, dash, after = line.partition(" - ")
@@ -64,19 +67,23 @@ def parse_mounts(text: str) -> list[Mount]:
 
 
 def disk_of(source: str) -> str:
-    """sda of /dev/sda1, mmcblk0 of /dev/mmcblk0p2, nvme0n1 of /dev/nvme0n1p1."""
+    """Return the disk that a partition belongs to.
+
+    For example, /dev/sda1 gives sda, /dev/mmcblk0p2 gives mmcblk0, and /dev/nvme0n1p1 gives
+    nvme0n1.
+    """
     name = source.rpartition("/")[2]
     match = re.fullmatch(r"(mmcblk\d+|nvme\d+n\d+)(p\d+)?|([shv]d[a-z]+)\d*", name)
     return "" if match is None else match[1] or match[3]
 
 
 def mounts(files: Files) -> list[Mount]:
-    """Those of this machine; empty where the system does not tell."""
+    """Return this machine's mounts, or an empty list if the system does not report them."""
     return parse_mounts(_text(files, "/proc/self/mountinfo", MIB))
 
 
 def model(files: Files, device: str) -> str:
-    """What a disk calls itself; "" if it does not."""
+    """Return the model name that a disk reports, or "" if it reports none."""
     return _text(files, f"/sys/block/{device}/device/model", _SMALL_READ).strip() if device else ""
 
 

@@ -1,0 +1,16 @@
+"""The metadata store: the file I/O and background work of the LSM tree whose formats are in
+`core/lsm`. Keys and values are opaque bytes.
+
+    store            `MetadataStore`: reads, commits and backpressure
+    options          the store's options and status report
+    wal_writer       group commit to the WAL files, and their recycling
+    memtables        the active and the frozen memtable
+    sstable_files    reading and writing SSTable files
+    live_files       the manifest and the set of live SSTables
+    compactor        flushes, compaction and spare WAL files on a background thread
+    recovery         opening a directory and replaying the WAL
+    snapshot         creating, pruning and restoring snapshots
+    stats            commit latency and estimated row counts
+    doctor           offline check of a metadata directory
+    repair           offline repair of a damaged metadata directory
+"""

@@ -1,20 +1,20 @@
-"""Flush, compaction and spare log files: one background thread, in small paced steps.
+"""Memtable flushes, compaction and spare WAL files, on one paced background thread.
 
-The thread sleeps between steps, so that the event loop never waits long for the interpreter; the
-steps themselves are generators that know no time. A flush goes before a merge, which waits
-between two slices. Nothing here runs when nothing is due.
+The thread sleeps between small steps, so that the event loop never waits long for the GIL. The
+steps themselves are generators that use no clock. A flush has priority over a compaction, which is
+suspended between two slices of steps. Nothing runs while no work is due.
 
-Why a paced thread and no helper process, also where there is memory for one: measured at 3,500
-small PUTs a second, merging two thirds of the time, the loop's p99 was the same to 0.1 ms with
-and without a merge, and the runs stayed below the number at which merging stops pausing but for
-moments. The thread merges about 50,000 rows a second; only at 11,000 durable PUTs a second, three
-times what the S3 endpoint takes in, do writers wait for it. A process would buy nothing below
-that and cost an interpreter's memory, and a second owner of the files.
+A job that fails on a full disk is retried with backoff. Each failing attempt writes until the disk
+is full and then removes its output. Repeating that every second would wear out an SD card within
+months.
 
-When a job that found no room on the disk may try again.
-
-An attempt that must fail writes until the disk is full and removes what it wrote. Once a second,
-for as long as the disk stays full, that wears out an SD card within months.
+A paced thread is used instead of a helper process, even where there is enough memory for one. In a
+measurement at 3,500 small PUTs per second, with compaction running two thirds of the time, the
+event loop's p99 was the same to within 0.1 ms with and without compaction. Apart from brief
+moments, the number of runs stayed below the threshold at which compaction stops pausing. The thread
+merges about 50,000 rows per second. Writers wait for it only at 11,000 durable PUTs per second,
+three times what the S3 endpoint can accept. Below that rate a process would gain nothing, and it
+would add an interpreter's memory and a second owner of the files.
 """
 
 from __future__ import annotations
@@ -55,29 +55,34 @@ DELAY_SECONDS_MAX: Final = 3600.0
 @dataclass(frozen=True, slots=True)
 class _Attempt:
     worth_bytes: int
-    """Free on the disk, from which on another one is made at once."""
+    """Free space at or above which the job is retried immediately."""
     again: float
     delay: float
 
 
 @dataclass(slots=True)
 class Shortage:
-    """By the name of a job, what its last attempt tells; times in seconds, sizes in bytes."""
+    """Retry state of the jobs that failed on a full disk, by job name. Times are in seconds, sizes
+    in bytes."""
 
     _failed: dict[str, _Attempt] = field(default_factory=dict)
 
     def __contains__(self, job: str) -> bool:
-        """Whether its last attempt found no room."""
+        """Return whether the job's last attempt ran out of space."""
         return job in self._failed
 
     def may_try(self, job: str, free: int, now: float) -> bool:
-        """Whether there is clearly more room than last time, or nobody has looked for long: a
-        quota, for one, may be raised without the disk telling."""
+        """Return whether free space has clearly grown since the last failure, or the delay has
+        passed.
+
+        The delay is needed because, for example, a quota can be raised without changing the
+        reported free space.
+        """
         last = self._failed.get(job)
         return last is None or free >= last.worth_bytes or now >= last.again
 
     def failed(self, job: str, free: int, now: float) -> None:
-        """It found no room; `free` was there when it began."""
+        """Record that a job ran out of space. `free` is the free space when it began."""
         last = self._failed.get(job)
         delay = DELAY_SECONDS_MIN if last is None else min(2 * last.delay, DELAY_SECONDS_MAX)
         self._failed[job] = _Attempt(free + free // 4 + MIB, now + delay, delay)
@@ -89,14 +94,15 @@ class Shortage:
 T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 0.0002
-"""After each block: the event loop's 99th percentile then rises by less than 1 ms."""
+"""Pause after each block. With it, the event loop's 99th percentile rises by less than 1 ms."""
 _STEPS_PER_SLICE: Final = 64
 _READS_PER_PAUSE: Final = 8
-"""Blocks read within one step: many in a row are passed when what they hold is deleted."""
+"""Blocks read between pauses within one step. A step can read many blocks if their rows are
+deleted."""
 _RETRY_SECONDS: Final = 1.0
-"""Between two looks at how much room a full disk has."""
+"""Interval between checks of the free space on a full disk."""
 _RUNS_BEHIND: Final = 12
-"""Above this many runs of tier 0, merging no longer pauses."""
+"""Number of tier-0 runs above which compaction no longer pauses."""
 
 _FLUSH: Final = "flush"
 _SPARE: Final = "spare"
@@ -104,7 +110,7 @@ _MERGE: Final = "merge"
 
 
 class _Stopped(Exception):
-    """The store closes; what was begun is garbage that the next start removes."""
+    """The store is closing. Unfinished output is garbage, which the next startup removes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +129,11 @@ class _Made:
 
 
 class Background:
-    """Keeps memory, log and segments in bounds. `on_change` is called after each step forward,
-    `on_failure` when nothing may be written any more."""
+    """The background task that keeps the memtables, the WAL and the SSTables within bounds.
+
+    `on_change` is called whenever it makes progress. `on_failure` is called when the store must
+    stop writing.
+    """
 
     def __init__(
         self,
@@ -150,34 +159,35 @@ class Background:
         self._shortage = Shortage()
         kept = len(log.spares) + len(log.closed)
         self.owed = 0 < kept <= SPARES_WANTED and self._free() < 2 * log.file_bytes
-        """A spare file was given up so that deletions go on, perhaps before the last start. Until
-        there is room for it again, the disk counts as full: other writes would eat what it left."""
+        """Whether a spare file was released so that deletions can continue, possibly before the
+        last restart. The disk counts as full until the spare is replaced, because other writes
+        would otherwise use up the freed space."""
         self.disk_full = self.owed
-        """The rows in memory can't be flushed, or no log file be made, for want of room."""
+        """Whether a lack of space prevents flushing the memtable or creating a WAL file."""
         self._waiting = False
         self._reads = 0
         self.merging = 0
-        """Rows of the runs that are being merged; 0: no merge is under way."""
+        """Number of rows in the runs being merged; 0 if no compaction is running."""
         self.written_bytes = 0
-        """Of segments, since the start."""
+        """Bytes written to SSTables since startup."""
         self.trouble = ""
-        """Empty, or why compaction stopped until the store is opened again."""
+        """Reason why compaction has stopped until the store is reopened, or ""."""
         self._task = self._loop.create_task(self._run())
 
     def wake(self) -> None:
-        """Look for work."""
+        """Make the task check for work."""
         self._work.set()
 
     @property
     def behind(self) -> bool:
-        """Whether writers should wait for merges."""
+        """Whether writers should wait for compaction to catch up."""
         segments = self._tiers.manifest.segments
         late = len(segments) > 2 * _RUNS_BEHIND and segments[2 * _RUNS_BEHIND].tier == 0
         return late and bool(self._mergeable())
 
     @property
     def stuck(self) -> bool:
-        """Whether it would be in vain to wait for it."""
+        """Whether the compactor cannot make progress, so that waiting for it is pointless."""
         return bool(self.trouble) or _FLUSH in self._shortage
 
     async def stop(self) -> None:
@@ -200,7 +210,7 @@ class Background:
                 await self._work.wait()
 
     async def _one_job(self) -> bool:
-        """Do what is most urgent; whether there was anything to do."""
+        """Run the most urgent job, and return whether there was one."""
         due = self._memory.frozen is not None
         in_vain = self._waiting and (not due or _FLUSH in self._shortage)
         if self._stopping or in_vain:
@@ -230,15 +240,15 @@ class Background:
         damaged = {n for n, segment in self._tiers.opened.items() if segment.damage}
         return choose(self._tiers.manifest.segments, damaged, self._options.fan_in)
 
-    # --- room on the disk
+    # --- disk space
 
     def _may(self, job: str) -> bool:
-        """Whether an attempt makes sense: there was room last time, or there is more now."""
+        """Return whether to attempt a job: its last attempt had enough space, or a retry is due."""
         short = self._shortage
         return job not in short or short.may_try(job, self._free(), self._loop.time())
 
     async def _try(self, job: str, work: Coroutine[None, None, None]) -> None:
-        """Run it; without room it is left for later. Raises all other errors."""
+        """Run a job, and postpone it if the disk is full. All other errors propagate."""
         free = self._free()
         try:
             await work
@@ -246,7 +256,7 @@ class Background:
             if isinstance(error, OSError) and error.errno not in NO_ROOM:
                 raise
             if job == _FLUSH and await self._give_up_spare():
-                return  # and flush again, at once
+                return  # retry the flush immediately
             self._shortage.failed(job, free, self._loop.time())
             if job != _MERGE:
                 self._look_at_room(short=True)
@@ -264,10 +274,10 @@ class Background:
         try:
             return self._tiers.files.free_bytes(self._tiers.directory)
         except OSError:
-            return 0  # not known: the next attempt goes by the time
+            return 0  # unknown, so only the backoff delay triggers the next attempt
 
     def _look_at_room(self, *, short: bool) -> None:
-        """Note whether the disk is full; if it is, look again soon."""
+        """Record whether the disk is full, and if so schedule another check."""
         if short and not self.disk_full:
             _log.error("the disk of the metadata is full")
         self.disk_full = short
@@ -285,7 +295,7 @@ class Background:
         self._on_failure(f"the metadata can't be written: {error!r}")
         return False
 
-    # --- the jobs
+    # --- jobs
 
     async def _flush(self) -> None:
         frozen = self._memory.frozen
@@ -314,7 +324,8 @@ class Background:
             self._flushing = False
 
     async def _merge_or_leave(self, runs: list[Run]) -> None:
-        """Merge; a damaged input stays as it is, and reads of it keep saying so."""
+        """Merge the runs. A damaged input is left in place, and reads of it keep reporting the
+        damage."""
         self.merging = sum([entry.rows for run in runs for entry in run])
         try:
             await self._merge(runs)
@@ -359,8 +370,11 @@ class Background:
         self._on_change()
 
     def _merged_rows(self, runs: list[Run]) -> Iterator[Batch]:
-        """The rows of the runs in blocks; nothing but the sources holds the segments, so each
-        can be freed once it is passed."""
+        """Return the merged rows of the runs, in blocks.
+
+        Only the source iterators refer to the SSTables, so each can be freed once it has been
+        consumed.
+        """
         tiers = self._tiers
         segments = tiers.manifest.segments
         below = segments[segments.index(runs[-1][-1]) + 1 :]
@@ -373,7 +387,7 @@ class Background:
     def _write(
         self, batches: Iterator[Batch], limits: SegmentLimits, run: int, tier: int
     ) -> Generator[None, None, _Made]:
-        """One segment of rows, durable and its name too. Raises OSError, DamagedRow."""
+        """Write one SSTable and make its content and name durable. Raises OSError, DamagedRow."""
         tiers = self._tiers
         number = next(tiers.numbers)
         builder = SegmentBuilder(number, tiers.suffix_bytes)
@@ -406,7 +420,8 @@ class Background:
     # --- pacing
 
     async def _drive(self, steps: Generator[None, None, T]) -> T:
-        """Run the steps in the background, a slice at a time; a flush that is due goes between."""
+        """Run the steps on the background thread, one slice at a time. A due flush runs between
+        slices."""
         while True:
             done = await self._loop.run_in_executor(self._pool, self._slice, steps)
             if done:

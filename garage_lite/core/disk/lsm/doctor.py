@@ -1,7 +1,8 @@
-"""An offline look at a metadata directory: what is sound, what is not, and all rows that are.
+"""Offline check of a metadata directory: reports damage and gives access to all intact rows.
 
-Reads only. Where the store refuses to open, or answers "unknown", this goes on with what is there
-and says so. Memory: the rows of the log, as in a running node; segments are streamed.
+The check is read-only. Where the store would refuse to open or would report a row as unknown, it
+reports the problem and continues with what is readable. As in a running node, the rows of the WAL
+are held in memory, and SSTables are streamed.
 """
 
 from __future__ import annotations
@@ -43,27 +44,27 @@ _CACHE_BYTES: Final = 8 * MIB
 
 @dataclass
 class Examined:
-    """What a metadata directory holds. `close` it."""
+    """The content of an examined metadata directory. The caller must `close` it."""
 
     files: Files
     directory: str
     suffix_bytes: Mapping[int, int]
     manifest: Manifest
-    """As the log leaves it: with its range drops."""
+    """The manifest after WAL replay, including the WAL's range drops."""
     rewrite: bool = False
-    """The manifest on disk is not this one, and no store would open with it."""
+    """Whether the manifest on disk is unusable and must be replaced by this one."""
     sequence: int = 0
     memtable: Memtable = field(default_factory=Memtable)
     damaged_logs: list[str] = field(default_factory=list)
-    """Names of log files that can't be read whole."""
+    """Names of the WAL files that cannot be read completely."""
     damage: list[str] = field(default_factory=list)
-    """Of the log, in words."""
+    """Descriptions of the damage to the WAL."""
     gaps: dict[int, list[Gap]] = field(default_factory=dict)
-    """By the number of each damaged segment."""
+    """Unreadable key ranges, by the number of each damaged SSTable."""
     unsure: list[str] = field(default_factory=list)
-    """What else may have gone, in words."""
+    """Descriptions of other possible losses."""
     lost: dict[int, str] = field(default_factory=dict)
-    """Of those that have lost rows, in words."""
+    """Descriptions of the lost rows, by the number of each SSTable that lost any."""
     next_number: int = 1
     _opened: dict[int, OpenSegment] = field(default_factory=dict)
     _access: Access = field(
@@ -72,15 +73,19 @@ class Examined:
     _view: SegmentSet | None = None
 
     def get(self, key: bytes) -> bytes | None:
-        """The value of a row. Raises DamagedRow when that can't be told."""
+        """Return the value of a row, or None. Raises DamagedRow if damage makes the value
+        unknown."""
         value = self.memtable.rows.get(key, ABSENT)
         if value is ABSENT and self._view is not None:
             value = self._view.get(key, self._access)
         return None if value is ABSENT else value
 
     def with_prefix(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
-        """The rows whose key without its table's suffix is `prefix`, ascending. Raises
-        DamagedRow when that can't be told."""
+        """Return the rows whose key, without its table's suffix, equals `prefix`, in ascending
+        order.
+
+        Raises DamagedRow if damage makes the result unknown.
+        """
         rows: dict[bytes, bytes | None] = {}
         if self._view is not None:
             self._view.with_prefix(prefix, self._access, rows)
@@ -89,8 +94,10 @@ class Examined:
         return [(k, v) for k, v in sorted(rows.items()) if v is not None and len(k) == length]
 
     def scan(self, start: bytes, end: bytes | None) -> Iterator[tuple[list[bytes], list[bytes]]]:
-        """The rows of start <= key < end that can be read, ascending, in batches. Where the newest
-        value of a row can't be read, an older one may be met."""
+        """Iterate over the readable rows with start <= key < end, ascending, in batches.
+
+        If the newest value of a row is unreadable, an older value may be returned.
+        """
         segments = [
             self.rows_of(entry, start, end)
             for entry in self.manifest.segments
@@ -99,7 +106,7 @@ class Examined:
         return live_rows([self.memtable.blocks(start, end), *segments])
 
     def rows_of(self, entry: SegmentEntry, start: bytes, end: bytes | None) -> Iterator[Batch]:
-        """The rows of a segment that count and can be read."""
+        """Iterate over the rows of an SSTable that are still valid and readable."""
         start = max(start, entry.low)
         if entry.number not in self.gaps:
             batches = self._opened[entry.number].blocks(start, end, self._access)
@@ -116,7 +123,7 @@ class Examined:
         yield from SegmentCheck(content, number, self.suffix_bytes).rows()
 
     def look_up(self) -> None:
-        """Open the segments, so that `get` and `scan` find their rows."""
+        """Open the SSTables, so that `get` and `scan` can read their rows."""
         entries = self.manifest.segments
         self._opened = {
             e.number: OpenSegment(self.files, self.directory, e.number) for e in entries
@@ -142,9 +149,11 @@ def _within(batches: Iterator[Batch], start: bytes, end: bytes | None) -> Iterat
 def examine(
     files: Files, directory: str, suffix_bytes: Mapping[int, int], new_id: bytes, findings: Findings
 ) -> Examined:
-    """Check every file of a metadata directory. `new_id`: what the store is called if its manifest
-    is lost. Raises DataDirError when it is no metadata directory or a newer program wrote it,
-    StorageFailed when it can't be listed."""
+    """Check every file of a metadata directory.
+
+    `new_id` becomes the store id if the manifest is lost. Raises DataDirError if this is not a
+    metadata directory or a newer version wrote it, and StorageFailed if it cannot be listed.
+    """
     try:
         names = files.names(directory)
     except OSError as error:
@@ -203,9 +212,12 @@ def _manifest(
 
 
 def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> Manifest:
-    """A manifest of all segments whose footer can be read. Their age is not in them: a merge makes
-    larger ones of older ones, so larger ones are taken for older, and among similar ones those
-    with a lower number. All records of the log are newer than any segment, or as new."""
+    """Rebuild a manifest from all SSTables whose footer is readable.
+
+    SSTables do not record their age. Compaction merges older SSTables into larger ones, so larger
+    ones are assumed to be older. Among those of similar size, a lower number is assumed to be
+    older. Every WAL record is at least as new as any SSTable.
+    """
     entries = []
     for name in names:
         number = number_of(name, SEGMENT_PREFIX)
@@ -225,7 +237,7 @@ def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> M
 
 
 def _replay(found: Examined, names: list[str], findings: Findings) -> None:
-    """As the store does when it opens, of whatever can be read."""
+    """Replay the readable part of the WAL, as the store does when it opens."""
     uses = [use for name in names if (use := number_of(name, LOG_PREFIX)) is not None]
     before = ""
     for use in uses:
@@ -251,7 +263,7 @@ def _replay_one(found: Examined, path: str, use: int, findings: Findings) -> lis
         if record.sequence <= found.manifest.sequence:
             continue
         if found.unsure and not found.sequence:
-            found.sequence = record.sequence - 1  # where the log begins is not known either
+            found.sequence = record.sequence - 1  # the WAL's first sequence number is unknown too
         if record.sequence > found.sequence + 1 and not reader.damage:
             missing = f"{found.sequence + 1} to {record.sequence - 1}"
             damage.append(f"records {missing} are missing")

@@ -1,9 +1,9 @@
-"""What is live on disk: the manifest, the open segments, and the one way to change them.
+"""The live files of the LSM tree: the manifest, the open SSTables, and all changes to them.
 
-Lives on the event loop's thread; its blocking part runs in the background executor. The order is
-the promise: a segment is durable before the manifest names it, the manifest is durable before
-what it no longer needs is recycled or removed. A range drop changes only what is in memory: its
-record stays in the log until a manifest with the drop is written.
+The state belongs to the event loop's thread, and blocking calls run in the background executor.
+Crash safety depends on ordering. An SSTable is durable before the manifest lists it, and the
+manifest is durable before obsolete files are recycled or removed. A range drop changes only the
+in-memory state; its record stays in the WAL until a manifest that includes the drop is written.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Entries = tuple[SegmentEntry, ...]
 
 
 class Tiers:
-    """The live segments and their manifest."""
+    """The live SSTables and their manifest."""
 
     def __init__(
         self,
@@ -46,16 +46,16 @@ class Tiers:
         self.suffix_bytes = suffix_bytes
         self.numbers = numbers
         self.turn = asyncio.Lock()
-        """Held while the files on disk change; a snapshot takes it too."""
+        """Lock held while the files on disk change, and while a snapshot is taken."""
         self._pool = pool
         self.view = SegmentSet(manifest.segments, opened, suffix_bytes)
 
     def drop(self, dropped: Range) -> None:
-        """Hide the rows of a range from now on; its record is durable."""
+        """Hide the rows of a range from now on. The drop's WAL record must already be durable."""
         self._publish(replace(self.manifest, segments=with_drop(self.manifest.segments, dropped)))
 
     def damage(self) -> tuple[str, ...]:
-        """All that is known to be damaged, in words."""
+        """Return descriptions of all known damage."""
         return (*self.manifest.damage, *(s.damage for s in self.opened.values() if s.damage))
 
     async def change(
@@ -65,9 +65,12 @@ class Tiers:
         sequence: int,
         then: Callable[[], None],
     ) -> None:
-        """Make `edit(entries)` the truth, with all records up to `sequence` in segments; run
-        `then` in the background once it is durable. Raises OSError: which manifest is on disk is
-        then unknown, and no file of either may be touched."""
+        """Write and install a manifest that lists `edit(entries)`.
+
+        The manifest states that all records up to `sequence` are in SSTables. `then` runs in the
+        background once it is durable. Raises OSError, after which it is unknown which manifest is
+        on disk, so no file listed by either may be touched.
+        """
 
         def edited() -> Manifest:
             floor = max(sequence, self.manifest.sequence)
@@ -84,15 +87,17 @@ class Tiers:
                 self.opened[made.number] = made
             manifest = edited()
             await loop.run_in_executor(self._pool, self._write, manifest, then)
-            self._publish(edited())  # once more: drops may have come while it was written
+            self._publish(edited())  # edit again: ranges may have been dropped during the write
             live = {entry.number for entry in self.manifest.segments}
             retired = [self.opened.pop(number).path for number in set(self.opened) - live]
             if retired:
                 await loop.run_in_executor(self._pool, self._remove, retired)
 
     async def forget_damage(self, then: Callable[[], None]) -> None:
-        """Write a manifest that remembers no damage, then run `then` in the background.
-        Raises OSError: which manifest is on disk is then unknown."""
+        """Write a manifest without recorded damage, then run `then` in the background.
+
+        Raises OSError, after which it is unknown which manifest is on disk.
+        """
         async with self.turn:
             loop = asyncio.get_running_loop()
             manifest = replace(self.manifest, damage=(), next_number=next(self.numbers))

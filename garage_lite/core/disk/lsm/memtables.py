@@ -1,4 +1,4 @@
-"""The rows that are durable in the log but not yet in a segment."""
+"""The memtables: rows that are durable in the WAL but not yet in an SSTable."""
 
 from __future__ import annotations
 
@@ -13,24 +13,28 @@ from garage_lite.core.lsm.merge import in_ranges, without_ranges
 
 @dataclass(slots=True)
 class Frozen:
-    """A memtable that takes no more rows and is being written out."""
+    """An immutable memtable that is being flushed."""
 
     table: Memtable
     sequence: int
-    """Of the newest record in it."""
+    """Sequence number of its newest record."""
     drops: list[Range] = field(default_factory=list)
     """Ranges dropped since it was frozen."""
 
 
 class Memory:
-    """The active memtable and, while one is written out, the frozen one."""
+    """The active memtable and, during a flush, the frozen one."""
 
     def __init__(self, active: Memtable) -> None:
         self.active = active
         self.frozen: Frozen | None = None
 
     def freeze(self, sequence: int) -> None:
-        """`sequence`: of the newest durable record; the active table holds nothing above it."""
+        """Freeze the active memtable and start a new one.
+
+        `sequence` is the number of the newest durable record. The active memtable holds nothing
+        newer.
+        """
         assert self.frozen is None
         self.active.keys()
         self.frozen = Frozen(self.active, sequence)
@@ -42,7 +46,7 @@ class Memory:
             self.frozen.drops.append(dropped)
 
     def get(self, key: bytes) -> bytes | None:
-        """The value, None of a deletion, or ABSENT."""
+        """Return the value, None for a deletion, or ABSENT."""
         absent: bytes | None = ABSENT
         value = self.active.rows.get(key, absent)
         frozen = self.frozen
@@ -53,8 +57,10 @@ class Memory:
     def with_prefix(
         self, prefix: bytes, rows: dict[bytes, bytes | None], most: int | None = None
     ) -> bytes | None:
-        """Lay the rows whose key starts with `prefix`, the first `most` of each table, over
-        `rows`. Returns up to which key that is all, None: they are all."""
+        """Update `rows` with the rows whose key starts with `prefix`, at most `most` per memtable.
+
+        Return the key up to which the result is complete, or None if it is entirely complete.
+        """
         known = None
         frozen = self.frozen
         if frozen is not None:
@@ -70,7 +76,7 @@ class Memory:
         return lesser(known, keys[-1]) if len(keys) == most else known
 
     def any_within(self, start: bytes, end: bytes) -> bool:
-        """Whether a row, or the removal of one, is there with start <= key < end."""
+        """Return whether there is a row or a deletion with start <= key < end."""
         frozen = self.frozen
         return self.active.any_within(start, end) or (
             frozen is not None and frozen.table.any_within(start, end)

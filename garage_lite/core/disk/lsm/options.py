@@ -1,4 +1,4 @@
-"""What the metadata store can be told, and what it tells about itself."""
+"""Options and status report of the metadata store."""
 
 from __future__ import annotations
 
@@ -17,21 +17,22 @@ from garage_lite.core.lsm.compaction import FAN_IN, SEGMENT_BYTES_MAX, SEGMENT_R
 @dataclass(frozen=True)
 class MetadataOptions:
     suffix_bytes: Mapping[int, int] = field(default_factory=dict)
-    """First byte of a key -> how many last bytes its bloom filter leaves out. Belongs to the
-    store's format: it must not change for a table that has rows."""
+    """Number of trailing key bytes that the bloom filter omits, by the key's first byte. This is
+    part of the store's format and must not change for a table that has rows."""
     fsync: bool = True
-    """False: records are handed to the operating system and acknowledged; a power cut loses the
-    last seconds."""
+    """If False, records are acknowledged once the operating system has them, and a power cut loses
+    the last few seconds."""
     pause: Callable[[float], None] | None = None
-    """Sleeps the background thread for some seconds between its small steps (time.sleep in a
-    node); None: never, then the event loop waits up to 5 ms for the interpreter."""
+    """Function that sleeps the background thread between its steps, given seconds (time.sleep in
+    production). With None the thread never sleeps, and the event loop may wait up to 5 ms for the
+    GIL."""
     snapshots_directory: str | None = None
-    """Where snapshots go; None: a directory of the store's own. On another file system segments
-    are copied, not linked."""
+    """Directory for snapshots; None means a subdirectory of the store. On another file system,
+    SSTables are copied instead of hard-linked."""
     memtable_bytes: int = MEMORY_MEMTABLE
     log_file_bytes: int = LOG_FILE_BYTES
     log_files_max: int = 4
-    """Full log files that force a flush, however few rows they hold."""
+    """Number of full WAL files that forces a flush, however few rows they hold."""
     block_cache_bytes: int = MEMORY_BLOCK_CACHE
     index_cache_bytes: int = MEMORY_INDEX_CACHE
     segment_rows_max: int = SEGMENT_ROWS_MAX
@@ -43,34 +44,35 @@ class MetadataOptions:
 class MetadataStatus:
     store_id: bytes
     sequence: int
-    """Of the newest durable record."""
+    """Sequence number of the newest durable record."""
     rows_by_table: Mapping[int, int]
-    """By the first byte of their keys. An estimate: rows in segments and memory, with those that
-    newer ones replace."""
+    """Estimated row counts by first key byte. They cover SSTables and memtables, and include
+    superseded rows."""
     segments: int
     segment_bytes: int
     log_bytes: int
     sync_p50_us: int
     sync_p99_us: int
-    """Of the last batches: from the start of a write to its being durable."""
+    """Latency of recent batches, from the start of a write until it is durable."""
     records_per_batch: float
     merging_rows: int
-    """Rows that compaction is at work on now."""
+    """Number of rows in the running compaction."""
     compacted_bytes: int
-    """Written to segments since the start, by flushes and merges."""
+    """Bytes written to SSTables by flushes and compactions since startup."""
     memtable_bytes: int
-    """What the rows that will be flushed next cost in memory."""
+    """Memory used by the rows that will be flushed next."""
     disk_full: bool
     damage: tuple[str, ...]
-    """What was found damaged, in words; not empty: rows are missing, the node is recovering."""
+    """Descriptions of the damage found. If there are any, rows are missing and the node is
+    recovering."""
     failed: str
-    """Empty, or why the store refuses writes until it is opened again."""
+    """Reason why the store rejects writes until it is reopened, or ""."""
     trouble: str
-    """Empty, or why compaction has stopped."""
+    """Reason why compaction has stopped, or ""."""
     set_aside: tuple[str, ...] = ()
-    """Damaged log files that are kept, oldest first, until `forget_damage`."""
+    """Names of the damaged WAL files that are kept until `forget_damage`, oldest first."""
 
     @property
     def rows(self) -> int:
-        """Of all tables."""
+        """Estimated number of rows in all tables."""
         return sum(self.rows_by_table.values())

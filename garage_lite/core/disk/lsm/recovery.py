@@ -1,6 +1,6 @@
-"""Opening a metadata directory: read the manifest, replay the log, remove what is garbage.
+"""Opens a metadata directory: reads the manifest, replays the WAL and removes garbage.
 
-Blocking; runs in an executor before the store exists.
+These functions block. They run in an executor before the store is constructed.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ SNAPSHOTS: Final = "snapshots"
 class Recovered:
     manifest: Manifest
     sequence: int
-    """Of the newest record found."""
+    """Sequence number of the newest record found."""
     next_number: int
     memtable: Memtable = field(default_factory=Memtable)
     opened: dict[int, OpenSegment] = field(default_factory=dict)
     closed: list[tuple[int, int]] = field(default_factory=list)
     spares: list[int] = field(default_factory=list)
     damaged: set[int] = field(default_factory=set)
-    """Of the closed log files, those that could not be read whole."""
+    """Uses of the closed WAL files that could not be read completely."""
     set_aside: list[str] = field(default_factory=list)
 
 
 def write_manifest(files: Files, directory: str, manifest: Manifest) -> None:
-    """Replace the manifest; durable on return."""
+    """Replace the manifest and return once it is durable."""
     new = f"{directory}/{MANIFEST_NEW}"
     if files.exists(new):
         files.remove(new)
@@ -70,10 +70,11 @@ def read_whole(files: Files, path: str) -> bytes:
 
 
 def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) -> Recovered:
-    """What the directory holds; an empty or missing one becomes a new store named `new_id`.
+    """Recover the store in a directory. An empty or missing one becomes a new store with id
+    `new_id`.
 
-    Raises DataDirError when it isn't a metadata directory of ours, StorageFailed when it can't
-    be read.
+    Raises DataDirError if it is not a Garage Lite metadata directory, and StorageFailed if it
+    cannot be read.
     """
     try:
         manifest = _read_manifest(files, directory, new_id)
@@ -143,11 +144,12 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
             found.sequence = max(found.sequence, last)
             _apply(found, record.kind, record.rows)
         if reader.damage and holes:
-            # Unlike rot this may pass, and what is read later is not lost.
+            # Unlike corruption, a read error may be transient, and the records may be readable
+            # later.
             raise StorageFailed(f"{path} can't be read: {reader.damage}")
         if reader.damage:
             damage.append(f"{path}: {reader.damage}")
-        if reader.damage or holes:  # what can't be read is not to be written to either
+        if reader.damage or holes:  # never reuse a file that cannot be read
             found.damaged.add(use)
         if last:
             file = files.open(path, OpenMode.UPDATE)
@@ -169,7 +171,7 @@ def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:
 
 
 def _remove_garbage(files: Files, directory: str, names: list[str], found: Recovered) -> None:
-    """Segments that no manifest came to name, and snapshots that were not finished."""
+    """Remove unfinished snapshots and the SSTables that the manifest does not list."""
     live = {entry.number for entry in found.manifest.segments}
     for name in names:
         number = number_of(name, SEGMENT_PREFIX)
@@ -183,7 +185,7 @@ def _remove_garbage(files: Files, directory: str, names: list[str], found: Recov
 
 
 def is_unfinished(names: Sequence[str]) -> bool:
-    """Whether these are files of a snapshot that has no manifest yet, and no others."""
+    """Return whether the names are exclusively files of a snapshot that has no manifest yet."""
     return bool(names) and all(
         name == MANIFEST_NEW
         or number_of(name, SEGMENT_PREFIX) is not None
@@ -193,7 +195,8 @@ def is_unfinished(names: Sequence[str]) -> bool:
 
 
 def remove_snapshot(files: Files, path: str) -> None:
-    """Remove a snapshot's directory; its manifest first, so that none is left half of one."""
+    """Remove a snapshot directory. The manifest is removed first, so that a partial snapshot never
+    looks complete."""
     names = files.names(path)
     for name in sorted(names, key=lambda name: name != MANIFEST):
         files.remove(f"{path}/{name}")

@@ -1,10 +1,12 @@
-"""Make a damaged metadata directory a store again, out of all of it that can be read.
+"""Rebuilds a usable store from the readable content of a damaged metadata directory.
 
-Only adds and sets aside. What a damaged segment still holds goes into a new one in its place; if
-the log is damaged, its sound records become the newest segment; then a manifest of these replaces
-the old one, of which a copy is kept, and says what was lost, so that the node knows at its next
-start that it has to get rows back from its peers. Damaged files end in a folder of their own,
-which no start of the node touches. A crash at any point leaves what was there or the result.
+The repair only adds files and quarantines files. The readable rows of each damaged SSTable are
+written to a replacement. If the WAL is damaged, its intact records become the newest SSTable. A new
+manifest then replaces the old one, of which a copy is kept. The new manifest records what was lost,
+so that the node knows at its next startup that it must recover rows from its peers.
+
+Damaged files are moved to a separate directory, which startup never touches. A crash at any point
+leaves either the original state or the repaired one.
 """
 
 from __future__ import annotations
@@ -34,16 +36,19 @@ from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SegmentBuilder
 from garage_lite.core.ports import Files, OpenMode
 
 SET_ASIDE: Final = "damaged"
-"""The folder, inside the metadata directory, of what was set aside."""
+"""Subdirectory of the metadata directory that holds quarantined files."""
 _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
 _UNBOUNDED: Final = SegmentLimits(1 << 40, 1 << 60)
-"""What is made is no larger than what it is made of."""
+"""No size limit is needed, because a replacement is no larger than its source."""
 
 
 def repair(found: Examined, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[str]:
-    """Repair what `examine` found, and write `rows` as the newest; returns what was done, in
-    words: nothing where nothing was to do. Durable on return. Raises StorageFailed; then what was
-    there is as it was, or the repair is done but for files that were to be set aside."""
+    """Repair the damage that `examine` found, and write `rows` as the newest rows.
+
+    Return descriptions of the actions taken, which are durable by then; the list is empty if
+    nothing needed doing. Raises StorageFailed. The directory is then either unchanged, or repaired
+    except for files that have not been quarantined.
+    """
     flushed = bool(rows or found.damaged_logs or found.unsure)
     if not (found.rewrite or found.gaps or flushed):
         return []
@@ -111,7 +116,10 @@ def _told(entry: SegmentEntry, made: SegmentEntry | None) -> str:
 def _segment(
     found: Examined, number: int, model: SegmentEntry, batches: Iterator[Batch]
 ) -> SegmentEntry | None:
-    """A durable segment of some rows that stands where `model` stood; None: there were no rows."""
+    """Write the rows to a durable SSTable that takes the position of `model`.
+
+    Return its manifest entry, or None if there were no rows.
+    """
     files, directory = found.files, found.directory
     builder = SegmentBuilder(number, found.suffix_bytes)
     blocks = reblock(batches, BLOCK_ROWS, BLOCK_BYTES)
@@ -135,7 +143,7 @@ def _segment(
 
 
 def _copy_manifest(found: Examined, number: int) -> None:
-    """Keep the damaged manifest."""
+    """Save a copy of the damaged manifest."""
     files, directory = found.files, found.directory
     data, _ = read_around(files, f"{directory}/{MANIFEST}")
     make_durably(files, f"{directory}/{SET_ASIDE}")
@@ -153,12 +161,14 @@ def _aside(directory: str, name: str) -> str:
 
 
 def _link_aside(files: Files, directory: str, name: str) -> bool:
-    """Give a file its name among those set aside while it keeps its own, so that it has one at
-    every moment; False where the file system has no links."""
+    """Hard-link a file into the quarantine directory, so that it has a name at every moment.
+
+    Return False if the file system does not support hard links.
+    """
     make_durably(files, f"{directory}/{SET_ASIDE}")
     target = _aside(directory, name)
     try:
-        if files.exists(target):  # from a repair that did not come to its end
+        if files.exists(target):  # left by an interrupted repair
             files.remove(target)
         files.link(f"{directory}/{name}", target)
         files.sync_directory(f"{directory}/{SET_ASIDE}")

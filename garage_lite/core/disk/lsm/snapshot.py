@@ -1,9 +1,10 @@
-"""Snapshots: segments by hard link, the log by copy, a manifest of their own.
+"""Snapshots of the store: hard-linked SSTables, copied WAL files and a separate manifest.
 
-Segments are copied too where they can't be linked: on another file system, or one without links.
-A log file is copied because it will be recycled, which would overwrite its link. The manifest
-comes last: a directory without one is an unfinished snapshot, and the next start removes it. A
-snapshot is itself a metadata directory and opens as one. Blocking.
+SSTables are copied if they cannot be linked, because the target is on another file system or on one
+without hard links. WAL files are always copied, because recycling would overwrite a linked file.
+The manifest is written last. A directory without one is an unfinished snapshot, which the next
+startup removes. A snapshot is itself a metadata directory and can be opened as one. These functions
+block.
 """
 
 from __future__ import annotations
@@ -37,14 +38,17 @@ _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPN
 class LogPart:
     use: int
     length: int | None
-    """How many first bytes to copy; None: all."""
+    """Number of leading bytes to copy, or None for the whole file."""
 
 
 def take_snapshot(
     files: Files, source: str, target: str, manifest: Manifest, log: Sequence[LogPart]
 ) -> None:
-    """Make `target` a store with the content of `source` as `manifest` and `log` say; durable on
-    return. Raises DataDirError when `target` is there, OSError after removing what was made."""
+    """Create a durable store in `target` from the files of `source` that `manifest` and `log` list.
+
+    Raises DataDirError if `target` already exists and is not empty. Raises OSError after removing
+    the partial snapshot.
+    """
     if files.exists(target) and files.names(target):
         raise DataDirError(f"{target} is there already")
     make_durably(files, target)
@@ -66,9 +70,12 @@ def take_snapshot(
 
 
 def prune_snapshots(files: Files, parent: str, keep: int, like: str) -> None:
-    """Remove the snapshots in a directory with a name `like` this pattern, but the last `keep` by
-    name, and those that were not finished. What else is there (the directory may be anybody's)
-    stays. Raises OSError."""
+    """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
+    order.
+
+    Unfinished snapshots are removed too. Everything else is left in place, since the directory may
+    be shared. Raises OSError.
+    """
     finished = []
     for name in files.names(parent):
         path = f"{parent}/{name.removesuffix('/')}"
@@ -84,10 +91,10 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str) -> None:
 
 
 def restore_snapshot(files: Files, snapshot: str, directory: str, new_id: bytes) -> None:
-    """Make `directory`, which must be empty or missing, a store with the content of a snapshot.
+    """Restore a snapshot into `directory`, which must be empty or missing.
 
-    It gets a store id of its own: peers must not take it for the store that went on after the
-    snapshot. Raises DataDirError, StorageFailed (damaged manifest), OSError.
+    The restored store gets a new store id, so that peers do not mistake it for the store that
+    continued after the snapshot. Raises DataDirError, StorageFailed (damaged manifest), OSError.
     """
     if not files.exists(f"{snapshot}/{MANIFEST}"):
         raise DataDirError(f"{snapshot} is not a metadata snapshot: it has no manifest")

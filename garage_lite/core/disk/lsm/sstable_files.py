@@ -1,8 +1,9 @@
-"""Segments as open files: finding rows in them, writing new ones.
+"""SSTable file I/O: looking up rows in open SSTables and writing new ones.
 
-Reads are a cached block or one short pread. A block that fails its check answers DamagedRow for
-every key it may hold: an older value beneath it would be a lie. A segment whose footer is gone
-answers so for its whole range, which the manifest knows.
+A read is served from the block cache or by one short pread. A block that fails its checksum raises
+DamagedRow for every key that it may contain, because falling back to an older SSTable could return
+a stale value. An SSTable whose footer is unreadable raises DamagedRow for its whole key range,
+which the manifest records.
 """
 
 from __future__ import annotations
@@ -44,21 +45,23 @@ _log: Final = logging.getLogger("garage_lite.core.disk.segment_files")
 
 SEGMENT_PREFIX: Final = "segment-"
 ABSENT: Final[Any] = object()
-"""No row with that key here, not even a deletion."""
+"""Sentinel for a key that has neither a row nor a deletion at this level."""
 
 _READ_BYTES: Final = 256 * KIB
 _WRITE_BYTES: Final = 256 * KIB
 _SYNC_BYTES: Final = 8 * MIB
 _ENTRY_OVERHEAD_BYTES: Final = 75
-"""Of a string inside a cached block: its object and its slot."""
+"""Memory overhead of one string in a cached block: the object and its slot."""
 _SMALL_ROW_BYTES_MAX: Final = KIB
 _CACHED_ROW_OVERHEAD_BYTES: Final = 150
-"""Of a row by itself: two byte strings and its place in a dict. A dict of its own is twice that."""
+"""Memory overhead of one cached row: two byte strings and a dict entry. A row with its own dict
+costs twice as much."""
 _ALWAYS: Final = memoryview(array("Q", [(1 << 64) - 1]))
 
 
 class Access:
-    """One thread's means to read blocks: the loop's with caches, the background's without."""
+    """Per-thread state for reading blocks. The event loop's has caches; the background thread's has
+    none."""
 
     def __init__(
         self,
@@ -74,7 +77,8 @@ class Access:
 
 
 class OpenSegment:
-    """A segment's file. It closes when nobody reads it any more, even if it was removed."""
+    """An open SSTable file. It is closed when the last reference is dropped, so it stays readable
+    after removal."""
 
     def __init__(self, files: Files, directory: str, number: int) -> None:
         self.number = number
@@ -139,21 +143,23 @@ class OpenSegment:
 
     @property
     def known(self) -> Footer:
-        """The footer; DamagedRow when it could not be read."""
+        """The footer. Raises DamagedRow if it could not be read."""
         if self.footer is None:
             raise DamagedRow
         return self.footer
 
     def find(self, key: bytes, by: Access) -> Block:
-        """The data block that holds `key` if any does; first key <= key."""
+        """Return the data block that would contain `key`, which must not be below the first key."""
         which = bisect_right(self.known.tops, key) - 1
         index = self._index(max(which, 0), by)
         offset, length = PLACE.unpack_from(index[2], _position(index, key) * PLACE.size)
         return self._block(offset, length, by.blocks, by)
 
     def rows_below(self, key: bytes, by: Access) -> int:
-        """About how many rows come before `key`: as if all blocks held the same number of rows.
-        Raises DamagedRow."""
+        """Estimate the number of rows before `key`, assuming equally many rows per block.
+
+        Raises DamagedRow.
+        """
         footer = self.known
         if key <= footer.first or key > footer.last:
             return 0 if key <= footer.first else footer.rows
@@ -166,7 +172,8 @@ class OpenSegment:
         return min(footer.rows, before)
 
     def blocks(self, start: bytes, end: bytes | None, by: Access) -> Iterator[Batch]:
-        """Rows of start <= key < end (None: to the last)."""
+        """Yield the rows with start <= key < end in batches. An `end` of None means no upper
+        bound."""
         tops = self.known.tops
         first = max(0, bisect_right(tops, start) - 1)
         for which in range(first, len(tops)):
@@ -186,7 +193,7 @@ class OpenSegment:
 
 
 def _crc(file: File, offset: int, length: int) -> int | None:
-    """Of some bytes of a file; None where the disk can't read them."""
+    """Return the CRC-32 of a byte range of a file, or None if it cannot be read."""
     crc = 0
     try:
         for start in range(offset, offset + length, _READ_BYTES):
@@ -197,7 +204,7 @@ def _crc(file: File, offset: int, length: int) -> int | None:
 
 
 def _close(file: File, path: str) -> None:
-    """It was only read, so nothing is lost when that fails."""
+    """Close a file and only log errors, since a file that was only read cannot lose data."""
     try:
         file.close()
     except OSError as error:
@@ -205,14 +212,15 @@ def _close(file: File, path: str) -> None:
 
 
 def _below(shared: bytes, suffixes: Sequence[bytes], bound: bytes) -> int:
-    """How many of the keys `shared` + suffix (ascending) are below `bound`."""
+    """Return how many of the ascending keys `shared` + suffix are below `bound`."""
     if bound.startswith(shared):
         return bisect_left(suffixes, bound[len(shared) :])
     return 0 if bound < shared else len(suffixes)
 
 
 def _position(index: Block, key: bytes) -> int:
-    """Which block of an index a key falls into; the first when the key is below all."""
+    """Return the position of the block that a key falls into, or 0 if the key is below all
+    blocks."""
     prefix, strings, _ = index
     if key.startswith(prefix):
         return max(0, bisect_right(strings, key[len(prefix) :]) - 1)
@@ -220,14 +228,15 @@ def _position(index: Block, key: bytes) -> int:
 
 
 def lesser(one: bytes | None, other: bytes | None) -> bytes | None:
-    """The lesser of two bounds, where None is no bound."""
+    """Return the smaller of two upper bounds, where None means unbounded."""
     if one is None or other is None:
         return other if one is None else one
     return min(one, other)
 
 
 class Segment:
-    """A live segment: its file, and which of its rows still count."""
+    """A live SSTable: its file, and the manifest entry that says which of its rows are still
+    valid."""
 
     __slots__ = ("_drops", "_low", "entry", "opened")
 
@@ -238,7 +247,7 @@ class Segment:
         self._drops = entry.drops
 
     def get(self, key: bytes, by: Access) -> bytes | None:
-        """The value, None of a deletion, or ABSENT. Raises DamagedRow."""
+        """Return the value, None for a deletion, or ABSENT. Raises DamagedRow."""
         absent: bytes | None = ABSENT
         if not self._low <= key <= self.entry.last or in_ranges(key, self._drops):
             return absent
@@ -254,7 +263,7 @@ class Segment:
 
     def blocks(self, start: bytes, end: bytes | None, by: Access) -> Iterator[Batch]:
         if end is not None and any(low <= start and end <= high for low, high in self._drops):
-            return iter(())  # unread: a damaged block of what was dropped is no damage
+            return iter(())  # skip the read: damage within a dropped range is harmless
         batches = self.opened.blocks(max(start, self._low), end, by)
         return without_ranges(batches, self._drops) if self._drops else batches
 
@@ -266,9 +275,12 @@ class Segment:
         by: Access,
         most: int | None,
     ) -> bytes | None:
-        """Put the rows of prefix <= key < end, or the first `most` of them and some, into `rows`.
-        Returns up to which key that is all, None: they are all. Few rows are in one block nearly
-        always: then no iterator is set up. Raises DamagedRow."""
+        """Update `rows` with the rows with prefix <= key < end.
+
+        With `most`, reading stops after at least that many rows. Return the key up to which the
+        result is complete, or None if it is entirely complete. A small result is nearly always
+        within one block, and that case needs no iterator. Raises DamagedRow.
+        """
         if prefix >= self._low and not self._drops:
             shared, suffixes, values = self.opened.find(prefix, by)
             low, high = _below(shared, suffixes, prefix), _below(shared, suffixes, end)
@@ -290,7 +302,7 @@ class Segment:
 
 
 class SegmentSet:
-    """All live segments at one moment; never changed, so a scan may hold on to it."""
+    """An immutable view of all live SSTables at one moment, which a scan may keep using."""
 
     def __init__(
         self,
@@ -303,21 +315,23 @@ class SegmentSet:
         for entry in entries:
             runs.setdefault(entry.run, []).append(Segment(opened[entry.number], entry))
         self.runs = [(segments, [s.entry.first for s in segments]) for segments in runs.values()]
-        """Newest first; the segments of a run ascending, with their first keys."""
+        """The sorted runs, newest first. Each is its SSTables in ascending order and their first
+        keys."""
         self._filters = [
             (segments[0].opened.words, segments[0].opened.word_count, segments, firsts)
             for segments, firsts in self.runs
         ]
-        """Per run its first segment's filter: most runs have but one, and this loop is hot."""
+        """The bloom filter of each run's first SSTable. Most runs have only one, and the lookup
+        loop is hot."""
         self._rows: dict[bytes, bytes | None] = {}
-        """What `get` gave lately: every write of an object asks for the rows of its bucket."""
+        """Cache of recent `get` results. Every object write reads the rows of its bucket."""
         self._groups: dict[bytes, dict[bytes, bytes | None]] = {}
-        """All rows of prefixes that were asked for lately: a replica looks at those of an object
-        to tell whether a write is late, to plan it, and for its digests."""
+        """Cache of all rows of recently read prefixes. A replica reads an object's rows to detect a
+        late write, to plan the write, and to update its digests."""
         self._remembered_bytes = 0
 
     def get(self, key: bytes, by: Access) -> bytes | None:
-        """The newest value, None of a deletion, or ABSENT. Raises DamagedRow."""
+        """Return the newest value, None for a deletion, or ABSENT. Raises DamagedRow."""
         if key in self._rows:
             return self._rows[key]
         suffix = self._suffix_bytes.get(key[0]) if key else 0
@@ -332,7 +346,10 @@ class SegmentSet:
         return found
 
     def _make_room(self, size: int) -> None:
-        """All is forgotten at once: to keep an order would cost more than to look again."""
+        """Account for a new cache entry, and clear both caches if they are full.
+
+        Maintaining an eviction order would cost more than repeating the lookups.
+        """
         self._remembered_bytes += size
         if self._remembered_bytes > MEMORY_ROW_CACHE:
             self._rows, self._groups, self._remembered_bytes = {}, {}, size
@@ -352,7 +369,7 @@ class SegmentSet:
         return absent
 
     def may_hold(self, key: bytes) -> bool:
-        """False: surely no row with that key, not even a deletion."""
+        """Return False if there is certainly no row or deletion with this key."""
         position, mask = probe(key_hash(key, self._suffix_bytes))
         for segments, firsts in self.runs:
             opened = segments[bisect_right(firsts, key) - 1].opened
@@ -367,9 +384,12 @@ class SegmentSet:
         rows: dict[bytes, bytes | None],
         most: int | None = None,
     ) -> bytes | None:
-        """Put the rows, deletions too, whose key without its suffix is `prefix` (and maybe some
-        whose key only starts with it) into `rows`: all, or of each run the first `most` and some.
-        Returns up to which key that is all of them, None: they are all. Raises DamagedRow."""
+        """Update `rows` with the rows and deletions whose key without its suffix is `prefix`.
+
+        Rows whose key merely starts with `prefix` may be included too. With `most`, reading of each
+        run stops after at least that many rows. Return the key up to which the result is complete,
+        or None if it is entirely complete. Raises DamagedRow.
+        """
         if prefix in self._groups:
             rows.update(self._groups[prefix])
             return None
@@ -391,7 +411,7 @@ class SegmentSet:
                     reached = segment.lay_over(prefix, end, group, by, most)
                     if reached is not None:
                         known = lesser(known, reached)
-                        break  # the run goes on with greater keys
+                        break  # the rest of this run has greater keys
         rows.update(group)
         if known is None and len(group) == 1:
             ((key, value),) = group.items()
@@ -401,7 +421,8 @@ class SegmentSet:
         return known
 
     def sources(self, start: bytes, end: bytes | None, by: Access) -> list[Iterator[Batch]]:
-        """Per run that holds any, its rows of start <= key < end; newest run first."""
+        """Return an iterator over the rows with start <= key < end for each overlapping run, newest
+        run first."""
         found = []
         for segments, _ in self.runs:
             within = [segment for segment in segments if segment.overlaps(start, end)]
@@ -414,7 +435,8 @@ class SegmentSet:
 def _chain(
     segments: Sequence[Segment], start: bytes, end: bytes | None, by: Access
 ) -> Iterator[Batch]:
-    """The rows of disjoint segments; one that is done is let go, so that its room is free."""
+    """Yield the rows of disjoint SSTables, releasing each when done so that its disk space can be
+    freed."""
     waiting = deque(segments)
     del segments
     while waiting:
@@ -423,7 +445,7 @@ def _chain(
 
 @dataclass(frozen=True, slots=True)
 class SegmentLimits:
-    """How large one segment may grow."""
+    """Size limits of one SSTable."""
 
     rows: int
     bytes: int
@@ -437,9 +459,12 @@ def write_segment(
     batches: Iterator[Batch],
     limits: SegmentLimits,
 ) -> Generator[None, None, bool]:
-    """Write rows (blocks of the right size, ascending) until a limit or the end; yields between
-    small steps. Returns whether a file was made: durable, but its name not yet. Raises OSError,
-    DamagedRow; the file is then garbage."""
+    """Write an SSTable from `batches` until they end or a limit is reached.
+
+    The batches must be block-sized and ascending. The generator yields between small steps and
+    returns whether a file was created. The file's content is then durable, but its directory entry
+    is not yet. Raises OSError or DamagedRow, after which the file is garbage.
+    """
     batch = next(batches, None)
     if batch is None:
         return False
@@ -465,8 +490,10 @@ def write_segment(
 
 
 class _Sink:
-    """Writes a builder's bytes on, in large pieces, synced now and then so that the last sync
-    doesn't stall the log."""
+    """A writer that moves a builder's output to a file in large chunks.
+
+    It syncs periodically, so that the final sync does not stall the WAL.
+    """
 
     def __init__(self, file: File) -> None:
         self._file = file

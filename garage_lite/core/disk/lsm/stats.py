@@ -1,9 +1,8 @@
-"""How long the metadata log takes to make records durable, and how many share a write.
+"""Statistics of the metadata store: commit latency, records per WAL write, and row counts.
 
-About how many rows of each table a store holds, without counting them.
-
-A table is the first byte of its rows' keys. Segments never change, so what was found of one is
-kept; rows that newer ones replace, and deletions, count until a merge has removed them.
+Row counts are estimated per table, without a scan. A row's table is the first byte of its key.
+SSTables are immutable, so the estimate for each is cached. Superseded rows and deletions are
+counted until compaction removes them.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ _KEPT: Final = 512
 
 
 class CommitTimes:
-    """Of one store, since it was opened."""
+    """Commit statistics of one store since it was opened."""
 
     def __init__(self) -> None:
         self.times = Histogram()
-        """From the start of each write of some records to their being durable."""
+        """Time from the start of each WAL write until its records are durable."""
         self.records = 0
         self._last: deque[tuple[int, int]] = deque(maxlen=_KEPT)
 
@@ -37,33 +36,33 @@ class CommitTimes:
         self._last.append((took_us, records))
 
     def percentile_us(self, percent: int) -> int:
-        """Of the last writes; 0 where there was none."""
+        """Return a latency percentile of the recent writes, or 0 if there were none."""
         times = sorted([time for time, _ in self._copied()]) or [0]
         return times[len(times) * percent // 100]
 
     @property
     def records_a_write(self) -> float:
-        """Of the last writes."""
+        """Average number of records in the recent writes."""
         last = self._copied()
         return sum([records for _, records in last]) / max(1, len(last))
 
     def _copied(self) -> list[tuple[int, int]]:
-        """Other threads ask, too, while commits go on."""
+        """Return a copy of the recent samples, since other threads read them during commits."""
         return list(self._last)
 
 
 class RowEstimate:
-    """Of one store."""
+    """An estimator of the row counts of one store."""
 
     def __init__(self, memory: Memory, tiers: Tiers, access: Access) -> None:
         self._memory = memory
         self._tiers = tiers
         self._access = access
         self._segments: dict[int, Counter[int]] = {}
-        """By number."""
+        """Cached estimates by SSTable number."""
 
     def by_table(self) -> Counter[int]:
-        """Rows by first byte; a damaged segment counts for nothing."""
+        """Return the estimated row counts by first key byte. Damaged SSTables are skipped."""
         found = _in_memory(self._memory.active)
         if self._memory.frozen is not None:
             found += _in_memory(self._memory.frozen.table)

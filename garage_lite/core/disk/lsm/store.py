@@ -1,15 +1,15 @@
-"""The metadata engine of one node: rows by key, durable, in bounded memory.
+"""The metadata store of one node: a durable key-value LSM tree with bounded memory use.
 
-It knows keys and values as bytes and nothing of tables, except how many last bytes of a key each
-table's bloom filter leaves out. Formats and plans are in `core/metalog`; here they meet files.
+Keys and values are opaque bytes. All that the store knows of tables is how many trailing key bytes
+each table's bloom filter omits. The file formats and compaction planning are in `core/lsm`; this
+package adds the file I/O.
 
-Two views. Readers see durable rows only. Writers (`latest`) also see what is on its way to the
-log, so that a decision made on it can go into a later record: records are durable in order, so
-that record can't outlive the one it was decided on.
+The store has two views. Readers see only durable rows. Writers (`latest`) also see the records that
+are queued for the WAL, so a decision based on one record can be written in a later one. Records
+become durable in commit order, so the later record cannot survive a crash without the one it
+depends on.
 
-Records on their way to the metadata log, in the order they were committed.
-
-Who must know of a change of rows in the very moment in which readers begin to see it.
+A `RowObserver` is notified of changed rows at the moment when they become visible to readers.
 """
 
 from __future__ import annotations
@@ -55,21 +55,21 @@ class Waiting:
     drops: list[Range]
     future: asyncio.Future[None]
     then: Callable[[], None] | None = None
-    """To call once the record is durable, whether or not anybody still waits for `future`."""
+    """Callback to run once the record is durable, even if no caller still awaits `future`."""
 
     def end(self) -> None:
-        """It is durable."""
+        """Run the callback and resolve the future, now that the record is durable."""
         if self.then is not None:
             try:
                 self.then()
-            except Exception:  # no listener's fault touches the others
+            except Exception:  # one failing callback must not affect the others
                 _queue_log.exception("a change of the metadata could not be told")
         if not self.future.done():
             self.future.set_result(None)
 
 
 def replayed(batch: Sequence[Waiting], suffix_bytes: Mapping[int, int]) -> Overlay:
-    """The rows that some records leave, and the ranges they drop beneath those."""
+    """Return an overlay with the net rows of some records and the ranges dropped beneath them."""
     left = Overlay(suffix_bytes)
     for waiting in batch:
         for dropped in waiting.drops:
@@ -79,7 +79,10 @@ def replayed(batch: Sequence[Waiting], suffix_bytes: Mapping[int, int]) -> Overl
 
 
 class Watcher(Protocol):
-    """Told of each batch of records right before readers see it; nothing runs in between."""
+    """An observer that is called for each batch of records just before readers can see it.
+
+    No other code runs between the call and the batch becoming visible.
+    """
 
     def written(
         self,
@@ -87,8 +90,11 @@ class Watcher(Protocol):
         drops: Iterable[tuple[bytes, bytes]],
         before: Callable[[bytes], bytes | None],
     ) -> None:
-        """The batch drops whole ranges and leaves `rows` (None: deleted), each named once.
-        `before(key)` is what readers have seen until now; it raises DamagedRow. Must not fail."""
+        """Observe a batch that drops the ranges `drops` and then leaves `rows`.
+
+        Each key occurs once, and None means deleted. `before(key)` returns the value that readers
+        have seen so far and may raise DamagedRow. This method must not raise.
+        """
         ...
 
 
@@ -100,7 +106,7 @@ _SNAPSHOT_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,99}")
 
 
 class MetadataStore:
-    """See the module. All methods are called on the event loop's thread."""
+    """The node's LSM key-value store. All methods must be called on the event loop's thread."""
 
     def __init__(
         self,
@@ -118,13 +124,13 @@ class MetadataStore:
         self._clock = clock
         self._options = options
         self._sequence = found.sequence
-        self.opened_at: Final = found.sequence  # number of the newest record that was found
+        self.opened_at: Final = found.sequence  # sequence number of the newest recovered record
         self._memory = Memory(found.memtable)
         self._queued = Overlay(options.suffix_bytes)
         self._writing = Overlay(options.suffix_bytes)
         self._waiting: list[Waiting] = []
         self._waiting_bytes = 0
-        self.busy = False  # whether records are on their way to the log
+        self.busy = False  # whether any record is queued for the WAL or being written
         self._failed = ""
         self._closed = False
         self._room: list[asyncio.Future[None]] = []
@@ -182,10 +188,11 @@ class MetadataStore:
         entropy: Entropy,
         options: MetadataOptions | None = None,
     ) -> MetadataStore:
-        """The store in `directory`, made if nothing is there.
+        """Open the store in `directory`, creating it if it does not exist.
 
-        Damage that leaves the rest readable doesn't stop it: `status().damage` says so. Raises
-        DataDirError (not ours, a newer format) and StorageFailed (can't be read).
+        Damage that leaves the rest readable does not prevent opening; `status().damage` reports it.
+        Raises DataDirError if the directory is not a metadata store or has a newer format, and
+        StorageFailed if it cannot be read.
         """
         chosen = options or MetadataOptions()
         new_id = entropy.token(16)
@@ -200,7 +207,8 @@ class MetadataStore:
     # --- reading
 
     def get(self, key: bytes, *, latest: bool = False) -> bytes | None:
-        """The value of a row, or None. Raises DamagedRow when that can't be told."""
+        """Return the value of a row, or None. Raises DamagedRow if damage makes the value
+        unknown."""
         if latest:
             for overlay in (self._queued, self._writing):
                 if key in overlay.rows or (overlay.drops and in_ranges(key, overlay.drops)):
@@ -213,8 +221,12 @@ class MetadataStore:
     def with_prefix(
         self, prefix: bytes, most: int | None = None, *, latest: bool = False
     ) -> list[tuple[bytes, bytes]]:
-        """The rows whose key without its table's suffix is `prefix`, ascending: the first `most`,
-        read no further than that, or all, meant for few. Raises DamagedRow."""
+        """Return the rows whose key, without its table's suffix, equals `prefix`, in ascending
+        order.
+
+        With `most`, only that many rows are returned and reading stops there. Without it, all rows
+        are returned, which is meant for small groups. Raises DamagedRow.
+        """
         bound = most
         changing = latest and (self._queued.touches(prefix) or self._writing.touches(prefix))
         if changing and bound is not None:
@@ -231,7 +243,7 @@ class MetadataStore:
         if known is None:
             return live[:most]
         live = [(key, value) for key, value in live if key <= known]
-        if most is not None and len(live) < most:  # deletions took the place of rows
+        if most is not None and len(live) < most:  # deletion markers used up part of the limit
             return self._first_rows(prefix, length, most, latest)
         return live[:most]
 
@@ -249,14 +261,15 @@ class MetadataStore:
     def scan(
         self, start: bytes, end: bytes, *, latest: bool = False
     ) -> Iterator[tuple[list[bytes], list[bytes]]]:
-        """Rows of start <= key < end, ascending, in batches of up to some hundred.
+        """Iterate over the rows with start <= key < end, ascending, in batches of up to a few
+        hundred.
 
-        Lazy: a row that changes while the scan is under way is met as it was or as it is. After
-        many deletions a batch is empty, so that the caller may let others run. Raises DamagedRow
-        when it comes to a block that can't be read.
+        The scan is lazy: a row that changes during the scan is returned with either its old or its
+        new value. A long run of deletions yields an empty batch, so that the caller can let other
+        tasks run. Raises DamagedRow on reaching a block that cannot be read.
         """
         if not latest and self.is_bare(start, end):
-            return iter(())  # as of most partitions of a young node, and many are asked for
+            return iter(())  # common on a new node, where many empty partitions are scanned
         older = self._tiers.view.sources(start, end, self._access)
         sources = [*self._memory.sources(start, end), *older]
         if latest:
@@ -265,7 +278,7 @@ class MetadataStore:
         return live_rows(sources)
 
     def is_bare(self, start: bytes, end: bytes) -> bool:
-        """Whether readers surely see no row of start <= key < end: told without the disk."""
+        """Return whether readers certainly see no row with start <= key < end, without disk I/O."""
         if self._memory.any_within(start, end):
             return False
         return not self._tiers.view.sources(start, end, self._access)
@@ -279,14 +292,17 @@ class MetadataStore:
         reserve: bool = False,
         then: Callable[[], None] | None = None,
     ) -> asyncio.Future[None]:
-        """Write the rows (value None: delete) as one record, all or nothing.
+        """Write the rows as one atomic record. A value of None deletes the row.
 
-        They are in the writers' view on return; the future resolves when they are durable and in
-        the readers' view, or fails with StorageFailed or DiskFull, after which they are in
-        neither view (after StorageFailed they may be back when the store is opened again). To
-        cancel the future calls nothing back. `then` is called once they are durable, before who
-        waits goes on. `reserve`: a deletion, which may use the room kept for it on a full disk.
-        Raises DiskFull, Unavailable; ValueError above TRANSACTION_BYTES_MAX.
+        The rows are in the writers' view on return. The future resolves once they are durable and
+        in the readers' view. It can fail with StorageFailed or DiskFull, after which the rows are
+        in neither view; after StorageFailed they may reappear when the store is reopened.
+        Cancelling the future does not withdraw the write.
+
+        `then` is called once the rows are durable, before the waiting caller resumes. `reserve`
+        marks a deletion, which may use the space reserved for deletions on a full disk.
+
+        Raises DiskFull, Unavailable, or ValueError if the record exceeds TRANSACTION_BYTES_MAX.
         """
         payload = self._admit(rows, reserve)
         self._queued.add(rows)
@@ -302,7 +318,8 @@ class MetadataStore:
             spares = len(self._log.spares) - (0 if reserve else 1)
             room = self._log.room() + max(0, spares) * self._log.file_bytes
             needed = self._waiting_bytes + len(payload) + PAGE_BYTES * (len(self._waiting) + 2)
-            # Nothing can be flushed: what may still be held in memory is kept for deletions too.
+            # Flushing is impossible, so part of the remaining memory is also reserved for
+            # deletions.
             held_max = self._options.memtable_bytes * (2 if reserve else 1)
             owed = self._background.owed and not reserve
             if owed or needed > room or self._memory.active.bytes > held_max:
@@ -326,8 +343,10 @@ class MetadataStore:
         return future
 
     async def room(self) -> None:
-        """Wait while too much waits for the log, for a flush or for merges; callers await it
-        before they start a write."""
+        """Apply backpressure: wait while the WAL queue, a flush or compaction is too far behind.
+
+        Callers await this before they start a write.
+        """
         while self._crowded():
             future: asyncio.Future[None] = self._loop.create_future()
             self._room.append(future)
@@ -354,7 +373,8 @@ class MetadataStore:
         job.add_done_callback(lambda done: self._written(batch, begun, done))
 
     def _written(self, batch: list[Waiting], begun: int, job: asyncio.Future[int]) -> None:
-        """Back from the writer's thread: what it wrote is durable, readers may see it."""
+        """Handle a finished WAL write: the records written are durable and become visible to
+        readers."""
         error = job.exception()
         if error is not None:
             self._stop_writing(f"the metadata log can't be written: {error}", batch)
@@ -384,7 +404,7 @@ class MetadataStore:
         self._wake()
 
     def _refuse(self, batch: list[Waiting], error: NodeError) -> None:
-        """Fail `batch` and all that came after it: it may have been decided on those rows."""
+        """Fail `batch` and every record queued after it, since those may depend on its rows."""
         refused = batch + self._waiting
         self._waiting = []
         self._queued = Overlay(self._options.suffix_bytes)
@@ -394,7 +414,7 @@ class MetadataStore:
                 waiting.future.set_exception(error)
 
     def _stop_writing(self, why: str, batch: Sequence[Waiting] = ()) -> None:
-        """Refuse writes from now on; reads go on."""
+        """Reject all further writes. Reads continue to work."""
         self._failed = why
         if batch or not self.busy:
             self._writing = Overlay(self._options.suffix_bytes)
@@ -406,8 +426,9 @@ class MetadataStore:
         due = (
             self._memory.active.bytes >= self._options.memtable_bytes
             or len(self._log.closed) >= self._options.log_files_max
-            or bool(self._log.damaged)  # to be done with them, and no snapshot meets them
-            or bool(self._background.disk_full and self._log.closed)  # they are room, too
+            or bool(self._log.damaged)  # retire damaged WAL files, so no snapshot copies them
+            # closed WAL files are reusable space
+            or bool(self._background.disk_full and self._log.closed)
         )
         if due and self._memory.frozen is None:
             self._memory.freeze(self._sequence)
@@ -415,7 +436,8 @@ class MetadataStore:
             self._background.wake()
 
     def _moved_on(self) -> None:
-        """The background has finished something."""
+        """React to progress of the compactor: freeze the memtable if due and wake blocked
+        writers."""
         self._freeze_if_due()
         self._wake()
 
@@ -425,23 +447,26 @@ class MetadataStore:
             if not future.done():
                 future.set_result(None)
 
-    # --- the whole store
+    # --- store-wide operations
 
     def drop_range(self, start: bytes, end: bytes) -> asyncio.Future[None]:
-        """Delete the rows of start <= key < end that were committed before: one small record,
-        however many they are. As commit: at once in the writers' view, the future resolves when
-        it is durable; the same errors."""
+        """Delete all previously committed rows with start <= key < end, using one small record.
+
+        As with `commit`, the deletion is in the writers' view at once and the future resolves when
+        it is durable. The errors are also the same.
+        """
         payload = self._admit([(start, end)], reserve=True)
         self._queued.drop(start, end)
         return self._enqueue(payload, DROP, (), [(start, end)])
 
     def drop_partition(self, table: int, partition: int) -> asyncio.Future[None]:
-        """Delete all rows of a table in one partition: the first two bytes of their keys."""
+        """Delete all rows of a table in one partition. Table and partition are the first two key
+        bytes."""
         prefix = table << 8 | partition
         return self.drop_range(prefix.to_bytes(2, "big"), (prefix + 1).to_bytes(2, "big"))
 
     async def flush(self) -> None:
-        """Bring all that is durable now into segments."""
+        """Write everything that is durable now to SSTables."""
         await self.commit([])
         while self._memory.frozen is not None or len(self._memory.active) or self._log.damaged:
             if self._failed:
@@ -456,9 +481,11 @@ class MetadataStore:
             await future
 
     async def forget_damage(self) -> None:
-        """Remember the damage of log files no longer, and remove those that were set aside: what
-        was lost has been brought back or given up. Damaged segments are reported as long as they
-        are there. Raises StorageFailed, DiskFull, Unavailable."""
+        """Clear the recorded WAL damage and remove the quarantined WAL files.
+
+        Call this once the lost rows have been recovered or given up. Damaged SSTables are still
+        reported for as long as they exist. Raises StorageFailed, DiskFull, Unavailable.
+        """
         await self.flush()
         try:
             await self._tiers.forget_damage(self._log.remove_set_aside)
@@ -467,8 +494,11 @@ class MetadataStore:
             raise StorageFailed(self._failed) from error
 
     async def snapshot(self, name: str) -> str:
-        """Make the snapshot `name` of all that is durable now; returns its directory, which
-        opens as a store. Raises DataDirError (name taken or bad), DiskFull, StorageFailed."""
+        """Create the snapshot `name` of everything that is durable now, and return its directory.
+
+        The directory can be opened as a store. Raises DataDirError (name taken or invalid),
+        DiskFull, StorageFailed.
+        """
         path = f"{self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
             raise DataDirError(f"a snapshot can't be named {name!r}: letters, digits, . _ - only")
@@ -492,8 +522,8 @@ class MetadataStore:
         return path
 
     async def prune_snapshots(self, keep: int, like: str = "*") -> None:
-        """Remove all snapshots with a name `like` this pattern but the last `keep` by name.
-        Raises OSError."""
+        """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
+        order. Raises OSError."""
         async with self._tiers.turn:
             await self._loop.run_in_executor(
                 self._pool, prune_snapshots, self._files, self._snapshots, keep, like
@@ -501,7 +531,7 @@ class MetadataStore:
 
     @property
     def position(self) -> tuple[bytes, int]:
-        """The store's id, and the number of its newest durable record."""
+        """The store's id and the sequence number of its newest durable record."""
         return self._tiers.manifest.store_id, self._sequence
 
     def status(self) -> MetadataStatus:
@@ -527,11 +557,11 @@ class MetadataStore:
         )
 
     async def is_alive(self) -> None:
-        """Returns once the log's thread has done what it was given before."""
+        """Return once the WAL writer thread has finished all previously submitted work."""
         await self._loop.run_in_executor(self._writer, int)
 
     async def close(self) -> None:
-        """Wait for what is on its way, then close the files. Further writes are refused."""
+        """Wait for pending writes, then close the files. Further writes are rejected."""
         if self._closed:
             return
         self._closed = True
@@ -542,7 +572,7 @@ class MetadataStore:
         await self._background.stop()
         try:
             await self._loop.run_in_executor(self._writer, self._log.close)
-        except OSError as error:  # all that was acknowledged was durable before
+        except OSError as error:  # every acknowledged write is already durable
             _log.error("the metadata log could not be closed: %s", error)
         self._writer.shutdown()
         self._pool.shutdown()

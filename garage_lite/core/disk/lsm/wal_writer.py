@@ -1,12 +1,14 @@
-"""The files of the metadata log, as its one writer thread sees them.
+"""Writes batches of records to the WAL files (group commit) and recycles the files.
 
-It knows records and files, not rows: what is written is in `metalog/record.py`. All writing
-methods block and run one at a time in the writer's executor; `prepare_spare` and `recycle` run
-in the background one. What both touch is handed over by single deque operations.
+The module handles records and files, not rows; the format is in `core/lsm/wal.py`. The writing
+methods block and run one at a time in the writer's executor. `prepare_spare` and `recycle` run in
+the background executor. The two threads exchange state only through single deque operations.
 
-    log-<use>        in use; the greatest use is written to
-    spare-<number>   zero-filled or recycled, of full size, waiting for its next use
-    log-<use>.damaged    part of it could not be read; kept for whoever wants to look into it
+A file gets a new number, called its use, each time it is put into service:
+
+    log-<use>            in service; the file with the highest use is being written
+    spare-<number>       zero-filled or recycled, at full size, ready for its next use
+    log-<use>.damaged    partly unreadable; quarantined for inspection
 """
 
 from __future__ import annotations
@@ -25,22 +27,22 @@ LOG_PREFIX: Final = "log-"
 SPARE_PREFIX: Final = "spare-"
 DAMAGED_SUFFIX: Final = ".damaged"
 SET_ASIDE_MAX: Final = 4
-"""Damaged log files that are kept; a dying disk must not fill itself with them."""
+"""Maximum number of damaged WAL files to keep, so that they cannot fill a failing disk."""
 SPARES_WANTED: Final = 2
-"""One for the next change of file, one in reserve for deletions on a full disk."""
+"""One spare for the next file rotation, and one reserved for deletions on a full disk."""
 SPARES_MAX: Final = 3
 
 NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 BATCH_BYTES_MAX: Final = MIB
-"""Of one write: it is copied once more on its way."""
+"""Maximum size of one write. The data is copied once more before it reaches the disk."""
 
 Entry = tuple[bytes, int]
 """A record's packed rows and its kind."""
 
 
 def number_of(name: str, prefix: str) -> int | None:
-    """The number in a file's name, or None when the name is another's."""
+    """Return the number in a file name, or None if the name is not `prefix` plus a number."""
     digits = name[len(prefix) :]
     if not name.startswith(prefix) or len(digits) != 16:
         return None
@@ -55,7 +57,7 @@ def numbered(directory: str, prefix: str, number: int) -> str:
 
 
 class LogFiles:
-    """Writes batches of records, changing to a fresh file when one is full."""
+    """The WAL writer: appends batches of records and rotates to a new file when one is full."""
 
     def __init__(
         self,
@@ -74,26 +76,26 @@ class LogFiles:
         self._numbers = numbers
         self.next_sequence = next_sequence
         self.closed: deque[tuple[int, int]] = deque()
-        """(use, last sequence) of the files no longer written to, oldest first."""
+        """(use, last sequence number) of each file that is no longer written to, oldest first."""
         self.spares: deque[int] = deque()
         self.damaged: set[int] = set()
-        """Of the closed ones, the uses that could not be read whole."""
+        """Uses of the closed files that could not be read completely."""
         self.set_aside: deque[str] = deque()
-        """The names of the damaged files that are kept, oldest first."""
+        """Names of the damaged files that are kept, oldest first."""
         self._file: File | None = None
         self._use = 0
         self._offset = 0
         self._is_cut = False
         self._last = next_sequence - 1
 
-    # --- the writer's thread
+    # --- called on the writer thread
 
     def write(self, entries: Sequence[Entry]) -> int:
-        """Make the entries durable, in order. Returns how many are.
+        """Write the entries durably, in order, and return how many were written.
 
-        Fewer than all: no file could be made for the rest, the disk is full. Raises OSError when
-        a write failed: what of the entries is on disk is then unknown, and nothing may be written
-        after them.
+        A smaller count means that the disk is full and no file could be created for the rest.
+        Raises OSError if a write fails. It is then unknown which entries are on disk, and nothing
+        may be written after them.
         """
         start = 0
         while start < len(entries):
@@ -114,16 +116,17 @@ class LogFiles:
 
     @property
     def record_bytes_max(self) -> int:
-        """The largest packed rows that fit into a file, and into one write."""
+        """The largest size of packed rows that fits into one file and one write."""
         return min(self.file_bytes, BATCH_BYTES_MAX + PAGE_BYTES) - HEADER_BYTES
 
     def room(self) -> int:
-        """Bytes left in the file now written to."""
+        """Return the number of bytes left in the current file."""
         return self.file_bytes - self._offset if self._file is not None else 0
 
     @property
     def position(self) -> tuple[int, int]:
-        """The use now written to (0: none yet) and its first byte not yet written."""
+        """The current file's use (0 if there is none) and the offset of its first unwritten
+        byte."""
         return (self._use, self._offset) if self._file is not None else (0, 0)
 
     def close(self) -> None:
@@ -158,8 +161,11 @@ class LogFiles:
         self._last = sequence - 1
 
     def _write_if_room(self, entries: Sequence[Entry]) -> bool:
-        """Write a batch. The pages of the file are all there, but some file systems (btrfs) put
-        what is written to a new place, for which there may be no room: False then."""
+        """Write a batch, or return False if the disk is full.
+
+        The file is preallocated, but copy-on-write file systems such as btrfs need new space for
+        every write.
+        """
         try:
             self._write_batch(entries)
         except OSError as error:
@@ -169,8 +175,11 @@ class LogFiles:
         return True
 
     def _make_room(self) -> bool:
-        """Cut off what a write without room may have left, and with it the pages that are still to
-        be written: their room is free then. False if they were gone before."""
+        """Truncate the file at the write offset to free its preallocated pages.
+
+        This also removes whatever a write that ran out of space left behind. Return False if the
+        file had already been truncated.
+        """
         assert self._file is not None
         self._file.truncate(self._offset)
         self._file.sync()
@@ -200,7 +209,8 @@ class LogFiles:
             file.close()
 
     def _make(self, path: str) -> None:
-        """A zero-filled file: later writes change no size and no extent, only content."""
+        """Create a zero-filled file, so that later writes change neither its size nor its
+        extents."""
         file = self._files.open(path, OpenMode.CREATE)
         try:
             zeros = bytes(min(MIB, self.file_bytes))
@@ -216,25 +226,29 @@ class LogFiles:
             raise
         file.close()
 
-    # --- the background thread
+    # --- called on the background thread
 
     def prepare_spare(self) -> None:
-        """One more spare file. Raises DiskFull, OSError."""
+        """Create one more spare file. Raises DiskFull, OSError."""
         name = next(self._numbers)
         self._make(numbered(self._directory, SPARE_PREFIX, name))
         self.spares.append(name)
 
     def give_up_spare(self) -> bool:
-        """Remove a spare file for the room that a flush needs, unless none would be left after it.
-        Raises OSError."""
+        """Remove a spare file to free space for a flush, and return whether one was removed.
+
+        The spare is kept if none would be left after the flush. Raises OSError.
+        """
         if not self.spares or len(self.spares) + len(self.closed) < 2:
             return False
         self._files.remove(numbered(self._directory, SPARE_PREFIX, self.spares.pop()))
         return True
 
     def recycle(self, sequence: int) -> None:
-        """Turn log files that hold nothing above `sequence` into spares, or remove them; damaged
-        ones are set aside."""
+        """Turn WAL files that hold no record above `sequence` into spares, or remove them.
+
+        Damaged files are quarantined instead.
+        """
         while self.closed and self.closed[0][1] <= sequence:
             use, _ = self.closed[0]
             path = numbered(self._directory, LOG_PREFIX, use)

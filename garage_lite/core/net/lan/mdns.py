@@ -1,8 +1,8 @@
-"""Multicast DNS on the machine's networks: says that this node is here, and hears who else is.
+"""Multicast DNS on the machine's networks: announces this node and discovers others.
 
-What is said and how answers are read is core/wire/nearby.py's. Other programs on the machine may
-speak it, too (avahi does): the port is shared, and they are no rivals for a name, though they tell
-addresses that the node does not tell, or not yet.
+`core/wire/discovery/mdns.py` builds and interprets the messages. Other local programs, such as
+Avahi, may use mDNS too, so the port is shared. Their records are not treated as name conflicts,
+even though they may list addresses that this node does not announce, or not yet.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ PORT: Final = 5353
 LOOPBACK: Final = "127.0.0.1"
 TURN_SECONDS: Final = 0.25
 LOOK_MS: Final = 15_000
-"""Between looks at the machine's addresses, which may change."""
+"""Interval between checks of the machine's addresses, which may change."""
 ASK_MS: Final = 20_000
-"""Between questions after others, while somebody wants to know."""
+"""Interval between queries for other nodes, while the list is in use."""
 RIVALS_MAX: Final = 16
-"""Between two turns; more of them say nothing new."""
+"""Maximum number of conflicting claims recorded per tick. More would add no information."""
 WANTED_MS: Final = 60_000
-"""For so long after the last look at the list it is kept up to date."""
+"""How long the list is kept up to date after it was last read."""
 
 
 class Surroundings:
-    """One for the process."""
+    """The process's mDNS responder and browser."""
 
     def __init__(
         self,
@@ -44,8 +44,11 @@ class Surroundings:
         clock: Clock,
         port: int = PORT,
     ) -> None:
-        """`wanted`: the host name to claim; `offer` tells this node as it is now, and may read
-        files."""
+        """Create the responder.
+
+        `wanted` is the host name to claim. `offer` returns the current description of this node and
+        may read files.
+        """
         self._offer, self._clock, self._port = offer, clock, port
         self.wanted = wanted
         self._neighbours = Neighbours()
@@ -54,20 +57,23 @@ class Surroundings:
         self._transport: asyncio.DatagramTransport | None = None
         self._task: asyncio.Task[None] | None = None
         self._rivals: list[tuple[str, Message]] = []
-        """From where and how our name was claimed: perhaps from a new address of this machine."""
+        """Source address and message of each claim to this node's name. The source may be a new
+        address of this machine."""
         self._looked_ms = self._asked_ms = -WANTED_MS
 
     @property
     def host(self) -> str | None:
-        """The name under which this node is found, as `garage.local`; None: there is none."""
+        """The name under which this node is announced, such as `garage.local`, or None if it has
+        none."""
         return None if self._announcer is None else ".".join(self._announcer.host)
 
     async def start(self) -> None:
-        """Where there is no network to speak on, it is silent and tries again now and then."""
+        """Start the responder. Without a usable network it stays silent and retries
+        periodically."""
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        """Say goodbye."""
+        """Send goodbye records and stop."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -77,8 +83,10 @@ class Surroundings:
             self._transport.close()
 
     def around(self) -> list[Neighbour]:
-        """Who was heard on this network, this node too. The first look begins to ask: what is
-        around is known a second later."""
+        """Return the nodes seen on the local network, including this one.
+
+        The first call starts the queries, and the results are available about a second later.
+        """
         now_ms = self._now_ms()
         self._looked_ms = now_ms
         return self._neighbours.now(now_ms)
@@ -99,7 +107,7 @@ class Surroundings:
             await asyncio.sleep(TURN_SECONDS)
 
     async def _look(self, now_ms: int) -> None:
-        """At the machine's addresses and at what there is to tell."""
+        """Refresh the machine's addresses and the records to announce."""
         offer = await asyncio.to_thread(self._offer)
         hosts = [host for host in offer.hosts if ":" not in host]
         if not hosts:
@@ -146,8 +154,11 @@ class Surroundings:
                 self._say([answer.message])
 
     def _judge(self, announcer: Announcer, now_ms: int) -> None:
-        """Right after a look at the machine's addresses: only others' claims count. One a turn is
-        enough, as the next question finds out the rest."""
+        """Handle the recorded name conflicts, right after the machine's addresses were refreshed.
+
+        Claims from this machine are ignored. One conflict per tick is enough, because the next
+        query reveals any others.
+        """
         own = (LOOPBACK, *announcer.offer.hosts)
         others = [message for place, message in self._rivals if place not in own]
         self._rivals.clear()

@@ -1,4 +1,6 @@
-"""The router of this network, asked to let calls in, and asked again before that ends."""
+"""Requests a port mapping from the local router by PCP or NAT-PMP, and renews it before it
+expires.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +29,11 @@ T = TypeVar("T")
 
 MAPPED_SECONDS: Final = 7200
 FIRST_WAIT_SECONDS: Final = 0.25
-"""Doubled with each try (RFC 6886, 3.1)."""
+"""Timeout of the first attempt. It doubles with each attempt (RFC 6886, section 3.1)."""
 TRIES: Final = 5
 LOOK_SECONDS: Final = 10.0
 AGAIN_SECONDS: Final = 600.0
-"""After a failure."""
+"""Delay before a retry after a failure."""
 
 
 class NoRouter(Unavailable):
@@ -47,19 +49,22 @@ class _Ear(asyncio.DatagramProtocol):
             self.heard.put_nowait(data[:ANSWER_BYTES_MAX])
 
     def error_received(self, exc: Exception) -> None:
-        """A port that is closed answers so; the next try tells."""
+        """Ignore the error, which a closed port causes. The next attempt decides the outcome."""
 
 
 class Router:
-    """One gateway."""
+    """A PCP and NAT-PMP client for one gateway."""
 
     def __init__(self, host: str, nonce: bytes, port: int = ROUTER_PORT) -> None:
-        """`nonce`: NONCE_BYTES random ones, the same for as long as this node may want to change
-        what was granted."""
+        """Create a client.
+
+        `nonce` is NONCE_BYTES random bytes. It must stay the same for as long as this node may want
+        to change the mapping.
+        """
         self._place, self._nonce = (host, port), nonce
 
     async def map(self, port: int, seconds: int = MAPPED_SECONDS) -> Mapping:
-        """Have a TCP port let in, for a while. Raises NoRouter, RouterRefused."""
+        """Request a mapping of a TCP port for `seconds`. Raises NoRouter, RouterRefused."""
         loop = asyncio.get_running_loop()
         transport, ear = await loop.create_datagram_endpoint(_Ear, remote_addr=self._place)
         try:
@@ -84,7 +89,10 @@ class Router:
         request: bytes,
         read: Callable[[bytes], T],
     ) -> T:
-        """The first answer that is one. Raises NoRouter, RouterRefused, OtherProtocol."""
+        """Send a request with retries and return the first valid response.
+
+        Raises NoRouter, RouterRefused, OtherProtocol.
+        """
         for attempt in range(TRIES):
             transport.sendto(request)
             with contextlib.suppress(TimeoutError):
@@ -101,29 +109,30 @@ class Router:
 
 
 class PortKeeper:
-    """Keeps a port open while somebody wants that."""
+    """A task that keeps a port mapped for as long as that is wanted."""
 
     def __init__(self, router: Callable[[], Router | None], port: Callable[[], int | None]) -> None:
-        """`router`: that of the network as it is now; `port`: the one to keep open."""
+        """Create the task. `router` returns the network's current router, and `port` the port to
+        map."""
         self._router, self._port = router, port
         self._task: asyncio.Task[None] | None = None
         self._due = 0.0
-        """When to ask again, by the event loop's clock."""
+        """Time of the next request, on the event loop's clock."""
         self.mapping: Mapping | None = None
-        """What is granted now."""
+        """The current mapping, if any."""
 
     def start(self, wanted: Callable[[], bool]) -> None:
-        """Ask, and ask again before it ends, for as long as it is `wanted`."""
+        """Request the mapping and renew it before it expires, for as long as `wanted()` is true."""
         self._task = asyncio.create_task(self._keep(wanted))
 
     async def stop(self) -> None:
-        """Ask no more; what is granted stays until it ends: the node may be back by then."""
+        """Stop renewing. The mapping is left to expire, since the node may restart before then."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
     async def open(self) -> Mapping:
-        """Ask now. Raises Unavailable."""
+        """Request the mapping now. Raises Unavailable."""
         router, port = self._router(), self._port()
         if router is None or port is None:
             raise NoRouter("This network has no router that could be asked.")
@@ -137,7 +146,7 @@ class PortKeeper:
         return mapping
 
     async def close(self) -> None:
-        """Have what is open closed, as far as the router listens."""
+        """Ask the router to delete the mapping, ignoring failures."""
         granted, self.mapping = self.mapping, None
         router, port = self._router(), self._port()
         if granted is not None and router is not None and port is not None:

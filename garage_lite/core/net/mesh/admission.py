@@ -1,10 +1,12 @@
-"""Who may be a peer here, and the invitations that let new nodes in. Kept on disk.
+"""Persistent cluster membership, and the invitations that admit new nodes.
 
-The rules are core/wire/members.py's; this keeps the entries and the open invitations durable and
-says of each key what it may do. An invitation's secret is not kept: only the network key that is
-derived from it, with which the port answers whoever holds the secret (core/wire/join_string.py).
-It is used up by the first node that joins with it; that same node may try again until it expires,
-for its connection may break at the wrong moment.
+The membership rules are in `core/wire/members.py`. This module persists the member entries and the
+open invitations, and decides what each key may do.
+
+An invitation's secret is not stored. Only the network key derived from it is stored, with which the
+listener completes the handshake of any holder of the secret (`core/wire/pairing/invitation.py`).
+The first node that joins with an invitation consumes it. That node may retry until the invitation
+expires, because its connection can break at any point.
 """
 
 from __future__ import annotations
@@ -30,21 +32,22 @@ from garage_lite.core.wire.pairing.invitation import (
 )
 
 INVITATIONS_MAX: Final = 16
-"""Open at once: each costs every stranger's handshake one more HMAC."""
+"""Maximum number of open invitations. Each adds one HMAC to every incoming handshake."""
 CLOSED_SECONDS: Final = 7 * 24 * 3600
-"""For so long one that has expired or was revoked is known, so that a latecomer is told that."""
+"""How long an expired or revoked invitation is remembered, so that a late joiner gets a specific
+error."""
 EXPIRY_SECONDS_MAX: Final = 30 * 24 * 3600
 _MEMBERS: Final = "members"
 _INVITATIONS: Final = "invitations"
 
 
 class Memory(Protocol):
-    """Where small state is kept; NodeState is one."""
+    """A store for small persistent values, such as NodeState."""
 
     def get(self, name: str) -> bytes | None: ...
 
     async def set(self, name: str, value: bytes | None) -> None:
-        """Durable on return."""
+        """Store a value and return once it is durable."""
         ...
 
 
@@ -71,16 +74,16 @@ class OpenInvitation:
     network_key: bytes = field(repr=False)
     expires_us: int
     joined: NodeId | None = None
-    """Who has used it, and may again."""
+    """The node that has used the invitation and may use it again."""
 
     @property
     def id(self) -> str:
-        """Names it to people; opens nothing."""
+        """An identifier for display, which grants no access."""
         return invitation_id(self.network_key)
 
 
 class Admission:
-    """One for the node. Nobody but the configured nodes is known before `load`."""
+    """The node's admission control. Before `load`, it knows only the configured nodes."""
 
     def __init__(
         self, me: NodeId, mode: Mode, configured: Collection[NodeId], clock: Clock, entropy: Entropy
@@ -88,7 +91,7 @@ class Admission:
         self.mode = Mode.EXPLICIT if mode is Mode.RESTORED else mode
         self._is_restored = mode is Mode.RESTORED
         self.refused = 0
-        """Nodes and strangers, since the start."""
+        """Number of nodes and clients rejected since startup."""
         self.members = Members()
         self._me = me
         self._configured = frozenset(configured)
@@ -100,8 +103,11 @@ class Admission:
         self._listeners: list[Callable[[], None]] = []
 
     async def load(self, memory: Memory) -> None:
-        """Read what was kept. Raises StorageFailed if it can't be read: a removal that is
-        forgotten would let the removed in again."""
+        """Load the persisted members and invitations.
+
+        Raises StorageFailed if they cannot be read, because forgetting a removal would readmit the
+        removed node.
+        """
         self._memory = memory
         try:
             self.members = read_members(_unpacked(memory.get(_MEMBERS)))
@@ -112,10 +118,10 @@ class Admission:
             await self._change(self.members.with_standing(self._me, Standing.ADMITTED))
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """`listener()` runs after each change of the members."""
+        """Register `listener()` to run after each membership change."""
         self._listeners.append(listener)
 
-    # --- judging
+    # --- access checks
 
     def admits(self, node: NodeId) -> bool:
         knows_nobody = self._is_restored and self.members.entries.keys() <= {self._me}
@@ -123,7 +129,7 @@ class Admission:
         return self.members.admits(node, mode, self._configured)
 
     def check(self, node: NodeId) -> None:
-        """Raises Removed or NotAdmitted, in plain words for that node."""
+        """Raise Removed or NotAdmitted, with a message for that node, unless it is admitted."""
         if self.admits(node):
             return
         self.refused += 1
@@ -136,7 +142,7 @@ class Admission:
         )
 
     def check_not_removed(self, node: NodeId) -> None:
-        """Raises Removed, in plain words for the administrator."""
+        """Raise Removed, with a message for the administrator, if the node was removed."""
         if self.members.standing(node) is Standing.REMOVED:
             raise Removed(
                 f"node {node.hex()[:16]} was removed from the cluster: let it in again by"
@@ -144,8 +150,11 @@ class Admission:
             )
 
     def check_stranger(self, node: NodeId) -> None:
-        """Whether a key that is no peer may call this node's operations, as a command line does:
-        by the secret, or in an explicit cluster by this node's own key or an admitted one."""
+        """Check that a key that is not a peer, such as the CLI's, may call this node's operations.
+
+        The cluster secret is normally sufficient. With explicit admission, the key must be this
+        node's own or an admitted one.
+        """
         if node == self._me:
             return
         try:
@@ -156,22 +165,22 @@ class Admission:
                 " key. Run it on the node's machine, as a user who may read its node_key"
             ) from error
 
-    # --- changing
+    # --- membership changes
 
     async def admit(self, node: NodeId) -> None:
-        """Admit a key by name, for ever; also one that was removed."""
+        """Admit a key explicitly and without expiry, even if it was removed."""
         async with self._editing:
             await self._change(self.members.with_standing(node, Standing.ADMITTED))
 
     async def remove(self, node: NodeId) -> None:
-        """Shut a key out, on every node. Raises InvalidArgument for this node itself."""
+        """Ban a key on every node. Raises InvalidArgument for this node's own key."""
         if node == self._me:
             raise InvalidArgument("a node can't remove itself: do it on another node")
         async with self._editing:
             await self._change(self.members.with_standing(node, Standing.REMOVED))
 
     async def merge(self, other: Members) -> bool:
-        """Join what an admitted peer knows. Whether there was news."""
+        """Merge the member list of an admitted peer, and return whether anything changed."""
         async with self._editing:
             merged = self.members.merge(other)
             news = merged is not self.members
@@ -194,7 +203,8 @@ class Admission:
     # --- invitations
 
     async def invite(self, addresses: Collection[TcpAddress], seconds: int) -> Invitation:
-        """A new invitation, good for `seconds` and one node. Raises InvalidArgument."""
+        """Create an invitation that is valid for `seconds` and for one node. Raises
+        InvalidArgument."""
         if not 0 < seconds <= EXPIRY_SECONDS_MAX:
             raise InvalidArgument("an invitation is valid for a second to 30 days")
         if not addresses:
@@ -210,12 +220,12 @@ class Admission:
         return Invitation(self._me, secret, tuple(addresses), expires_us // 1_000_000)
 
     def invitations(self) -> list[OpenInvitation]:
-        """Those that are good now."""
+        """Return the invitations that are currently valid."""
         now_us = self._clock.now_us()
         return [each for each in self._open if each.expires_us > now_us]
 
     def _known(self) -> list[OpenInvitation]:
-        """Those, and those that were good until lately."""
+        """Return the valid invitations and those that recently expired or were revoked."""
         now_us = self._clock.now_us()
         closed = [
             each
@@ -226,8 +236,11 @@ class Admission:
         return [*closed[-INVITATIONS_MAX:], *self.invitations()]
 
     async def revoke(self, beginning: str) -> OpenInvitation:
-        """Take back the invitation whose id begins so: durable on return, and nobody joins by it
-        any more. Who has joined by it stays. Raises InvalidArgument."""
+        """Revoke the invitation whose id starts with `id_prefix`, and return once that is durable.
+
+        No node can join with it afterwards, but a node that has already joined stays admitted.
+        Raises InvalidArgument.
+        """
         async with self._editing:
             still_open = self.invitations()
             found = [each for each in still_open if beginning and each.id.startswith(beginning)]
@@ -240,12 +253,15 @@ class Admission:
             return found[0]
 
     def network_keys(self) -> list[bytes]:
-        """Of the invitations that are good now, or were until lately: those only open the ear of
-        who says so."""
+        """Return the network keys of the valid and the recently closed invitations.
+
+        The key of a closed invitation only lets its holder connect and receive the error that says
+        so.
+        """
         return [each.network_key for each in self._known()]
 
     def check_invited(self, key: bytes, joiner: NodeId) -> OpenInvitation:
-        """The invitation by which this node may join now. Raises NotAdmitted, Removed."""
+        """Return the invitation with which `joiner` may join now. Raises NotAdmitted, Removed."""
         found = next((each for each in self.invitations() if each.network_key == key), None)
         if found is None:
             raise InvitationExpired("the invitation has expired or was revoked")

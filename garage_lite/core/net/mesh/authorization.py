@@ -1,7 +1,8 @@
-"""What one incoming link may call: nothing, the operations, or all that a peer may.
+"""Decides what an incoming link may call: nothing, the Admin API operations, or every peer
+endpoint.
 
-A link begins as a stranger's. Its greeting, if that is accepted, makes it a peer's. A link made
-with an invitation's secret may join, and nothing else.
+A link starts as a client's link and becomes a peer's link once its hello is accepted. A link that
+was established with an invitation's secret may only call the join endpoints.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ ALARM: Final = "mesh/alarm"
 
 
 class Door(Mapping[str, Handler]):
-    """The handlers for one incoming link, as they are at each call."""
+    """The handlers available to one incoming link, evaluated anew for each call."""
 
     def __init__(
         self,
@@ -34,7 +35,8 @@ class Door(Mapping[str, Handler]):
         welcome: Callable[[Link, Greeting], Awaitable[Any]],
         invited: Mapping[str, Callable[[Link], Awaitable[Any]]],
     ) -> None:
-        """`invited`: what a link made with an invitation may call."""
+        """Create the authorizer. `invited` holds the handlers for links established with an
+        invitation."""
         self._link = link
         self._handlers = handlers
         self._admission = admission

@@ -1,7 +1,8 @@
-"""This node's clock against its peers': held writes, and alarms.
+"""Compares this node's clock with its peers' clocks, to block writes and raise alarms.
 
-The rule is core/wire/clock_check.py. `Cluster.clock_is_sane` asks it. What it finds is told to
-every peer, who give a doubtful clock no vote, and kept among the alarms that people see.
+The rule is in `core/wire/clock_skew.py`, and `Cluster.clock_is_sane` reports the result. The result
+is also sent to every peer, so that peers exclude a suspect clock from their own comparison. A
+problem is shown to administrators as an alarm.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ log = logging.getLogger("garage_lite.core.cluster.clocks")
 
 LOOK_SECONDS: Final = 2.0
 FACT: Final = "clock"
-"""Under which a node tells its peers whether it trusts its clock."""
+"""Name of the fact with which a node reports whether it trusts its own clock."""
 
 
 class Clocks:
-    """One for the node."""
+    """A periodic check of this node's clock."""
 
     def __init__(self, mesh: Mesh, clock: Clock, floor_us: int) -> None:
-        """`floor_us`: the time can't be before that."""
+        """Create the monitor. `floor_us` is the earliest plausible time."""
         self._mesh = mesh
         self._clock = clock
         self._floor_us = floor_us
@@ -36,12 +37,12 @@ class Clocks:
         self.look()
 
     def judgement(self) -> Judgement:
-        """As things are now."""
+        """Return an up-to-date assessment of the clock."""
         waited_us = self._clock.monotonic_us() - self._started_us
         return judge(self._clock.now_us(), self._floor_us, self._skews(), waited_us)
 
     def _skews(self) -> list[int]:
-        """How far the clocks of the peers that trust theirs are ahead."""
+        """Return how far ahead the clocks of the peers are, for the peers that trust their own."""
         return [
             view.skew_us
             for view in self._mesh.peers()
@@ -49,12 +50,13 @@ class Clocks:
         ]
 
     def is_sane(self) -> bool:
-        """Whether this node may stamp a write, as of the last look; cheap."""
+        """Return whether this node may timestamp a write, as of the last check. This call is
+        cheap."""
         return self._found.may_stamp
 
     def shared_us(self) -> int | None:
-        """The time as most of the nodes have it, this one among them; None while this node's clock
-        can't be trusted."""
+        """Return the median time of the nodes, including this one, or None while this node's clock
+        is untrusted."""
         if not self._found.may_stamp:
             return None
         return self._clock.now_us() + nearest_median([0, *self._skews()])
@@ -73,7 +75,7 @@ class Clocks:
             self.look()
 
     def look(self) -> None:
-        """Judge anew, and say what has changed."""
+        """Reassess the clock and report any change."""
         before, found = self._found, self.judgement()
         self._found = found
         if found.state is ClockState.GOOD:

@@ -1,9 +1,10 @@
-"""Whether others can reach this node: it asks them to try.
+"""Tests whether this node is reachable by asking peers to dial it back.
 
-    reach/dial: [address, ...] -> [[address, whether it led here, why not], ...], the host as seen
+    reach/dial: [address, ...] -> [[address, reached, reason], ...], the caller's observed host
 
-A node is dialled back only at the addresses that it names, by a handshake that proves its key, a
-few at a time: nobody can make a peer knock at strangers' doors often.
+A peer dials only the addresses that the caller lists, and the handshake verifies the caller's key.
+Only a few requests run at once, so a caller cannot make a peer open many connections to third
+parties.
 """
 
 from __future__ import annotations
@@ -24,34 +25,36 @@ from garage_lite.core.wire.peer_book import ADDRESSES_MAX, read_address
 
 DIAL_BACK: Final = "reach/dial"
 DIAL_SECONDS: Final = 8.0
-"""For one address; all are tried at once."""
+"""Timeout per address. All addresses are tried concurrently."""
 DIALS_MAX: Final = 2
-"""Peers helped at once."""
+"""Maximum number of dial-back requests served concurrently."""
 ASKED_MAX: Final = 3
-"""Peers asked: those elsewhere tell most, and one may be in the same house."""
+"""Number of peers to query. Distant peers are the most informative, and one peer may be on the same
+LAN."""
 
 
 class Dialler(Protocol):
-    """What of the mesh is needed."""
+    """The part of the mesh that dial-back needs."""
 
     async def reach(self, peer: Peer) -> None:
-        """Do a handshake with exactly that node there, and hang up. Raises Unreachable."""
+        """Complete a handshake with exactly this node at this address, then disconnect. Raises
+        Unreachable."""
         ...
 
     def seen_at(self, node: NodeId) -> str | None:
-        """The IP address from which a connected node calls, as far as it is seen."""
+        """Return the remote IP address of a connected node, if known."""
         ...
 
 
 class DialBack:
-    """Answers peers that want to know whether they can be reached."""
+    """The service that dials peers back when they test their reachability."""
 
     def __init__(self, mesh: Dialler) -> None:
         self._mesh = mesh
         self._helped = 0
 
     async def answer(self, request: Request) -> Any:
-        """Raises WireDamaged, TooBusy."""
+        """Dial the caller at each address and return the results. Raises WireDamaged, TooBusy."""
         if not isinstance(request.payload, list) or len(request.payload) > ADDRESSES_MAX:
             raise WireDamaged("a list of addresses to try can't be read")
         addresses = [read_address(each) for each in request.payload]
@@ -78,8 +81,10 @@ class DialBack:
 async def ask_peers(
     cluster: Cluster, addresses: list[TcpAddress], round_trip: Callable[[NodeId], float]
 ) -> list[DialledBack]:
-    """What peers found who tried these addresses; those who don't answer are left out. The far ones
-    are asked first."""
+    """Ask peers to dial these addresses, and return the results of those that respond.
+
+    The most distant peers are preferred.
+    """
     peers = sorted(cluster.peers.connected(), key=round_trip, reverse=True)[:ASKED_MAX]
     asked: list[Awaitable[DialledBack | None]] = [_ask(cluster, peer, addresses) for peer in peers]
     return [answer for answer in await asyncio.gather(*asked) if answer is not None]

@@ -1,12 +1,12 @@
-"""Nodes tell each other whom they know: addresses, and who is admitted.
+"""Gossip of peer addresses and cluster membership.
 
-Two nodes compare all they know when they meet; news goes on to every peer at once, and all is
-compared with one peer now and then, in case something was missed. What is known is kept on disk,
-so that after a restart of all nodes at once one good address is enough. The rules are
-core/wire/peering.py and members.py.
+Two nodes exchange their full state when they connect. Changes are forwarded to every peer at once,
+and the full state is periodically exchanged with one peer in case an update was missed. The state
+is persisted, so one valid address is enough after all nodes restart at once. The merge rules are in
+`core/wire/peer_book.py` and `core/wire/members.py`.
 
-    mesh/gossip: ["all", gossip, members] -> ["news", gossip, members]     all that is known
-    mesh/gossip: ["news", gossip, members] -> ["news", [], []]             what changed
+    mesh/gossip: ["all", gossip, members] -> ["news", gossip, members]     full state
+    mesh/gossip: ["news", gossip, members] -> ["news", [], []]             changes only
 """
 
 from __future__ import annotations
@@ -34,17 +34,19 @@ ALL: Final = "all"
 NEWS: Final = "news"
 ROUND_SECONDS: Final = 60.0
 SOON_SECONDS: Final = 0.1
-"""News that comes together is told together."""
+"""Delay that lets changes which arrive together be sent together."""
 CALL_SECONDS: Final = 10.0
 _PEERS: Final = "peers"
 _SAVED: Final = "peers_saved"
-"""When that was written, in ms since 1970: the ages in it are of then."""
+"""Time at which the peer list was saved, in ms since the Unix epoch. The ages in the list are
+relative to it."""
 _OFF_MS_MAX: Final = FORGET_MS // 2
-"""A box that was off for longer still knows whom to call."""
+"""Cap on the downtime that is added to those ages, so that a node still knows its peers after a
+long outage."""
 
 
 class Gossip:
-    """One for the node. `call` and `connected` are the mesh's."""
+    """The node's gossip service. `call` and `connected` are provided by the mesh."""
 
     def __init__(
         self,
@@ -55,7 +57,7 @@ class Gossip:
         connected: Callable[[], Collection[NodeId]],
         learnt: Callable[[], None],
     ) -> None:
-        """`learnt()` runs when there are new addresses to dial."""
+        """Create the service. `learnt()` is called when there are new addresses to dial."""
         self._book = book
         self._admission = admission
         self._clock = clock
@@ -65,15 +67,15 @@ class Gossip:
         self._memory: Memory | None = None
         self._news = asyncio.Event()
         self._changed: set[NodeId] = set()
-        """Of these nodes something is to be told on."""
+        """Nodes with changes that have yet to be forwarded."""
         self._members_changed = False
         self._stale = False
-        """Whether the disk knows less than the book."""
+        """Whether the peer book has unsaved changes."""
         self._turn = 0
         admission.on_change(self._tell_members)
 
     def load(self, memory: Memory) -> None:
-        """Take up what was known before the restart."""
+        """Load the peer list that was saved before the restart."""
         self._memory = memory
         row = memory.get(_PEERS)
         if row is None:
@@ -85,7 +87,7 @@ class Gossip:
             log.warning("The list of known peers can't be read and is begun anew: %s", error)
 
     def _off_ms(self) -> int:
-        """How long ago the book was written, as far as the clock can tell."""
+        """Return the time since the peer book was saved, according to the wall clock."""
         saved = self._memory.get(_SAVED) if self._memory is not None else None
         if saved is None:
             return 0
@@ -93,7 +95,7 @@ class Gossip:
         return min(max(0, passed_ms), _OFF_MS_MAX)
 
     async def save(self) -> None:
-        """What is known now is durable on return."""
+        """Save the peer book and return once it is durable."""
         if self._memory is not None and self._stale:
             self._stale = False
             packed: bytes = msgpack.packb(self._book.gossip(self._now_ms()), use_bin_type=True)
@@ -102,7 +104,7 @@ class Gossip:
             await self._memory.set(_SAVED, saved_ms.to_bytes(8, "big"))
 
     def tell_on(self, nodes: Collection[NodeId]) -> None:
-        """There is news of these nodes."""
+        """Schedule the changes to these nodes to be forwarded and saved."""
         self._changed |= set(nodes)
         self._stale = True
         self._news.set()
@@ -112,7 +114,7 @@ class Gossip:
         self._news.set()
 
     async def exchange_with(self, node: NodeId) -> None:
-        """Tell it all that is known here, and learn what it knows. Failures are the link's."""
+        """Exchange the full state with a node. Failures are left to the link to handle."""
         await self._tell(node, [ALL, self._book.gossip(self._now_ms()), self._members()])
 
     async def _tell(self, node: NodeId, told: list[Any]) -> None:
@@ -123,7 +125,7 @@ class Gossip:
             log.debug("no gossip with node %s: %s", node.hex()[:16], error)
 
     async def answer(self, request: Request) -> Any:
-        """A peer tells what it knows. Raises WireDamaged if it makes no sense."""
+        """Merge a peer's gossip and respond. Raises WireDamaged if it is malformed."""
         match request.payload:
             case [what, *_] if what == ALL:
                 answer = [NEWS, self._book.gossip(self._now_ms()), self._members()]
@@ -133,7 +135,7 @@ class Gossip:
         return answer
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Forward changes and exchange state periodically, until cancelled."""
         while True:
             try:
                 async with asyncio.timeout(ROUND_SECONDS):
@@ -150,7 +152,7 @@ class Gossip:
                 log.warning("Can't keep the list of known peers: %s", error)
 
     async def _exchange_with_one(self) -> None:
-        """The next peer in turn."""
+        """Exchange the full state with the next peer in round-robin order."""
         peers = sorted(self._connected())
         if peers:
             self._turn += 1

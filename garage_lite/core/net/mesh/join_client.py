@@ -1,7 +1,8 @@
-"""Joining a cluster by an invitation: the side of the node that wants in.
+"""The joining side of a join by invitation.
 
-It finds the inviting node at one of the addresses of the join string, proves that it has the
-string's secret, and is told what the cluster's nodes must know. Nothing is kept here.
+The client reaches the inviting node at one of the addresses in the join string, proves that it
+holds the string's secret, and receives the configuration that a cluster member needs. The module
+persists nothing.
 """
 
 from __future__ import annotations
@@ -27,19 +28,19 @@ T = TypeVar("T")
 
 CALL_SECONDS: Final = 20.0
 PEERS_MAX: Final = 16
-"""Taken of those that the cluster names; gossip brings the rest."""
+"""Maximum number of peers taken from the join response. Gossip supplies the rest."""
 _NAME_CHARS_MAX: Final = 253
 
 
 class JoinFault(Enum):
-    """Why a node can't join."""
+    """The reason why a join failed."""
 
     EXPIRED = "expired"
     USED = "used"
     REMOVED = "removed"
     OTHER_NODE = "other_node"
-    """Who answers there does not have the key that the string names: another machine has the
-    address now, or somebody is in between."""
+    """The node at that address does not have the key in the join string. Either another machine has
+    the address now, or the connection is being intercepted."""
     VERSION = "version"
     UNREACHABLE = "unreachable"
     REFUSED = "refused"
@@ -54,21 +55,21 @@ class JoinFailed(Unavailable):
 
 
 class Sight(NamedTuple):
-    """What the inviting node tells before one joins."""
+    """Information that the inviting node provides before a join."""
 
     address: TcpAddress
-    """Where it answered."""
+    """Address at which the inviting node responded."""
     hostname: str
     version: str
     nodes: int
-    """That it is linked with, itself among them."""
+    """Number of nodes that it is connected to, including itself."""
     skew_us: int
-    """How far its clock is ahead of this one's."""
+    """How far its clock is ahead of the local clock."""
 
 
 @dataclass(frozen=True, slots=True)
 class Enrolled:
-    """What a node of the cluster must know."""
+    """The configuration that a node needs in order to be a cluster member."""
 
     rpc_secret: str = field(repr=False)
     rpc_admission: str
@@ -81,7 +82,7 @@ _FAULTS: Final = {
     Removed.__name__: JoinFault.REMOVED,
     "NoSuchEndpoint": JoinFault.VERSION,
 }
-"""By the code of the inviting node's answer."""
+"""Faults by the error code in the inviting node's response."""
 _REASONS: Final = (
     (OtherVersion, JoinFault.VERSION, "The inviting node runs another version"),
     (
@@ -93,7 +94,7 @@ _REASONS: Final = (
 
 
 async def look(invitation: Invitation, key: NodeKey, clock: Clock, entropy: Entropy) -> Sight:
-    """Ask the inviting node what awaits this one, and use up nothing. Raises JoinFailed."""
+    """Fetch a preview of the cluster without consuming the invitation. Raises JoinFailed."""
 
     async def ask(client: RpcClient, address: TcpAddress) -> Sight:
         begun_us = clock.now_us()
@@ -104,8 +105,10 @@ async def look(invitation: Invitation, key: NodeKey, clock: Clock, entropy: Entr
 
 
 async def enrol(invitation: Invitation, key: NodeKey, entropy: Entropy) -> Enrolled:
-    """Become a node of the cluster, as far as the others are concerned. Asked at all addresses at
-    once, for asking twice does no harm. Raises JoinFailed."""
+    """Redeem the invitation, so that the cluster admits this node.
+
+    The request is idempotent, so it is sent to all addresses at once. Raises JoinFailed.
+    """
 
     async def ask(client: RpcClient, address: TcpAddress) -> Enrolled:
         answer = await client.call(JOIN, None, timeout=CALL_SECONDS)
@@ -120,7 +123,10 @@ async def _at_any_address(
     entropy: Entropy,
     ask: Callable[[RpcClient, TcpAddress], Awaitable[T]],
 ) -> T:
-    """The first answer. An address that leads nowhere counts only if all do."""
+    """Try all addresses concurrently and return the first response.
+
+    Unreachable addresses are an error only if all of them are unreachable.
+    """
 
     async def at(address: TcpAddress) -> T:
         inviter = Peer(invitation.inviter, address)
@@ -147,7 +153,8 @@ async def _at_any_address(
 
 
 def _nowhere(failures: list[Unreachable]) -> JoinFailed:
-    """What is wrong if no address led to the inviting node: the one that came nearest tells."""
+    """Return the error for a join that reached no address, based on the attempt that got
+    furthest."""
     reasons = "; ".join(error.message for error in failures)
     for kind, fault, text in _REASONS:
         if any(isinstance(error, kind) for error in failures):

@@ -1,7 +1,7 @@
-"""What a node that comes with an invitation is answered: what awaits it, then the cluster itself.
+"""The inviting side of a join: serves a preview of the cluster, then admits the invited node.
 
-mesh/look: nil -> {now_us, nodes, facts}                      uses nothing up
-mesh/join: nil -> {rpc_secret, rpc_admission, peers}          admits the node
+mesh/look: nil -> {now_us, nodes, facts}                  does not consume the invitation
+mesh/join: nil -> {rpc_secret, rpc_admission, peers}      admits the node
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ log = logging.getLogger("garage_lite.core.cluster.reception")
 
 @dataclass(frozen=True, slots=True)
 class Reception:
-    """One for the node."""
+    """The handlers of the join endpoints."""
 
     me: NodeId
     network_key: bytes = field(repr=False)
@@ -36,8 +36,10 @@ class Reception:
     facts: Callable[[], Facts]
 
     async def look(self, link: Link) -> Any:
-        """Whether the newcomer may join, and what it may want to know before. Raises NotAdmitted,
-        Removed."""
+        """Check that the invited node may join, and return a preview of the cluster.
+
+        Raises NotAdmitted, Removed.
+        """
         self.admission.check_invited(link.network_key, link.peer)
         return {
             "now_us": self.clock.now_us(),
@@ -46,7 +48,8 @@ class Reception:
         }
 
     async def join(self, link: Link) -> Any:
-        """Raises NotAdmitted, Removed."""
+        """Admit the invited node and return its cluster configuration. Raises NotAdmitted,
+        Removed."""
         await self.admission.redeem(link.network_key, link.peer)
         log.info("Node %s joined by an invitation", link.peer.hex()[:16])
         own = [Peer(self.me, address) for address in self.own_addresses(link.local_host)]

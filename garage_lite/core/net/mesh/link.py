@@ -1,4 +1,4 @@
-"""One link of the mesh: its two names, its session, its pings."""
+"""One link of the mesh: its name, its peer, its RPC session and its heartbeat."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from garage_lite.core.wire.send_queue import URGENT
 log = logging.getLogger("garage_lite.core.cluster.mesh_link")
 
 PING: Final = "mesh/ping"
-"""nil -> [the answering node's wall clock, us; its facts]"""
+"""nil -> [the responding node's wall clock in microseconds, its facts]"""
 PING_SECONDS: Final = 3.0
 PROOF_SECONDS: Final = 2.0
-"""For a node that is asked whether it is still there."""
+"""Timeout of the liveness probe in `is_alive`."""
 OPENED: Final = "opened"
-"""The fact by which ciphers a node opens wide frames."""
+"""Name of the fact that lists the ciphers with which a node can decrypt wide frames."""
 
 
 class MeshLink:
-    """A link to a greeted, admitted peer."""
+    """A link to an admitted peer that has completed the hello."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class MeshLink:
         addresses: Sequence[Address],
         clock: Clock,
     ) -> None:
-        """`addresses`: where the node is to be found, the likeliest first."""
+        """Create a mesh link. `addresses` are the node's addresses, most likely first."""
         self.name = name
         self.node = node
         self.link = link
@@ -63,8 +63,11 @@ class MeshLink:
         return self.addresses[0] if self.addresses else None
 
     async def ping(self, timeout: float) -> bool:  # noqa: ASYNC109 - told to the session
-        """Whether it answered in time; the pulse and the facts are then those of now, unless it
-        only said that it is too busy."""
+        """Send a ping and return whether the peer responded in time.
+
+        A response updates the heartbeat and the facts, unless it only says that the peer is too
+        busy.
+        """
         self.pulse.sent(self._clock.monotonic_us())
         try:
             reply = await self.session.call(PING, None, timeout=timeout, priority=URGENT)
@@ -81,7 +84,7 @@ class MeshLink:
         return True
 
     async def keep_alive(self, timeout: float) -> None:  # noqa: ASYNC109
-        """Ping until the link is closed; close it when it is dead."""
+        """Ping until the link is closed, and abort the link if the peer stops responding."""
         while not self.link.closed.done():
             if not await self.ping(timeout) and self.pulse.is_dead:
                 self.link.abort(Unreachable("the node does not answer any more"))
@@ -90,7 +93,8 @@ class MeshLink:
                 await asyncio.sleep(PING_SECONDS)
 
     async def is_alive(self) -> bool:
-        """Whether the other end still answers; asked once, now, beside the regular pings."""
+        """Return whether the peer responds to one immediate probe, separate from the regular
+        pings."""
         try:
             await self.session.call(PING, None, timeout=PROOF_SECONDS, priority=URGENT)
         except PeerFailed:
@@ -101,12 +105,12 @@ class MeshLink:
 
 
 def opened() -> list[str]:
-    """What this node tells as OPENED."""
+    """Return the value of this node's WIDE_CIPHERS_FACT."""
     return [cipher.name for cipher in ciphers()]
 
 
 def pong(request: Request, clock: Clock, facts: Facts) -> list[object]:
-    """The answer to a ping."""
+    """Return the response to a ping."""
     return [clock.now_us(), dict(facts)]
 
 

@@ -1,10 +1,9 @@
-"""The links that are up, by node: which carries the calls, which are spare, which are dead.
+"""The established links by node, and the status of each known node as shown to administrators.
 
-Two nodes that dial each other at once have two links for a while. Both ends choose the same one
-(`preferred`); the other is closed when no call runs on it any more. The book of peers is told
-what changes. Must not know how links are made.
-
-The nodes around this one, as people are shown them.
+Two nodes that dial each other simultaneously have two links for a while. Both ends choose the same
+one to carry calls (`preferred`), and the spare is closed once no call is in flight on it. Changes,
+including lost links, are reported to the peer book. The module must not know how links are
+established.
 """
 
 from __future__ import annotations
@@ -28,12 +27,13 @@ from garage_lite.core.wire.peer_book import PEERS_MAX, PeerBook, preferred
 log = logging.getLogger("garage_lite.core.cluster.link_table")
 
 SPARE_SECONDS: Final = 5.0
-"""Until a second link to the same node is closed, and between looks whether it is idle."""
+"""Delay before a second link to the same node is closed, and the interval between checks that it is
+idle."""
 GOODBYE_SECONDS: Final = 1.0
 
 
 class LinkTable:
-    """One for the node."""
+    """This node's established links, by peer."""
 
     def __init__(
         self,
@@ -44,8 +44,11 @@ class LinkTable:
         ping_seconds: float,
         lost: Callable[[], None],
     ) -> None:
-        """`spawn` runs a coroutine as long as the mesh runs; `lost()` runs when a node can be
-        called no more."""
+        """Create the table.
+
+        `spawn` runs a coroutine for as long as the mesh runs. `lost()` is called when the last link
+        to a node is lost.
+        """
         self._book = book
         self._clock = clock
         self._entropy = entropy
@@ -53,18 +56,18 @@ class LinkTable:
         self._ping_seconds = ping_seconds
         self._lost = lost
         self.uplink = Uplink()
-        """Of all links; what passes through another node is counted on the link to that one."""
+        """Rate limiter shared by all links. Relayed traffic is counted on the link to the relay."""
         self._links: dict[NodeId, list[MeshLink]] = {}
         self._best: dict[NodeId, MeshLink] = {}
         self._last_facts: dict[NodeId, Facts] = {}
-        """Of nodes that were linked and are not."""
+        """Last facts of the nodes that are no longer connected."""
 
     def best(self, node: NodeId) -> MeshLink | None:
-        """The link that carries calls to the node."""
+        """Return the link that carries calls to the node, or None."""
         return self._best.get(node)
 
     def facts(self, node: NodeId) -> Facts:
-        """What the node told last; empty for one that was never linked."""
+        """Return the facts that the node last reported; empty if it was never connected."""
         best = self._best.get(node)
         return self._last_facts.get(node, {}) if best is None else best.facts
 
@@ -72,7 +75,7 @@ class LinkTable:
         return self._best.keys()
 
     def direct(self) -> list[NodeId]:
-        """The nodes whose calls pass through no other, the nearest first."""
+        """Return the nodes that are connected without a relay, nearest first."""
         now_us = self._clock.monotonic_us()
         links = [mine for mine in self._best.values() if not mine.name.relayed]
         links.sort(key=lambda mine: mine.pulse.round_trip_us(now_us))
@@ -82,12 +85,14 @@ class LinkTable:
         return list(self._best.values())
 
     def of(self, node: NodeId) -> list[MeshLink]:
-        """All links to the node."""
+        """Return all links to the node."""
         return list(self._links.get(node, ()))
 
     def add(self, mine: MeshLink) -> bool:
-        """A new link; whether the node could not be called before. Raises Unreachable if it is
-        closed already."""
+        """Add a link, and return whether the node was disconnected before.
+
+        Raises Unreachable if the link is already closed.
+        """
         node = mine.node
         if mine.link.closed.done():
             raise Unreachable("the link was lost while greeting")
@@ -106,7 +111,7 @@ class LinkTable:
         return is_new
 
     def drop(self, mine: MeshLink) -> None:
-        """The link is gone."""
+        """Remove a link that has closed."""
         node = mine.node
         links = self._links.get(node, [])
         if mine not in links:
@@ -130,13 +135,13 @@ class LinkTable:
         self._lost()
 
     def cut(self, node: NodeId, error: Exception) -> None:
-        """Close all links to the node, now."""
+        """Abort all links to the node."""
         for mine in self.of(node):
             mine.link.abort(error)
             self.drop(mine)
 
     async def close(self) -> None:
-        """Say goodbye to all."""
+        """Close all links gracefully."""
         links = [mine.link for links in self._links.values() for mine in links]
         for link in links:
             link.close()
@@ -165,23 +170,23 @@ class LinkTable:
 
 @dataclass(frozen=True, slots=True)
 class PeerView:
-    """A known node."""
+    """The status of a known node."""
 
     node: NodeId
     address: Address | None
     is_up: bool
     seen_seconds_ago: float | None
     round_trip: float | None
-    """Seconds; None where unknown."""
+    """Round-trip time in seconds, or None if unknown."""
     skew_us: int | None
-    """How far its clock is ahead of this node's; None where unknown."""
+    """How far the node's clock is ahead of this node's, or None if unknown."""
     relayed: bool
     facts: Facts
-    """What it told last."""
+    """The facts that the node last reported."""
 
 
 def view_of(node: NodeId, book: PeerBook, links: LinkTable, now_us: int) -> PeerView:
-    """A node of the book, at that monotonic time."""
+    """Return the status of a node in the peer book at the monotonic time `now_us`."""
     best, known = links.best(node), book.nodes[node]
     facts, places = links.facts(node), book.addresses(node)
     if best is None:

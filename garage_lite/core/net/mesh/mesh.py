@@ -1,14 +1,16 @@
-"""The mesh: one encrypted link to every other node, which carries calls both ways.
+"""The mesh: one encrypted link to every other node, each carrying calls in both directions.
 
-`Mesh` is the real `Peers`. It listens, dials whoever it knows and is not linked to, greets on
-each new link, pings, and closes what is dead. Who is admitted is core/cluster/admission.py's
-business, who is known and when to dial core/wire/peering.py's, telling others gossip.py's.
+`Mesh` is the production implementation of `Peers`. It listens, dials every known node that is not
+connected, exchanges a hello on each new link, pings, and closes dead links. `admission.py` decides
+which nodes are admitted. `core/wire/peer_book.py` tracks the known nodes and when to dial them, and
+`gossip.py` shares them with peers.
 
-    mesh/hello: greeting -> [greeting, the caller's IP address as seen here]
-    mesh/alarm: text -> nil      a peer has found something wrong with this node
+    mesh/hello: hello -> [hello, the caller's IP address as seen by this node]
+    mesh/alarm: text -> nil      a peer has detected a problem with this node
 
-Who comes with an invitation is answered by reception.py. A stranger (a command line, which shows a
-fresh key and the cluster's secret) may greet or call the operations, and nothing else.
+`join_server.py` serves nodes that connect with an invitation. A client that is not a peer (the CLI,
+which presents a fresh key and the cluster secret) may only send a hello or call Admin API
+operations.
 """
 
 from __future__ import annotations
@@ -60,32 +62,36 @@ log = logging.getLogger("garage_lite.core.cluster.mesh")
 GREETING_SECONDS: Final = 10.0
 PING_TIMEOUT_SECONDS: Final = 5.0
 ACCEPTED_SECONDS: Final = PROOF_SECONDS + 3.0
-"""A link that lives for so long is no twin's: its opener has asked the other one by then."""
+"""Age after which a link proves that this node's id is not duplicated. By then, the peer that
+opened it has probed any other process with this id."""
 DIALS_MAX: Final = 16
-"""Nodes dialled at once."""
+"""Maximum number of nodes dialled concurrently."""
 
 
 @dataclass(frozen=True, slots=True)
 class MeshSettings:
-    """What the configuration says."""
+    """Configuration of the mesh."""
 
     network_key: bytes = field(repr=False)
     bound: Address | None
-    """Where to listen; None: accept no connection."""
+    """Address to listen on, or None to accept no connections."""
     public: TcpAddress | None = None
     subnet: str | None = None
     bind_outgoing: bool = False
     bootstrap: tuple[Peer, ...] = ()
     mode: Mode = Mode.SECRET
     ping_seconds: float = PING_TIMEOUT_SECONDS
-    """How long a ping may take."""
+    """Timeout of a ping."""
     call_seconds_max: float | None = None
-    """No call may take longer, whatever its caller allows."""
+    """Upper bound on the timeout of every call, whatever its caller requests."""
 
 
 class Mesh:
-    """One for the node. `serve`, then `start` once what answers calls is ready; `stop` before
-    that ends."""
+    """The node's links to its peers.
+
+    Call `serve`, then `start` once the handlers are ready. Call `stop` before the handlers shut
+    down.
+    """
 
     def __init__(
         self,
@@ -94,7 +100,7 @@ class Mesh:
         entropy: Entropy,
         machine_hosts: Callable[[], list[str]] = list,
     ) -> None:
-        """`machine_hosts` tells the machine's IP addresses."""
+        """Create the mesh. `machine_hosts` returns the machine's IP addresses."""
         self._settings = settings
         self.network_key = settings.network_key
         self._clock = clock
@@ -102,7 +108,7 @@ class Mesh:
         self._machine_hosts = machine_hosts
         self.boot = entropy.token(BOOT_BYTES)
         self.bound = settings.bound
-        """Where it listens; with the real port, once started."""
+        """The listening address, with the actual port once started."""
         self.complaints = Complaints(clock)
         self._facts: dict[str, Callable[[], Any]] = {OPENED: opened}
         self._serial = 0
@@ -112,7 +118,7 @@ class Mesh:
         self._listeners: list[Callable[[NodeId], None]] = []
 
     def serve(self, key: NodeKey, endpoints: Endpoints) -> Mesh:
-        """Take the node's key and what it answers; itself, as the door to the others."""
+        """Set the node's key and endpoints, and return the mesh itself as the node's `Peers`."""
         settings = self._settings
         self.key = key
         self._endpoints = endpoints
@@ -159,20 +165,23 @@ class Mesh:
         return self
 
     def tell(self, name: str, fact: Callable[[], Any]) -> None:
-        """Tell every peer `fact()`, something small, with each ping."""
+        """Send `fact()`, a small value, to every peer with each ping."""
         self._facts[name] = fact
 
     def limit(self, rate: Callable[[], int]) -> None:
-        """Send at most `rate()` bytes a second, to all peers together; 0: no limit."""
+        """Limit the total send rate to all peers to `rate()` bytes per second. 0 means
+        unlimited."""
         self._links.uplink.rate = rate
 
     def on_connected(self, listener: Callable[[NodeId], None]) -> None:
-        """`listener(node)` runs when a node can be called that could not before."""
+        """Register `listener(node)` to run whenever a disconnected node becomes connected."""
         self._listeners.append(listener)
 
     async def start(self, memory: Memory) -> Address | None:
-        """Read what `memory` kept, listen, begin to dial. The address listened on. Raises
-        StartupError, StorageFailed."""
+        """Load the persisted state, start listening and dialling, and return the listening address.
+
+        Raises StartupError, StorageFailed.
+        """
         await self.admission.load(memory)
         self._gossip.load(memory)
         for peer in self._settings.bootstrap:
@@ -185,7 +194,8 @@ class Mesh:
         return self.bound
 
     async def stop(self) -> None:
-        """Say goodbye to all; no call is answered any more, every call of this node fails."""
+        """Close all links gracefully. Afterwards no call is served, and every outgoing call
+        fails."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -193,7 +203,7 @@ class Mesh:
         await self._server.stop()
         await self._links.close()
 
-    # --- the port
+    # --- the Peers interface
 
     async def call(
         self,
@@ -224,32 +234,36 @@ class Mesh:
             return float("inf")
         return best.pulse.round_trip_us(self._clock.monotonic_us()) / 1_000_000
 
-    # --- what people see and do
+    # --- status and administration
 
     def peers(self) -> list[PeerView]:
-        """Every known node but this one."""
+        """Return the status of every known node except this one."""
         now_us = self._clock.monotonic_us()
         return [view_of(node, self.book, self._links, now_us) for node in sorted(self.book.nodes)]
 
     def facts_of(self, node: NodeId) -> Facts:
-        """What it told last; empty where it was never connected."""
+        """Return the facts that a node last reported; empty if it was never connected."""
         return self._links.facts(node)
 
     def skews_us(self) -> list[int]:
-        """How far the clocks of the connected peers are ahead of this node's, where known."""
+        """Return how far each connected peer's clock is ahead of this node's, where known."""
         found = (best.pulse.skew_us for best in self._links.best_links())
         return [skew for skew in found if skew is not None]
 
     def own_addresses(self, link_host: str | None = None) -> tuple[TcpAddress, ...]:
-        """Where others may reach this node, as far as it knows; `link_host` is its end of the
-        link on which it is asked."""
+        """Return the addresses at which this node believes that others can reach it.
+
+        `link_host` is the local address of the link on which they will be sent.
+        """
         machine = self._machine_hosts()
         settings = self._settings
         return told_addresses(settings.public, self.bound, settings.subnet, machine, link_host)
 
     def published_addresses(self) -> tuple[TcpAddress, ...]:
-        """The same for those who have no link to it yet, the likeliest first: what is configured,
-        then all the machine has."""
+        """Return this node's addresses for nodes that have no link to it yet, most likely first.
+
+        Configured addresses come first, followed by all addresses of the machine.
+        """
         found = dict.fromkeys(self.own_addresses())
         bound = self.bound
         if isinstance(bound, TcpAddress) and bound.host in WILDCARDS:
@@ -257,8 +271,10 @@ class Mesh:
         return tuple(found)[:ADDRESSES_MAX]
 
     async def connect_to(self, peer: Peer) -> None:
-        """Link this node to another, as an administrator asks, and admit it by that. Raises
-        InvalidArgument, Unreachable, Removed or PeerFailed in plain words."""
+        """Admit a node and connect to it, at an administrator's request.
+
+        Raises InvalidArgument, Unreachable, Removed or PeerFailed, with a user-facing message.
+        """
         if peer.node == self.key.node:
             raise InvalidArgument("this is the node itself")
         if not self.admission.admits(peer.node):
@@ -271,20 +287,21 @@ class Mesh:
         await self._greet(peer.node, link, peer.address)
 
     async def reach(self, peer: Peer) -> None:
-        """Do a handshake with exactly that node there, and hang up. Raises Unreachable."""
+        """Complete a handshake with exactly this node at this address, then disconnect. Raises
+        Unreachable."""
         (await self._open(peer.node, peer.address)).close()
 
     def seen_at(self, node: NodeId) -> str | None:
-        """The IP address from which that node is linked, as it is seen here."""
+        """Return the remote IP address of the link to a node, as seen by this node."""
         best = self._links.best(node)
         return None if best is None else best.link.remote_host
 
     async def invite(self, seconds: int) -> Invitation:
-        """An invitation for one new node. Raises InvalidArgument."""
+        """Create an invitation for one new node. Raises InvalidArgument."""
         return await self.admission.invite(self.published_addresses(), seconds)
 
     def discovered(self, peer: Peer) -> None:
-        """A directory of nodes names a peer; only admitted ones are dialled."""
+        """Record a peer found by service discovery. Only admitted peers are dialled."""
         if self.admission.admits(peer.node):
             self.book.learn(peer.node, peer.address, Source.TOLD, self._now_ms())
             self._wake.set()
@@ -321,8 +338,11 @@ class Mesh:
         self._wake.set()
 
     async def _dial_at(self, node: NodeId, places: list[Address]) -> None:
-        """A direct link; else one through another node, and Unreachable says why it is no direct
-        one. Raises as `_greet` too."""
+        """Connect to a node directly, or else through a relay.
+
+        If no direct link is possible, raises Unreachable with the reason, even when relaying
+        succeeds. Also raises the errors of `_send_hello`.
+        """
         try:
             address, link = await first_reached(places, partial(self._open, node))
         except Unreachable:
@@ -334,7 +354,7 @@ class Mesh:
         self.book.reached(node, address)
 
     async def _go_through_another(self, node: NodeId) -> None:
-        """Raises Unreachable, or as `_greet`."""
+        """Connect to a node through a relay. Raises Unreachable and the errors of `_send_hello`."""
 
         def handshake() -> Handshake:
             seed = self._entropy.token(SEED_BYTES)
@@ -344,11 +364,11 @@ class Mesh:
         await self._greet(node, link, None)
 
     def _session(self, link: Link) -> Session:
-        """Of a link that this node opens."""
+        """Create the session for an outgoing link."""
         return Session(link, True, self._endpoints.handlers, self._server.budget)
 
     async def _open(self, node: NodeId, address: Address) -> Link:
-        """A link, not yet greeted. Raises Unreachable."""
+        """Open a link on which no hello has been sent yet. Raises Unreachable."""
         bound = self.bound
         bind_host = None
         if self._settings.bind_outgoing and isinstance(bound, TcpAddress):
@@ -362,8 +382,10 @@ class Mesh:
         return (await first_reached(await resolved(address), dial))[1]
 
     async def _greet(self, node: NodeId, link: Link, address: Address | None) -> None:
-        """Make a fresh link one of the mesh, or close it. Raises PeerFailed with the reason that
-        the peer gave, WireDamaged, LinkLost."""
+        """Exchange hellos on a new link and add it to the mesh, or close it on failure.
+
+        Raises PeerFailed with the peer's reason, WireDamaged, LinkLost.
+        """
         session = cast(Session, link.user)
         self._serial += 1
         name = LinkName(self._relays.made(link), self.key.node, self._serial)
@@ -398,7 +420,8 @@ class Mesh:
         )
 
     async def _welcome(self, link: Link, greeting: Greeting) -> Any:
-        """Answer a greeting: the link becomes one of the mesh. Raises what is told the caller."""
+        """Respond to a hello and add the link to the mesh. Errors raised here are sent to the
+        caller."""
         node, host = link.peer, link.remote_host
         if node == self.key.node:
             if greeting.boot == self.boot:
@@ -421,8 +444,11 @@ class Mesh:
     # --- links
 
     async def _settle_identity(self, node: NodeId, boot: bytes, place: str) -> None:
-        """Make sure that no other process than `boot` is the node: links to one that was
-        restarted are closed; if it still answers, there are two. Raises PeerFailed then."""
+        """Ensure that the process identified by `boot` is the only one with this node id.
+
+        Links to a process that has since been restarted are closed. If the other process still
+        responds, the id is duplicated and PeerFailed is raised.
+        """
         while older := [each for each in self._links.of(node) if each.boot != boot]:
             if await older[0].is_alive():
                 error = self.complaints.doubled(node, f"at {older[0].address} and at {place}")
@@ -443,7 +469,11 @@ class Mesh:
         self.complaints.alarm(request.payload[:500])
 
     def _up(self, mine: MeshLink) -> None:
-        """A greeted link. Raises Unreachable, NotAdmitted, Removed where it is too late."""
+        """Register a link after the hello.
+
+        Raises Unreachable, NotAdmitted or Removed if the link was closed or the node lost its
+        admission in the meantime.
+        """
         self.admission.check(mine.node)
         before = self.book.nodes.get(mine.node)
         is_news = before is None or before.seen_ms is None
@@ -462,20 +492,24 @@ class Mesh:
                 listener(mine.node)
 
     async def _once_accepted(self, mine: MeshLink) -> None:
-        """The peer called, and may yet find that it is linked to a twin of this node."""
+        """Treat an incoming link as acceptance of this process once it has lasted ACCEPTED_SECONDS.
+
+        Until then, the peer may still find that it is connected to another process with this node's
+        id.
+        """
         await asyncio.sleep(ACCEPTED_SECONDS)
         if not mine.link.closed.done():
             self.complaints.accepted(mine.node)
 
     def _shut_out(self) -> None:
-        """The members changed: who is no longer admitted loses its links."""
+        """Close the links of the nodes that are no longer admitted after a membership change."""
         for node in [*self.book.nodes, *self._links.connected()]:
             if not self.admission.admits(node):
                 self._links.cut(node, Removed(f"node {node.hex()[:16]} is no longer admitted"))
                 self.book.forget(node)
         self._wake.set()
 
-    # --- small things
+    # --- helpers
 
     async def _answer_ping(self, request: Request) -> Any:
         return pong(request, self._clock, self._told_facts())

@@ -1,8 +1,7 @@
-"""What is wrong between nodes, said in one line each, once in a while, and kept for people to see.
+"""Rate-limited log lines about problems between nodes, and alarms for administrators.
 
-Peers and strangers can provoke these lines as often as they like; the log must not fill by it.
-
-Which log lines are repeats: what a peer can provoke again and again is said once a while.
+Peers and unauthenticated clients can trigger these lines as often as they like. Repeats are
+therefore suppressed for a while, so that they cannot fill the log.
 """
 
 from __future__ import annotations
@@ -23,14 +22,15 @@ KEYS_MAX: Final = 256
 
 
 class Repeats:
-    """Remembers what was said; bounded, the oldest goes first."""
+    """A bounded record of recently logged keys. The oldest key is evicted first."""
 
     def __init__(self, every_ms: int = EVERY_MS) -> None:
         self._every_ms = every_ms
         self._said: dict[Hashable, int] = {}
 
     def is_new(self, key: Hashable, now_ms: int) -> bool:
-        """Whether `key` is to be said now: it was not for `every_ms`."""
+        """Return whether `key` should be logged now, because it was not logged in the last
+        `every_ms`."""
         said_ms = self._said.get(key)
         if said_ms is not None and now_ms - said_ms < self._every_ms:
             return False
@@ -43,30 +43,32 @@ class Repeats:
 
 SAME_IDENTITY: Final = "SameIdentity"
 REFUSED_MS: Final = 60_000
-"""A line a minute about connections that were refused, whoever they come from."""
+"""Minimum interval between log lines about refused connections from one host."""
 TWIN_SECONDS: Final = 600
-"""A twin tries to connect again and again: once it is silent for this long it is gone."""
+"""A process with a duplicate node id keeps trying to connect. After this long without an attempt,
+it is considered gone."""
 _LASTING: Final = ("refused this connection", "another version")
-"""Reasons not to reach a node that do not pass by themselves."""
+"""Parts of the messages of connection errors that do not resolve by themselves."""
 
 
 class Complaints:
-    """One for the node."""
+    """The node's warnings about its peers, and its active alarms."""
 
     def __init__(self, clock: Clock) -> None:
         self._alarms: dict[str, tuple[str, int | None]] = {}
-        """By what it is about: the text, and until when it counts (monotonic ms)."""
+        """Text and expiry time (monotonic ms) of each alarm, by topic."""
         self._clock = clock
         self._refused_by: dict[NodeId, int] = {}
-        """Peers that know another process as this node, and until when that counts."""
+        """Peers that know another process under this node's id, with the expiry time of each
+        entry."""
         self._repeats = Repeats()
         self._refusals = Repeats(REFUSED_MS)
         self.refused_links = 0
-        """Since the start."""
+        """Number of refused connections since startup."""
 
     @property
     def alarms(self) -> dict[str, str]:
-        """What is wrong with this node itself, by what it is about."""
+        """The active alarms about this node itself, by topic."""
         now_ms = self._now_ms()
         return {
             about: text
@@ -75,7 +77,7 @@ class Complaints:
         }
 
     def raise_alarm(self, about: str, text: str, seconds: int | None = None) -> None:
-        """For people to see, until it is cleared or that long."""
+        """Show an alarm to administrators until it is cleared or `seconds` have passed."""
         until_ms = None if seconds is None else self._now_ms() + 1000 * seconds
         self._alarms[about] = text, until_ms
 
@@ -83,12 +85,13 @@ class Complaints:
         self._alarms.pop(about, None)
 
     def say(self, line: str, about: Hashable = None) -> None:
-        """To the log, unless it (or something `about` the same) was said within the hour."""
+        """Log a line, unless it or another line with the same `about` was logged within the last
+        hour."""
         if self._repeats.is_new(line if about is None else about, self._now_ms()):
             log.error("%s", line)
 
     def refused(self, link: Link) -> None:
-        """A connection did not get through the handshake."""
+        """Count and log a connection that failed the handshake."""
         self.refused_links += 1
         if not self._refusals.is_new(link.remote_host, self._now_ms()):
             return
@@ -99,7 +102,7 @@ class Complaints:
         log.warning("Refused a connection from %s: %s", link.remote_host, why)
 
     def not_reached(self, node: NodeId, error: Exception) -> None:
-        """A dial failed. What passes by itself is no complaint."""
+        """Report a failed dial. Transient failures are logged only at debug level."""
         code = getattr(error, "code", None)
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), TWIN_SECONDS)
@@ -111,19 +114,22 @@ class Complaints:
             log.debug("%s", line)
 
     def accepted(self, node: NodeId) -> None:
-        """The peer takes this process for the node that it says it is."""
+        """Record that a peer accepts this process as the owner of its node id."""
         self._refused_by.pop(node, None)
 
     def is_twin(self) -> bool:
-        """Whether a peer shuts this process out, for another one runs as the same node: what is
-        on this one's disk is nobody's, and must be given to nobody."""
-        if not self._refused_by:  # as good as always, and asked with every request
+        """Return whether a peer rejects this process because another one runs with the same node
+        id.
+
+        In that case the data on this process's disk belongs to no replica and must not be served.
+        """
+        if not self._refused_by:  # nearly always true, and checked on every request
             return False
         now_ms = self._now_ms()
         return any(until_ms > now_ms for until_ms in self._refused_by.values())
 
     def doubled(self, node: NodeId, where: str) -> PeerFailed:
-        """Two processes answer as one node: said here; what both of them are told."""
+        """Log that two processes use one node id, and return the error to send to both."""
         text = (
             f"Two nodes have the one identity {node.hex()[:16]}, {where}: was its metadata"
             " directory copied? Only one of them may run; the other needs a node_key of its own."
@@ -132,7 +138,7 @@ class Complaints:
         return PeerFailed(SAME_IDENTITY, text, 409)
 
     def alarm(self, text: str) -> None:
-        """A peer says that this node's identity is used twice."""
+        """Handle a peer's report that this node's id is used twice."""
         self.raise_alarm("identity", text, TWIN_SECONDS)
         self.say(text)
 

@@ -1,15 +1,16 @@
-"""Two nodes that can't reach each other talk through a third that is linked to both.
+"""Relays a link between two nodes that cannot reach each other, through a third node linked to
+both.
 
-    mesh/relay:   target's id, stream -> nil, stream      asked of the third node, which asks the
-    mesh/relayed: caller's id, stream -> nil, stream      target; both streams are passed on as
-                                                          they come
+    mesh/relay:   target's id, stream -> nil, stream      caller to relay
+    mesh/relayed: caller's id, stream -> nil, stream      relay to target
 
-Inside runs a link as on a socket (relay_transport.py), with a handshake of its own. Bounded: the
-third node carries RELAYS_MAX links at once, of them few for one caller, and holds at most a
-window of each direction. Only direct links are used for relaying, so there are no chains.
+The relay forwards both streams as their data arrives. `RelayTransport` presents the two streams as
+a transport, over which a link runs as it does on a socket. That link has its own handshake and
+encryption, so the relay cannot read it.
 
-A link's transport that is no socket: bytes that a third node passes on in the two streams of a
-call. What runs over it is the usual handshake and box stream, so the third node reads nothing.
+A relay carries at most RELAYS_MAX links at once, only a few of them for any one caller, and buffers
+at most one window per direction. Only direct links are used for relaying, so relays are never
+chained.
 """
 
 from __future__ import annotations
@@ -39,11 +40,15 @@ log = logging.getLogger("garage_lite.core.cluster.relay")
 
 PIECE_BYTES_MAX: Final = 64 * KIB
 HIGH_BYTES: Final = 128 * KIB
-"""Waiting to be passed on: the link is then asked to pause, below the half to go on."""
+"""High-water mark of bytes waiting to be forwarded. The link pauses above it and resumes below half
+of it."""
 
 
 class RelayTransport(asyncio.Transport):
-    """One end. Hand `outgoing()` to the call as its stream, then `start` with the other one."""
+    """One end of a relayed link, as an asyncio transport.
+
+    Pass `outgoing()` to the call as its stream, then call `start` with the incoming stream.
+    """
 
     def __init__(self, link: Link) -> None:
         super().__init__()
@@ -57,15 +62,15 @@ class RelayTransport(asyncio.Transport):
         self._closing = False
         self._receiving: asyncio.Task[None] | None = None
 
-    # --- both streams
+    # --- streams
 
     def start(self, incoming: AsyncIterator[Buffer]) -> None:
-        """Both streams are there: the link may begin."""
+        """Start the link, now that both streams exist."""
         self._receiving = asyncio.get_running_loop().create_task(self._receive(incoming))
         self._link.connection_made(self)
 
     async def outgoing(self) -> AsyncIterator[Buffer]:
-        """What the link writes, until it is closed."""
+        """Yield the data that the link writes, until it is closed."""
         while True:
             while self._waiting:
                 piece = self._waiting.popleft()
@@ -78,8 +83,11 @@ class RelayTransport(asyncio.Transport):
             await self._changed.wait()
 
     async def _receive(self, incoming: AsyncIterator[Buffer]) -> None:
-        """Feed the link. When it has closed, the rest is read and dropped, so that nothing on the
-        way waits for this node."""
+        """Feed incoming data to the link.
+
+        After the link has closed, the remaining data is read and discarded, so that no node on the
+        path blocks on this one.
+        """
         error: NodeError | None = None
         try:
             async for piece in incoming:
@@ -124,7 +132,7 @@ class RelayTransport(asyncio.Transport):
             self._link.resume_writing()
 
     def close(self) -> None:
-        """What was written still leaves."""
+        """Close the transport. Data that was already written is still sent."""
         if self._closing:
             return
         self._closing = True
@@ -150,20 +158,20 @@ class RelayTransport(asyncio.Transport):
         self._reading.set()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """The bounds are those of this module."""
+        """Ignore the limits; this module's own constants apply."""
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """There is no socket to tell of."""
+        """Return `default`, since there is no socket."""
         return default
 
 
 RELAY: Final = "mesh/relay"
 RELAYED: Final = "mesh/relayed"
 RELAYS_MAX: Final = MEMORY_RELAYS // (2 * NARROW_WINDOW_BYTES)
-"""Carried for others at once. Each holds a window of either direction: what one end has sent and
-the other does not take. Five nodes that nobody can reach need ten."""
+"""Maximum number of links relayed for other nodes. Each buffers up to one window per direction, of
+data that one end has sent and the other has not consumed. Five unreachable nodes need ten links."""
 RELAYS_OF_ONE_MAX: Final = 4
-"""For one of them."""
+"""Maximum number of links relayed for one caller."""
 CALL_SECONDS: Final = 10.0
 
 
@@ -172,31 +180,34 @@ class NoRelay(Unavailable):
 
 
 class Relays:
-    """One for the node: what it carries for others, and its own links through others."""
+    """The links that this node relays for others, and its own links through relays."""
 
     def __init__(self, links: LinkTable, accept: Callable[[], Link]) -> None:
-        """`accept` makes a link for a connection from outside."""
+        """Create the service. `accept` creates the link for an incoming connection."""
         self._links = links
         self._accept = accept
         self._carried: Counter[NodeId] = Counter()
         self._own: WeakSet[Link] = WeakSet()
 
     def made(self, link: Link) -> bool:
-        """Whether it is a link of this node's through another."""
+        """Return whether `link` is one of this node's own links through a relay."""
         return link in self._own
 
     @property
     def carried(self) -> int:
-        """Links of others that pass through this node."""
+        """Number of links that this node currently relays for others."""
         return self._carried.total()
 
-    # --- this node's own
+    # --- this node's own relayed links
 
     async def reach(
         self, node: NodeId, handshake: Callable[[], Handshake], user: Callable[[Link], LinkUser]
     ) -> Link:
-        """A link to a node through whoever is linked to it and willing; the nearest is asked
-        first. Raises Unreachable."""
+        """Open a link to a node through any connected peer that can relay to it, trying the nearest
+        first.
+
+        Raises Unreachable.
+        """
         failure: NodeError = Unreachable("no other node is connected")
         for via in self._links.direct():
             if via != node:
@@ -228,7 +239,7 @@ class Relays:
         return link
 
     async def answer(self, request: Request) -> Any:
-        """Another node wants to talk to this one, through the caller."""
+        """Accept a link from another node that the caller relays."""
         if request.stream is None:
             raise WireDamaged("a relayed link without a stream")
         link = self._accept()
@@ -237,10 +248,10 @@ class Relays:
         transport.start(request.stream)
         return Reply(None, transport.outgoing())
 
-    # --- for others
+    # --- relaying for other nodes
 
     async def carry(self, request: Request) -> Any:
-        """Pass a peer's link on to another peer. Raises NoRelay."""
+        """Relay a peer's link to another peer. Raises NoRelay."""
         target, peer = request.payload, request.peer
         if not isinstance(target, bytes) or len(target) != NODE_ID_BYTES or request.stream is None:
             raise WireDamaged("a call to relay that names no node, or has no stream")
@@ -288,8 +299,10 @@ class Relays:
 
 
 async def _to_the_end(stream: AsyncIterator[Buffer]) -> AsyncIterator[Buffer]:
-    """A caller's stream, which ends in order also when the caller's link is lost: the target then
-    closes its side, which ends the way back."""
+    """Yield a caller's stream, ending it normally even if the caller's link is lost.
+
+    The target then closes its side, which ends the return stream.
+    """
     with contextlib.suppress(NodeError):
         async for piece in stream:
             yield piece

@@ -1,8 +1,8 @@
-"""Dialling a node that has several addresses: one after another, overlapping, first come.
+"""Dials a node that has several addresses, with staggered attempts of which the first success wins.
 
-The next address is tried when the one before failed, or after STAGGER_SECONDS: an address that
-swallows packets costs that much and not a connection's whole timeout. A name is asked of the DNS
-at each try, and stands for all the addresses it has.
+The next address is tried when the previous one fails, or after STAGGER_SECONDS. An address that
+drops packets therefore costs only that delay and not a full connection timeout. Host names are
+resolved on each attempt, and expand to all their addresses.
 """
 
 from __future__ import annotations
@@ -18,14 +18,16 @@ STAGGER_SECONDS: Final = 1.0
 
 RESOLVE_SECONDS: Final = 10.0
 RESOLVED_MAX: Final = 8
-"""Addresses taken of one name."""
+"""Maximum number of addresses used per host name."""
 
 Dial = Callable[[Address], Awaitable[Link]]
 
 
 async def resolved(address: Address) -> Sequence[Address]:
-    """The IP addresses of a name, as the system orders them; an address is its own. Raises
-    Unreachable."""
+    """Resolve a host name to its IP addresses, in the system's order.
+
+    A literal address resolves to itself. Raises Unreachable.
+    """
     if not isinstance(address, TcpAddress):
         return [address]
     loop = asyncio.get_running_loop()
@@ -41,8 +43,10 @@ async def resolved(address: Address) -> Sequence[Address]:
 
 
 async def first_reached(addresses: Sequence[Address], dial: Dial) -> tuple[Address, Link]:
-    """The first link that comes up, and where. Every other is closed. Unreachable says why each
-    address failed."""
+    """Return the address and link of the first attempt that succeeds, and close all others.
+
+    Raises Unreachable with the reason for each address.
+    """
     failures: list[str] = []
     waiting = list(addresses)
     running: dict[asyncio.Task[Link], Address] = {}

@@ -1,10 +1,10 @@
-"""Who this node is: its Ed25519 key pair, kept in the metadata directory as Garage keeps it.
+"""The node's identity: an Ed25519 key pair, stored in the metadata directory in Garage's format.
 
     node_key      64 bytes, mode 0600: libsodium's secret key (seed, then public key)
     node_key.pub  32 bytes: the public key, which is the node's id
 
-Losing the pair makes a new node. The secret file is written first and made durable before the
-public one, which is rewritten from it when it is missing or differs.
+A node that loses its key pair becomes a new node. The secret file is made durable before the public
+file is written. The public file is regenerated from the secret one if it is missing or differs.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SECRET_KEY_BYTES: Final = 64
 SECRET_NAME: Final = "node_key"
 PUBLIC_NAME: Final = "node_key.pub"
 _READ_BYTES: Final = SECRET_KEY_BYTES + 1
-"""One more than there may be."""
+"""One byte more than the largest valid file, to detect oversized files."""
 
 
 @dataclass(frozen=True)
@@ -33,7 +33,7 @@ class NodeKey:
 
 
 def key_from_seed(seed: bytes) -> NodeKey:
-    """The key pair of a 32-byte seed."""
+    """Derive a key pair from a 32-byte seed."""
     from nacl.bindings import crypto_sign_seed_keypair
 
     public, secret = crypto_sign_seed_keypair(seed)
@@ -41,9 +41,9 @@ def key_from_seed(seed: bytes) -> NodeKey:
 
 
 def load_or_create_node_key(files: Files, metadata_dir: str, entropy: Entropy) -> NodeKey:
-    """This node's key pair; made and durable on return if there was none.
+    """Return this node's key pair, first generating and durably storing one if there is none.
 
-    Raises DataDirError if what is there is no key pair, or the directory can't be written.
+    Raises DataDirError if the existing file is not a key pair or the directory is not writable.
     """
     try:
         key = load_node_key(files, metadata_dir)
@@ -59,7 +59,10 @@ def load_or_create_node_key(files: Files, metadata_dir: str, entropy: Entropy) -
 
 
 def load_node_key(files: Files, metadata_dir: str) -> NodeKey | None:
-    """The key pair if there is one. DataDirError if the file is no key; OSError as it comes."""
+    """Return the key pair, or None if there is none.
+
+    Raises DataDirError if the file is not a valid key. OSError propagates.
+    """
     secret = read_whole(files, f"{metadata_dir}/{SECRET_NAME}", _READ_BYTES)
     if secret is None:
         return None
@@ -73,15 +76,19 @@ def load_node_key(files: Files, metadata_dir: str) -> NodeKey | None:
 
 
 def read_node_id(files: Files, metadata_dir: str) -> NodeId | None:
-    """The node's id from the public file alone, which a CLI may read when the secret is not its
-    to read. None if it isn't there or is no key."""
+    """Return the node id from the public key file, or None if that is missing or invalid.
+
+    The CLI can use this when it has no permission to read the secret key.
+    """
     public = read_whole(files, f"{metadata_dir}/{PUBLIC_NAME}", _READ_BYTES)
     return NodeId(public) if public is not None and len(public) == NODE_ID_BYTES else None
 
 
 def put_back_node_key(files: Files, metadata_dir: str, secret: bytes) -> NodeKey:
-    """Keep a key pair that was saved elsewhere; durable on return. Raises DataDirError where there
-    is another one, or the directory can't be written."""
+    """Durably store a key pair from a backup.
+
+    Raises DataDirError if the directory holds a different key pair or is not writable.
+    """
     key = key_from_seed(secret[:SEED_BYTES])
     try:
         make_durably(files, metadata_dir)

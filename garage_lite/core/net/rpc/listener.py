@@ -1,8 +1,9 @@
-"""Accepts links on one address.
+"""Accepts incoming links on one address.
 
-Who has not finished the handshake is a stranger: at most STRANGERS_MAX may try at once (the one
-that tries longest goes first), and LINKS_MAX links may be open. When they are, the oldest of who
-holds the secret and has not greeted as a node makes room: a removed node could open them all.
+At most HANDSHAKES_MAX connections may be in the handshake at once; beyond that, the oldest is
+dropped. At most LINKS_MAX links may be open. At that limit, the oldest link that holds the secret
+but has not completed the mesh hello is dropped, because a removed node could otherwise occupy every
+slot.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ from garage_lite.core.wire.handshake import SEED_BYTES, Handshake, HandshakeFail
 log = logging.getLogger("garage_lite.core.cluster.listener")
 
 STRANGERS_MAX: Final = 64
-"""Connections that have not proved who they are; each costs a few KiB."""
+"""Maximum number of unauthenticated connections. Each costs a few KiB."""
 LINKS_MAX: Final = 256
 
 
 class Listener:
-    """One for each address."""
+    """An RPC listener on one address."""
 
     def __init__(
         self,
@@ -40,8 +41,11 @@ class Listener:
         others: Callable[[], Sequence[bytes]] = tuple,
         on_refused: Callable[[Link], None] | None = None,
     ) -> None:
-        """`others`: network keys that are good now, besides; `on_refused` is shown each
-        connection that did not get through the handshake, or sent what none sends after it."""
+        """Create a listener.
+
+        `others` returns additional network keys that are currently valid. `on_refused` is called
+        for each connection that failed the handshake or sent invalid data after it.
+        """
         self._key = key
         self._network_key = network_key
         self._entropy = entropy
@@ -52,11 +56,11 @@ class Listener:
         self._links: dict[Link, None] = {}
         self._server: asyncio.Server | None = None
         self.refused = 0
-        """Connections that did not get through the handshake, or came when all places were
-        taken."""
+        """Number of connections that failed the handshake or arrived when all slots were taken."""
 
     async def listen(self, address: Address) -> Address:
-        """Start accepting; the address with the port that was chosen for port 0. StartupError."""
+        """Start accepting, and return the address with the actual port if it was 0. Raises
+        StartupError."""
         loop = asyncio.get_running_loop()
         sock = listening_socket(address)
         if isinstance(address, UnixAddress):
@@ -68,7 +72,7 @@ class Listener:
         return TcpAddress(address.host, sock.getsockname()[1])
 
     def accept(self) -> Link:
-        """A link for a connection that is being made from outside."""
+        """Create the link for an incoming connection."""
         handshake = Handshake(
             self._network_key,
             self._key.secret,
@@ -87,7 +91,7 @@ class Listener:
         return link
 
     def _drop(self, link: Link) -> None:
-        """Once it is known to its transport."""
+        """Abort a link on the next loop iteration, when it has been attached to its transport."""
         self._strangers.pop(link, None)
         self._links.pop(link, None)
         asyncio.get_running_loop().call_soon(link.abort, HandshakeFailed("no place left"))
@@ -111,7 +115,7 @@ class Listener:
             self._on_refused(link)
 
     async def close(self) -> None:
-        """Stop accepting; say goodbye to all; return when every link is gone."""
+        """Stop accepting, close all links gracefully, and return when they are closed."""
         if self._server is not None:
             self._server.close()
         links = [*self._links, *self._strangers]

@@ -1,13 +1,12 @@
-"""The door to other nodes: named endpoints here, calls there.
+"""The interface to other nodes: local endpoints, outgoing calls and their metrics.
 
-`Peers` is a port as those of core/ports.py: the real one (the mesh of encrypted links) and the
-simulated one carry the same calls, so everything above this line runs in the simulator.
-`Endpoints` is what a node answers; `Cluster` is how its parts call, this node itself included,
-which costs no message.
+`Peers` is a port, like those in core/ports.py. The real implementation (the mesh of encrypted
+links) and the simulated one carry the same calls, so all higher layers run in the simulator.
+`Endpoints` holds the handlers that a node serves. `Cluster` is how the node's components call any
+node; a call to the local node sends no message.
 
-What became of the calls that this node made to others, by endpoint and node; and their spans.
-
-Must not know what is called, nor how.
+`CallCounts` records the outcomes of outgoing calls by endpoint and node, and creates their trace
+spans. It must not know what is called or how.
 """
 
 from __future__ import annotations
@@ -30,19 +29,19 @@ _LABELS = ("rpc_endpoint", "to")
 
 
 class CallCounts:
-    """One for the node."""
+    """Metrics of this node's outgoing calls."""
 
     def __init__(self) -> None:
         self.durations = Histogram(*_LABELS)
-        """Of all calls, until their answer or their end without one."""
+        """Duration of every call, until its response or failure."""
         self.timeouts = Counter(*_LABELS)
         self.unreached = Counter(*_LABELS)
-        """There was no link to the node, or it broke."""
+        """Calls that failed because there was no link to the node or the link broke."""
         self.refused = Counter(*_LABELS)
-        """The node answered with an error."""
+        """Calls to which the node responded with an error."""
 
     async def counted(self, endpoint: str, node: NodeId, call: Awaitable[T]) -> T:
-        """What `call` returns; raises what it raises."""
+        """Await `call` and record its outcome. Its result or exception is passed through."""
         parent = current()
         if parent is None:
             return await self._counted((endpoint, node.hex()[:16]), call)
@@ -72,7 +71,7 @@ class NotConnected(Unavailable):
 
 
 class Peers(Protocol):
-    """Calls to other nodes, by their id."""
+    """An interface for calling other nodes by id."""
 
     async def call(
         self,
@@ -85,21 +84,25 @@ class Peers(Protocol):
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
     ) -> Reply:
-        """As Session.call: NotConnected, LinkLost, CallTimedOut, PeerFailed. Cancelling it
-        cancels the peer's work. An answer's stream must be read to its end."""
+        """Call an endpoint on a node, like `Session.call`.
+
+        Cancelling the call cancels the peer's handler. A response stream must be read to its end.
+        Raises NotConnected, LinkLost, CallTimedOut, PeerFailed.
+        """
         ...
 
     def connected(self) -> Collection[NodeId]:
-        """The nodes that can be called now, this one not among them."""
+        """Return the other nodes that can currently be called."""
         ...
 
     def round_trip(self, node: NodeId) -> float:
-        """Seconds a small call usually takes (a median of pings); infinite where unknown."""
+        """Return the typical duration of a small call in seconds (a median of pings), or infinity
+        if unknown."""
         ...
 
 
 class NoPeers:
-    """A node alone."""
+    """The `Peers` implementation for a single node without peers."""
 
     async def call(
         self,
@@ -122,7 +125,7 @@ class NoPeers:
 
 
 class Endpoints:
-    """What this node answers, by name. Filled before the first link is up."""
+    """This node's RPC handlers by endpoint name. All are registered before the first link is up."""
 
     def __init__(self) -> None:
         self.handlers: dict[str, Handler] = {}
@@ -133,7 +136,7 @@ class Endpoints:
         self.handlers[endpoint] = handler
 
     def trace_by(self, tracer: Tracer) -> None:
-        """From now on what is served already has a span for each traced call of a peer."""
+        """Wrap the handlers registered so far, so that each traced call from a peer gets a span."""
         for endpoint, handler in self.handlers.items():
             self.handlers[endpoint] = _traced(tracer, endpoint, handler)
 
@@ -159,7 +162,7 @@ def _traced(tracer: Tracer, endpoint: str, handler: Handler) -> Handler:
 
 
 class Cluster:
-    """Calls to any node, this one too."""
+    """An RPC client for any node of the cluster, including this one."""
 
     def __init__(self, node: NodeId, endpoints: Endpoints, peers: Peers) -> None:
         self.node = node
@@ -167,9 +170,11 @@ class Cluster:
         self.peers = peers
         self.counts = CallCounts()
         self.clock_is_sane: Callable[[], bool] = lambda: True
-        """Whether this node may stamp a write now; otherwise ClockInsane is for the caller."""
+        """Function that returns whether this node may timestamp a write now. If not, the caller is
+        expected to raise ClockInsane."""
         self.is_twin: Callable[[], bool] = lambda: False
-        """Whether peers shut this process out, for another one runs with this node's key."""
+        """Function that returns whether peers reject this process because another one runs with the
+        same node key."""
 
     async def call(
         self,
@@ -182,8 +187,11 @@ class Cluster:
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
     ) -> Reply:
-        """The answer of `node`. A call to this node runs its handler at once; what the handler
-        raises is raised as it is, elsewhere it comes as PeerFailed with the error's code."""
+        """Call an endpoint on `node` and return the response.
+
+        A call to this node runs the handler directly, and its exceptions propagate unchanged. An
+        error on another node is raised as PeerFailed with that error's code.
+        """
         if node != self.node:
             call = self.peers.call(
                 node,
@@ -203,9 +211,10 @@ class Cluster:
         return node == self.node or node in self.peers.connected()
 
     def round_trip(self, node: NodeId) -> float:
-        """Seconds; 0 for this node."""
+        """Return the round-trip time in seconds, which is 0 for this node."""
         return 0.0 if node == self.node else self.peers.round_trip(node)
 
     def shortest_round_trip(self) -> float:
-        """Seconds to the nearest peer; infinite where none is known."""
+        """Return the round-trip time to the nearest peer in seconds, or infinity if none is
+        known."""
         return min(map(self.peers.round_trip, self.peers.connected()), default=float("inf"))

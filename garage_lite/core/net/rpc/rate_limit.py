@@ -1,9 +1,9 @@
-"""Holds all that this node sends to its peers to the rate that is set: a home's way out is narrow.
+"""Limits the total rate at which this node sends to its peers, for slow residential uplinks.
 
-Frames are taken here, one at a time, from whichever link has the most urgent to send: so a ping
-and a small write overtake blocks under a limit as they do without one, those of other links too.
-What is urgent never waits, for a peer that does not answer is taken for dead; it counts all the
-same, and others wait the longer for it.
+Frames are taken one at a time from the link with the most urgent data. Pings and small writes
+therefore overtake blocks under a limit just as they do without one, including blocks on other
+links. Urgent frames never wait, because a peer that does not respond is considered dead. They still
+count against the limit, and other frames wait correspondingly longer.
 """
 
 from __future__ import annotations
@@ -19,34 +19,38 @@ from garage_lite.core.wire.send_queue import URGENT, Outbox
 
 FRAMES_WAITING: Final = 4
 STREAMED_BYTES_MAX: Final = FRAMES_WAITING * WIDE_BODY_BYTES_MAX
-"""Of streams, waiting on one link."""
+"""Maximum stream bytes queued on one link."""
 FRAMES_PER_SECOND: Final = 10
-"""At least, so that what is more urgent than a frame need not wait long for it."""
+"""Minimum frame rate under a limit, so that a more urgent message does not wait long behind one
+frame."""
 _ASK_SECONDS: Final = 1.0
-"""How soon a changed rate is noticed."""
+"""Maximum time until a changed rate is noticed."""
 
 
 class Uplink:
-    """One for the node."""
+    """The node-wide rate limiter and scheduler for outgoing frames."""
 
     def __init__(self) -> None:
         self.rate: Callable[[], int] = lambda: 0
-        """Bytes per second that may go now; 0: no limit."""
+        """Function that returns the current limit in bytes per second; 0 means unlimited."""
         self._time = asyncio.get_running_loop().time
         self._bucket = TokenBucket()
         self._waiting: dict[Outbox, tuple[Link, Callable[[], None]]] = {}
-        """Those of one level take turns."""
+        """Send queues with pending data. Queues of the same priority are served round-robin."""
         self._timer: asyncio.TimerHandle | None = None
 
     def room(self, link: Link) -> int:
-        """Bytes of streams that may wait on a link: a few frames, and under a limit no more than
-        what leaves in a second, for who sends a stream gives it up where it does not move."""
+        """Return how many stream bytes may be queued on a link.
+
+        This is a few frames. Under a rate limit it is at most one second's worth, because a sender
+        abandons a stream that makes no progress.
+        """
         most, rate = FRAMES_WAITING * link.body_bytes_max, self.rate()
         return min(max(rate, SUITABLE_BYTES_MIN), most) if rate else most
 
     def flush(self, outbox: Outbox, link: Link, sent: Callable[[], None]) -> None:
-        """Send what waits in `outbox` as soon as it may go, while the link takes it; `sent()` runs
-        after each frame."""
+        """Send the content of `outbox` as fast as the limit and the link allow. `sent()` runs after
+        each frame."""
         self._waiting.setdefault(outbox, (link, sent))
         self._go_on()
 

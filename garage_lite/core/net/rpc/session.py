@@ -1,16 +1,17 @@
-"""Calls between nodes: an endpoint's name and a value there, a value or an error back.
+"""RPC between nodes: a request is an endpoint name and a value, and the response a value or an
+error.
 
-A `Session` runs on one link and calls and answers both ways. All that becomes ready within one
-turn of the event loop leaves in one frame: a call into the cipher and the kernel costs more than
-a small message. Values are what msgpack carries (None, numbers, text, bytes, lists, maps). An
-answer may go on as a stream, so may a request; neither runs ahead of its reader by more than a
-window. Every wait ends: calls have a timeout, and die with their link.
+A `Session` runs on one link and both makes and serves calls. All messages that become ready in one
+iteration of the event loop are sent in one frame, because a call into the cipher and the kernel
+costs more than a small message. Values are msgpack types: None, numbers, text, bytes, lists and
+maps.
 
-The calls under way on one link: what is kept of each, and who loses patience when.
+A request or a response may be followed by a stream, whose chunks arrive in order. Flow control
+keeps the sender at most one window ahead of the reader. Every wait is bounded: calls have a
+timeout, and fail when their link closes.
 
-Must not know what is called, nor how it travels.
-
-The receiving end of a stream between two nodes: pieces as they come, in order, then its end.
+The module also holds the state and deadlines of the calls in flight on a link. These are
+independent of what is called and of how it is transported.
 """
 
 from __future__ import annotations
@@ -58,8 +59,11 @@ log = logging.getLogger("garage_lite.core.cluster.rpc")
 
 
 def put_off(deadline: asyncio.Timeout, seconds: float) -> None:
-    """A stream moved: it has stalled if it does not within `seconds`, or three quarters of that,
-    for a timer that is set anew for each piece costs more than the piece."""
+    """Extend a stream's stall deadline after it has made progress.
+
+    The new deadline is between three quarters of `seconds` and `seconds` from now. The slack avoids
+    resetting the timer for every chunk, which would cost more than handling the chunk.
+    """
     until = asyncio.get_running_loop().time() + seconds
     when = deadline.when()
     if when is None or not until - seconds / 4 < when <= until:
@@ -67,7 +71,7 @@ def put_off(deadline: asyncio.Timeout, seconds: float) -> None:
 
 
 class IncomingStream:
-    """The receiving end of a stream. What is taken is granted to the sender again."""
+    """The receiving end of a stream. Consumed bytes are granted back to the sender as credit."""
 
     def __init__(self, grant: Callable[[int], None], window: int) -> None:
         self._grant = grant
@@ -75,14 +79,17 @@ class IncomingStream:
         self._step = window // 4
         self._pieces: deque[Buffer] = deque()
         self._taken = 0
-        """Bytes taken and not yet granted again."""
+        """Bytes consumed but not yet granted back."""
         self._done = False
         self._error: Exception | None = None
         self._wake = asyncio.Event()
 
     def announced(self, size: int) -> None:
-        """It is said to have `size` bytes in all. If the window holds more, nothing is granted:
-        each grant would wake the sender for nothing."""
+        """Note that the stream's announced total size is `size` bytes.
+
+        If the window is larger than that, no credit is granted, because each grant would wake the
+        sender needlessly.
+        """
         if size < self._window:
             self._step = self._window
 
@@ -115,11 +122,11 @@ class IncomingStream:
 
 
 class Impatience(Exception):
-    """What a call's answer is when its time is up."""
+    """The exception set on a call's response future when its deadline passes."""
 
 
 class Call:
-    """Made by this side (`answer`) or by the peer (`task`)."""
+    """State of one call, made either by this side (`answer`) or by the peer (`task`)."""
 
     __slots__ = ("answer", "credit", "deadline", "sending", "stream", "task", "window")
 
@@ -127,28 +134,31 @@ class Call:
         self, window: int, answer: asyncio.Future[Any] | None = None, deadline: float = 0.0
     ) -> None:
         self.window = window
-        """Of its streams, both ways."""
+        """Flow-control window of the call's streams in both directions."""
         self.answer = answer
         self.deadline = deadline
-        """When the caller loses patience (time of the loop)."""
+        """Time at which the call times out, on the event loop's clock."""
         self.task: asyncio.Task[None] | None = None
         self.stream: IncomingStream | None = None
         self.sending: asyncio.Task[None] | None = None
         self.credit: asyncio.Event | None = None
-        """Set when there may be more of it, for a stream that is being sent."""
+        """Event that is set when an outgoing stream may have more credit."""
 
 
 class Patience:
-    """One timer for all calls, set for the first deadline or earlier: most calls end long before
-    theirs, and a timer for each would cost as much as sending it."""
+    """A single timer for all calls, set to the earliest deadline or before it.
+
+    Most calls finish long before their deadline, and a timer per call would cost as much as sending
+    the call.
+    """
 
     def __init__(self, calls: Collection[Call]) -> None:
-        """`calls`: those under way, as they are at any time."""
+        """Create a timer for `calls`, a live view of the calls in flight."""
         self._calls = calls
         self._timer: asyncio.TimerHandle | None = None
 
     def lasts_until(self, deadline: float) -> None:
-        """A call with that deadline has begun."""
+        """Make the timer fire no later than the deadline of a new call."""
         if self._timer is not None:
             if self._timer.when() <= deadline:
                 return
@@ -161,7 +171,8 @@ class Patience:
             self._timer = None
 
     def _is_over(self) -> None:
-        """For some call, perhaps; look again at the next deadline."""
+        """Fail the calls whose deadline has passed, if any, and rearm the timer for the next
+        deadline."""
         self._timer = None
         now = asyncio.get_running_loop().time()
         waiting = []
@@ -177,12 +188,14 @@ class Patience:
 
 
 JSON_API: Final = "json-api"
-"""The endpoint of the Admin API's operations."""
+"""The endpoint that serves Admin API operations."""
 CALL_SECONDS: Final = 30.0
 SEND_BYTES_MAX: Final = STREAMED_BYTES_MAX + MIB // 2
-"""Waiting to be sent on one link; beyond it new messages wait, and streams earlier."""
+"""Limit on bytes queued for sending on one link. Above it, new messages wait; streams wait
+earlier."""
 CONTROL_BYTES_MAX: Final = 64 * 1024
-"""Errors and grants waiting; a peer that provokes more without reading them loses its link."""
+"""Limit on queued error and credit messages. A peer that provokes more without reading them is
+disconnected."""
 
 
 class CallTimedOut(Unavailable):
@@ -195,7 +208,7 @@ class LinkLost(Unavailable):
 
 @dataclass(slots=True)
 class Reply:
-    """An answer that goes on as a stream of bytes."""
+    """An RPC response, optionally followed by a stream of bytes."""
 
     payload: Any
     stream: AsyncIterator[Buffer] | None = None
@@ -203,22 +216,23 @@ class Reply:
 
 @dataclass(slots=True)
 class Request:
-    """What a handler is given."""
+    """An incoming RPC, as passed to a handler."""
 
     peer: NodeId
     payload: Any
     stream: AsyncIterator[Buffer] | None = None
     trace: bytes = b""
-    """The caller's place in its trace; empty where it is not traced."""
+    """The caller's trace context; empty if the call is not traced."""
 
 
 Handler = Callable[[Request], Awaitable[Any]]
-"""Returns the answer's value, or a Reply. A GarageLiteError is told to the caller as it is (so is
-any error with a `code`); anything else is our bug and told as such."""
+"""An endpoint handler, which returns the response value or an RpcReply. A GarageLiteError, or any
+error with a `code`, is forwarded to the caller. Any other exception is a bug and is reported as an
+internal error."""
 
 
 class Session:
-    """Calls on one link, both ways."""
+    """An RPC session that makes and serves calls on one link."""
 
     def __init__(
         self, link: Link, opener: bool, handlers: Mapping[str, Handler], budget: Budget
@@ -237,14 +251,14 @@ class Session:
         self._patience = Patience(self._calls.values())
         self._loop = asyncio.get_running_loop()
         self.uplink = Uplink()
-        """Without a limit until it is told of the node's."""
+        """Rate limiter; unlimited until it is replaced by the node's shared one."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no call is under way, either way."""
+        """Whether no call is in flight in either direction."""
         return not self._calls
 
-    # --- calling
+    # --- outgoing calls
 
     async def call(
         self,
@@ -256,9 +270,14 @@ class Session:
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
     ) -> Reply:
-        """The answer. PeerFailed (with its code), CallTimedOut, LinkLost; ValueError if the
-        request is too big for a message. Cancelling this cancels the peer's work too. An answer's
-        stream must be read to its end. `window`: one of WINDOWS, for the streams of both."""
+        """Call an endpoint and return the response.
+
+        Cancelling the call also cancels the peer's handler. A response stream must be read to its
+        end. `window` is one of WINDOWS and applies to the streams in both directions.
+
+        Raises PeerFailed (with the peer's error code), CallTimedOut, LinkLost, or ValueError if the
+        request is too large for one message.
+        """
         message = pack_request(endpoint, priority, payload, current_place())
         deadline = self._loop.time() + timeout
         if self._is_crowded():
@@ -294,7 +313,7 @@ class Session:
         if self._link.closed.done():
             raise LinkLost
         call_id, self._next_id = self._next_id, (self._next_id + 2) & 0xFFFF_FFFF
-        self._next_id = self._next_id or 2  # 0 is no id; odd ids never wrap to it
+        self._next_id = self._next_id or 2  # 0 is not a valid id; odd ids never wrap to it
         self._own_calls += 1
         self._calls[call_id] = call
         self._inbox.expect(call_id, call.window)
@@ -323,14 +342,14 @@ class Session:
             await self._wait_for_change()
 
     async def _wait_for_change(self) -> None:
-        """Until something was sent or a call ended. Raises LinkLost."""
+        """Wait until data has been sent or a call has ended. Raises LinkLost."""
         if self._link.closed.done():
             raise LinkLost
         self._room.clear()
         await self._room.wait()
 
     async def _send_stream(self, call_id: int, stream: AsyncIterator[Buffer]) -> None:
-        """Hand the pieces over as the peer grants them. The peer learns of a failure."""
+        """Queue a stream's chunks as the peer grants credit. A failure is reported to the peer."""
         call = self._calls[call_id]
         more = call.credit = asyncio.Event()
         try:
@@ -376,7 +395,8 @@ class Session:
     def on_closed(self, error: Exception | None) -> None:
         self._room.set()
         for call_id, call in list(self._calls.items()):
-            # An error of its own: it will lead to the frames of who called, and what they hold.
+            # Each call gets its own error, whose traceback will keep the caller's frames and their
+            # data alive.
             lost = LinkLost(f"the connection to the node was lost{f': {error}' if error else ''}")
             if call.answer is not None and not call.answer.done():
                 call.answer.set_exception(lost)
@@ -445,10 +465,11 @@ class Session:
 
         return IncomingStream(grant, window)
 
-    # --- answering
+    # --- incoming calls
 
     async def _answer(self, call_id: int, call: Call, message: Buffer) -> None:
-        """Run the handler. The call keeps its place until the answer has room to be sent."""
+        """Run the handler. The call occupies its slot until the send queue has space for the
+        response."""
         try:
             endpoint, priority, payload, trace = unpack_request(message)
             handler = self._handlers.get(endpoint)
@@ -471,7 +492,7 @@ class Session:
                 self._inbox.close(call_id)
 
     def _end(self, call_id: int, *, cancel: bool = False, error: Exception | None = None) -> None:
-        """The call is over on this side; the peer is told if it can't know."""
+        """End a call on this side, and notify the peer if it cannot otherwise know."""
         call = self._calls.pop(call_id, None)
         if call is None:
             return
@@ -494,7 +515,7 @@ class Session:
 
 
 def _describe(error: Exception) -> bytes:
-    """An exception as the peer is told it. What we did not foresee goes to the log instead."""
+    """Encode an exception for the peer. The details of an unexpected one are only logged."""
     code = getattr(error, "code", None)
     if isinstance(code, str):
         return pack_error(code, str(error), getattr(error, "status", 0))
@@ -508,7 +529,7 @@ def _describe(error: Exception) -> bytes:
 def operations_handler(
     operations: Mapping[str, Callable[[Any], Awaitable[Any]]],
 ) -> Handler:
-    """Answers [name, parameters] by the operation of that name: the Admin API, over RPC."""
+    """Return a handler that dispatches [name, parameters] to the named Admin API operation."""
 
     async def handle(request: Request) -> Any:
         match request.payload:
@@ -522,7 +543,7 @@ def operations_handler(
 
 
 class RpcServer:
-    """Answers calls on one address. Give it handlers before `start`."""
+    """A server for RPCs on one address. Register the handlers before calling `start`."""
 
     def __init__(
         self,
@@ -534,12 +555,15 @@ class RpcServer:
         others: Callable[[], Sequence[bytes]] = tuple,
         on_refused: Callable[[Link], None] | None = None,
     ) -> None:
-        """`handlers_for`: what each link may call, if not all the same. `others`, `on_refused`:
-        see Listener."""
+        """Create a server.
+
+        `handlers_for` returns the handlers that a link may call, if they differ between links. See
+        `Listener` for `others` and `on_refused`.
+        """
         self._handlers: dict[str, Handler] = {}
         self._handlers_for = handlers_for
         self.budget = Budget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
-        """Of all sessions of this node."""
+        """Receive memory budget, shared by all sessions of this node."""
         self._listener = Listener(
             key, network_key, entropy, self._session, others=others, on_refused=on_refused
         )
@@ -552,31 +576,31 @@ class RpcServer:
         self._handlers[endpoint] = handler
 
     async def start(self, address: Address) -> Address:
-        """Listen; the address with its real port. StartupError in plain words."""
+        """Start listening, and return the address with its actual port. Raises StartupError."""
         return await self._listener.listen(address)
 
     def accept(self) -> Link:
-        """A link for a connection that does not come over a socket."""
+        """Create the link for an incoming connection that does not use a socket."""
         return self._listener.accept()
 
     async def stop(self) -> None:
-        """No new connections; open ones are closed. Handlers under way are cancelled."""
+        """Stop accepting, close the open connections and cancel the running handlers."""
         await self._listener.close()
 
     @property
     def refused(self) -> int:
-        """Connections that failed the handshake since the start."""
+        """Number of connections that failed the handshake since startup."""
         return self._listener.refused
 
 
 class RpcClient:
-    """One node to call. Use as `async with RpcClient(...) as client`."""
+    """A client for RPCs to one node. Use it as `async with RpcClient(...) as client`."""
 
     def __init__(
         self, peer: Peer, network_key: bytes, entropy: Entropy, key: NodeKey | None = None
     ) -> None:
-        """Without a `key` it is a stranger with a fresh one, which holders of the network key
-        may be."""
+        """Create a client. Without `key` it uses a fresh, anonymous key pair, which holders of the
+        network key may do."""
         self._peer = peer
         self._network_key = network_key
         self._entropy = entropy
@@ -585,7 +609,7 @@ class RpcClient:
         self._link: Link | None = None
 
     async def connect(self) -> None:
-        """Raises Unreachable."""
+        """Connect to the node. Raises Unreachable."""
         made: list[Session] = []
 
         def user(link: Link) -> Session:
@@ -601,12 +625,13 @@ class RpcClient:
         payload: Any,
         timeout: float = CALL_SECONDS,  # noqa: ASYNC109
     ) -> Any:
-        """The answer's value; errors as of Session.call."""
+        """Call an endpoint and return the response value. Raises the same errors as
+        `Session.call`."""
         return (await self.session.call(endpoint, payload, timeout=timeout)).payload
 
     @property
     def session(self) -> Session:
-        """For calls with streams. Raises Unreachable before `connect`."""
+        """The session, for calls with streams. Raises Unreachable before `connect`."""
         if self._session is None:
             raise Unreachable(f"not connected to {self._peer.address}")
         return self._session

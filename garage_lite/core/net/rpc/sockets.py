@@ -1,7 +1,7 @@
-"""Sockets that listen, and sockets that notice a peer which has vanished.
+"""Listening sockets, TCP keepalive and multicast sockets.
 
-The one place that makes sockets by hand, for whatever protocol; what goes over them is none of its
-business. Errors come in plain words.
+This is the only module that creates sockets directly. It is independent of the protocols that run
+over them. Errors carry user-facing messages.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _OPTIONS: Final = (
 
 
 def listening_socket(address: Address) -> socket.socket:
-    """A bound, listening socket, for whatever protocol. StartupError says why it can't be had.
+    """Return a bound, listening socket for any protocol. Raises StartupError with the reason.
 
-    [::] takes IPv4 as well, as Garage's does (asyncio's own would not), and stands for 0.0.0.0
-    on a machine without IPv6. A Unix socket that nobody listens on any more is replaced.
+    [::] also accepts IPv4, as it does in Garage (asyncio's default does not), and falls back to
+    0.0.0.0 on a machine without IPv6. A stale Unix socket is replaced.
     """
     try:
         if isinstance(address, UnixAddress):
@@ -79,7 +79,8 @@ def _bind_unix(path: str) -> socket.socket:
 
 
 def _is_alive(path: str) -> bool:
-    """Whether somebody listens on a Unix socket; anything but a refusal counts as yes."""
+    """Return whether a process listens on a Unix socket. Any result except a refusal counts as
+    yes."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         return probe.connect_ex(path) != errno.ECONNREFUSED
 
@@ -91,9 +92,11 @@ def _listen(sock: socket.socket) -> socket.socket:
 
 
 def keep_alive(sock: socket.socket | None) -> None:
-    """A peer that vanished without a word is noticed within about a minute and a half. The system
-    holds little that it can't send yet: on a slow line that would be megabytes, and what is urgent
-    could not pass them."""
+    """Enable TCP keepalive and limit the unsent data in the kernel.
+
+    A peer that disappears silently is detected within about 90 seconds. Without the limit,
+    megabytes could queue on a slow connection, and urgent messages could not overtake them.
+    """
     if sock is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return
     with contextlib.suppress(OSError):
@@ -104,7 +107,7 @@ def keep_alive(sock: socket.socket | None) -> None:
 
 
 def reason_of(error: OSError) -> str:
-    """An error of a socket in plain words."""
+    """Return a user-facing description of a socket error."""
     plain = {
         errno.ECONNREFUSED: "connection refused (is it running?)",
         errno.ENOENT: "there is no such socket (is it running?)",
@@ -116,7 +119,7 @@ def reason_of(error: OSError) -> str:
 
 
 class MulticastSocket:
-    """Speaks to a group on several networks, and hears it on all of them."""
+    """A socket that sends to and receives from a multicast group on several interfaces."""
 
     def __init__(self, sock: socket.socket, group: str, port: int) -> None:
         self.socket = sock
@@ -124,10 +127,12 @@ class MulticastSocket:
         self._joined: set[str] = set()
 
     def join(self, hosts: Collection[str]) -> None:
-        """Be in the group on exactly the networks of these addresses of the machine. One that can't
-        be joined is left out."""
+        """Be a member of the group on exactly the interfaces with these local addresses.
+
+        An interface that cannot join is skipped.
+        """
         for host in self._joined - set(hosts):
-            with contextlib.suppress(OSError):  # the address is gone, and the membership with it
+            with contextlib.suppress(OSError):  # the membership ended when the address was removed
                 self._member(socket.IP_DROP_MEMBERSHIP, host)
             self._joined.discard(host)
         for host in set(hosts) - self._joined:
@@ -140,7 +145,7 @@ class MulticastSocket:
         self.socket.setsockopt(socket.IPPROTO_IP, option, pair)
 
     def send(self, data: bytes) -> None:
-        """On each network; what can't be sent now is lost, as any datagram may be."""
+        """Send a datagram on each interface. If it cannot be sent immediately, it is dropped."""
         for host in self._joined:
             with contextlib.suppress(OSError):
                 interface = socket.inet_aton(host)
@@ -149,7 +154,7 @@ class MulticastSocket:
 
 
 def multicast_socket(group: str, port: int) -> MulticastSocket:
-    """Shares its port with others on this machine. Raises OSError."""
+    """Return a multicast socket that shares its port with other local programs. Raises OSError."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

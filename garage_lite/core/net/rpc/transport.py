@@ -1,7 +1,8 @@
-"""Encrypted links over TCP and Unix sockets: made here, accepted by listener.py.
+"""Encrypted links over TCP and Unix sockets. Incoming links are accepted by `listener.py`.
 
-A link does the handshake, then carries frame bodies both ways. Who can't finish the handshake
-within HANDSHAKE_SECONDS gets nothing, not even a reason. Knows nothing of what the bodies mean.
+A link performs the handshake and then carries frame bodies in both directions. A peer that does not
+finish the handshake within HANDSHAKE_SECONDS is disconnected without a reason. The module does not
+interpret the bodies.
 """
 
 from __future__ import annotations
@@ -42,33 +43,37 @@ log = logging.getLogger("garage_lite.core.cluster.transport")
 HANDSHAKE_SECONDS: Final = 5.0
 CONNECT_SECONDS: Final = 10.0
 HELLO_BYTES: Final = 512
-"""Received before the handshake is done: more than its longest message."""
+"""Size of the receive buffer during the handshake; larger than the longest handshake message."""
 OFF_LOOP_BYTES: Final = 32 * KIB
-"""Less than this is sealed or opened sooner than a thread is woken."""
+"""Size below which encrypting or decrypting is faster than waking a thread."""
 SEALED_BYTES_AT_ONCE: Final = 256 * KIB
-"""Of the frames that one job seals: a ping that comes meanwhile waits for little more."""
+"""Frame bytes that one job encrypts. A ping that is sent in the meantime waits for little more than
+that."""
 CIPHER_THREADS: Final = 2
 WRITE_BUFFER_BYTES: Final = 256 * KIB
-"""Sealed bytes waiting for the socket; beyond it nothing more is taken from the queues."""
+"""Limit on encrypted bytes waiting for the socket. Above it, nothing more is taken from the send
+queues."""
 WIDE_WRITE_BUFFER_BYTES: Final = 64 * KIB
-"""The same where frames are wide: with the last frame on top it comes to no more than above."""
+"""The limit for wide frames. Together with the last frame, it stays within WRITE_BUFFER_BYTES."""
 HELD_UP_SECONDS: Final = 0.2
-"""A line that keeps the socket from taking more for longer is slow, and gets smaller frames; one
-that does so for a quarter of it may get bigger ones."""
+"""If the socket stays blocked for longer than this, the connection is slow and frames are made
+smaller. If it stays blocked for less than a quarter of this, frames may grow."""
 SUITABLE_BYTES_MIN: Final = TURN_BYTES + KIB
-"""Of a frame: with less room nothing of a block goes."""
+"""Lower bound of the adaptive frame size. A smaller frame could not carry any block data."""
 
 
 class _Ciphers:
-    """Where big frames are sealed and opened: on the event loop, or by threads of their own."""
+    """The thread pool that encrypts and decrypts large frames, or None to use the event loop."""
 
     pool: Executor | None = None
 
 
 def cipher_in_threads(on: bool) -> None:
-    """For the links of this process. Worth it where a core is free for it: handing frames over
-    and back costs about as much as x86 needs to seal them, but a board with four slow cores gets
-    its event loop back."""
+    """Enable or disable cipher threads for all links of this process.
+
+    The threads help when a core is free for them. On x86, passing frames to a thread and back costs
+    about as much as encrypting them, but on a board with four slow cores it frees the event loop.
+    """
     if _Ciphers.pool is not None:
         _Ciphers.pool.shutdown()
     _Ciphers.pool = Threads(CIPHER_THREADS, "cipher") if on else None
@@ -87,25 +92,25 @@ class OtherVersion(Unreachable):
 
 
 class LinkUser(Protocol):
-    """Who gives the bodies their meaning."""
+    """The layer above a link, which interprets the frame bodies."""
 
     def on_body(self, body: Buffer) -> None:
-        """May raise WireDamaged: the link is then closed."""
+        """Handle a received body. Raising WireDamaged closes the link."""
         ...
 
     def on_writable(self) -> None:
-        """The socket takes bytes (again); called once when the link is up, too."""
+        """Handle the socket becoming writable. This is also called once when the link comes up."""
         ...
 
     def on_closed(self, error: Exception | None) -> None: ...
 
 
 class Link(asyncio.BufferedProtocol):
-    """One connection, on either side. `user` is asked for when the handshake is done.
+    """One end of an encrypted connection. The `user` factory is called after the handshake.
 
-    Frames are sealed and opened on the event loop, or the big ones by a thread
-    (`cipher_in_threads`): one job of each direction at a time, while nothing else of that
-    direction moves.
+    Frames are encrypted (sealed) and decrypted (opened) on the event loop, or on a thread if they
+    are large (see `cipher_in_threads`). Each direction runs at most one job at a time, and its
+    other frames wait for that job.
     """
 
     def __init__(self, handshake: Handshake, user: Callable[[Link], LinkUser]) -> None:
@@ -117,22 +122,24 @@ class Link(asyncio.BufferedProtocol):
         self._receiver: FrameReceiver | None = None
         self._hello = bytearray(HELLO_BYTES)
         self._held = 0
-        """Bytes in `_hello`."""
+        """Number of bytes in `_handshake_buffer`."""
         self._to_seal: list[Buffer] = []
         self._sealing = False
         self._opening = False
         self._peer_ended = False
         self._paused = False
-        """The socket takes no more for now."""
+        """Whether the socket's write buffer is full."""
         self._paused_at = 0.0
         self._suitable = BODY_BYTES_MAX
-        """Bytes of a frame that leaves soon: what is urgent waits for the one before it."""
+        """Frame size that this connection sends quickly. An urgent message has to wait for the
+        preceding frame."""
         self._closing = False
         self._error: Exception | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self.peer = NodeId(b"")
         self.is_greeted = False
-        """A node of the mesh is at the other end: link_table.py says why it ended."""
+        """Whether the peer has completed the mesh hello. If so, `core/net/mesh/link_table.py` logs
+        why the link ended."""
         self.writable = False
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.on_up: Callable[[Link], None] | None = None
@@ -143,18 +150,21 @@ class Link(asyncio.BufferedProtocol):
 
     @property
     def user(self) -> LinkUser | None:
-        """Who was made for it; None until the link is up."""
+        """The link's user, or None until the link is up."""
         return self._user
 
     @property
     def body_bytes_max(self) -> int:
-        """Of what `send` takes, and soon gets rid of on this line."""
+        """The largest body that `send` accepts and that this connection can send quickly."""
         most = BODY_BYTES_MAX if self._sender is None else self._sender.body_bytes_max
         return min(most, self._suitable)
 
     def widen(self, opened: object) -> None:
-        """The peer has told by which ciphers it opens wide frames: it gets them from now on. To
-        be called once."""
+        """Switch to wide frames, given the names of the ciphers with which the peer can decrypt
+        them.
+
+        Call this at most once.
+        """
         known = opened if isinstance(opened, list) else []
         cipher = next((cipher for cipher in ciphers() if cipher.name in known), None)
         if cipher is not None and self._sender is not None and self._transport is not None:
@@ -163,17 +173,17 @@ class Link(asyncio.BufferedProtocol):
 
     @property
     def network_key(self) -> bytes:
-        """The one that the handshake was done with."""
+        """The network key that the handshake used."""
         return self._handshake.network_key
 
     @property
     def remote_host(self) -> str | None:
-        """The IP address of the other end, where it has one."""
+        """The IP address of the remote end, if it has one."""
         return self._host("peername")
 
     @property
     def local_host(self) -> str | None:
-        """The IP address of this end: where the other end's network may find this node."""
+        """The IP address of the local end, at which the peer's network may reach this node."""
         return self._host("sockname")
 
     def _host(self, name: str) -> str | None:
@@ -214,7 +224,8 @@ class Link(asyncio.BufferedProtocol):
             self.abort(error)
 
     def _shake_hands(self) -> None:
-        """Feed whole handshake messages; what follows the last one goes to the receiver."""
+        """Process complete handshake messages, and pass any bytes after the last one to the
+        receiver."""
         at = 0
         while self._handshake.step is not Step.DONE:
             expected = self._handshake.expected
@@ -254,7 +265,8 @@ class Link(asyncio.BufferedProtocol):
             self._read(False)
 
     def _opened(self, receiver: FrameReceiver, job: asyncio.Future[list[bytearray]]) -> None:
-        """What a thread has opened. More may have come meanwhile."""
+        """Deliver the bodies that a thread has decrypted, then process data that arrived in the
+        meantime."""
         self._opening = False
         if self.closed.done() or self._error is not None:
             return
@@ -274,7 +286,8 @@ class Link(asyncio.BufferedProtocol):
             self._transport.close()
 
     def eof_received(self) -> bool:
-        """Whether the link stays for now: until all that has come is delivered."""
+        """Return whether to keep the transport open, which is needed until all received data is
+        delivered."""
         self._peer_ended = True
         return self._opening
 
@@ -312,7 +325,8 @@ class Link(asyncio.BufferedProtocol):
     # --- sending
 
     def send(self, body: Buffer) -> None:
-        """Seal and write one frame; `writable` says whether the next should wait."""
+        """Encrypt and write one frame. Afterwards, `writable` says whether the next may be sent
+        now."""
         if self._sender is None:
             return
         if self._sealing or (_Ciphers.pool is not None and len(body) >= OFF_LOOP_BYTES):
@@ -355,7 +369,7 @@ class Link(asyncio.BufferedProtocol):
             self._transport.write(data)
 
     def close(self) -> None:
-        """Say goodbye and close once all that was sent has left."""
+        """Send the goodbye frame and close once all pending data is written."""
         if self._transport is None or self._transport.is_closing():
             return
         self._closing = True
@@ -366,7 +380,7 @@ class Link(asyncio.BufferedProtocol):
         self._transport.close()
 
     def abort(self, error: Exception) -> None:
-        """Close now; `error` is what waiting calls are told."""
+        """Close immediately. Pending calls are failed with `error` as the reason."""
         if self._error is None:
             self._error = error
         if self._transport is not None:
@@ -398,7 +412,7 @@ class Link(asyncio.BufferedProtocol):
 
     @property
     def error(self) -> Exception | None:
-        """Why it was closed, where that is known."""
+        """The reason why the link was closed, if known."""
         return self._error
 
 
@@ -410,8 +424,10 @@ async def connect(
     user: Callable[[Link], LinkUser],
     bind_host: str | None = None,
 ) -> Link:
-    """A link to exactly that node, handshake done; from the local address `bind_host` if there is
-    one. Unreachable says why not."""
+    """Connect to exactly this node and return the link after the handshake.
+
+    `bind_host`, if given, is the local address to connect from. Raises Unreachable with the reason.
+    """
     seed = entropy.token(SEED_BYTES)
     up: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 

@@ -1,0 +1,10 @@
+"""Reads and writes of the catalog, the tables that every node stores: buckets, aliases, access
+keys, admin tokens and settings.
+
+    cache             in-memory copy of the catalog
+    transactions      optimistic read-modify-write, with Paxos for global aliases
+    bucket_rows       rows for bucket aliases and permissions
+    bucket_deletion   fencing of writes while a bucket is deleted
+    alias_check       inconsistencies between alias, key and bucket rows
+    names             naming rules for buckets and access keys
+"""

@@ -1,8 +1,11 @@
-"""What is wrong between the rows that name buckets: aliases, access keys, and the buckets' own.
+"""Finds inconsistencies between alias rows, access key rows and bucket rows. Pure.
 
-Where a name leads is said by alias rows and by the keys' rows; a bucket's row only repeats it.
-So a name that leads to no bucket is given up, a bucket learns the names that lead to it, and
-forgets those that lead elsewhere, with the rights of keys that are no more. Pure.
+Alias rows and access key rows are authoritative for where an alias points; the bucket row only
+mirrors them. The repairs follow from that:
+
+- An alias that points to no bucket is removed.
+- A bucket row gains the aliases that point to it.
+- A bucket row loses the aliases that point elsewhere, and the permissions of deleted keys.
 """
 
 from __future__ import annotations
@@ -28,12 +31,12 @@ _OWN = len(everywhere_row(Table.BUCKET, b""))
 
 @dataclass(frozen=True, slots=True)
 class _Names:
-    """The rows, by name; what is deleted is left out."""
+    """The catalog rows by name or id, without deleted entries."""
 
     buckets: dict[bytes, Bucket]
     keys: dict[str, AccessKey]
     aliases: dict[str, bytes]
-    """Name -> bucket it leads to."""
+    """Maps a global alias to its bucket id."""
 
     def local_target(self, key_id: str, name: str) -> str | None:
         key = self.keys.get(key_id)
@@ -41,8 +44,11 @@ class _Names:
 
 
 def alias_faults(view: View, stamp: int) -> dict[bytes, Update]:
-    """Each fault by a name of its own that stays the same while it lasts, with the update that
-    mends it under `stamp`. Raises StorageFailed."""
+    """Return each inconsistency with the update that repairs it at timestamp `stamp`.
+
+    The dictionary key identifies the inconsistency and is stable for as long as it exists. Raises
+    StorageFailed.
+    """
     names = _read(view)
     return {
         **dict(_names_that_lead_nowhere(names, view, stamp)),
@@ -71,7 +77,7 @@ def _read(view: View) -> _Names:
 
 
 def _rows(view: View, table: Table) -> Iterator[tuple[bytes, bytes]]:
-    """Each row's own key, and its value."""
+    """Yield each row of the table as (key without the table prefix, value)."""
     for keys, values in view.scan(everywhere_row(table, b""), bytes((table + 1, 0))):
         for key, value in zip(keys, values, strict=True):
             yield key[_OWN:], value

@@ -1,13 +1,15 @@
-"""A bucket is closed before it is deleted: so that nothing is put into it after it was seen empty.
+"""Deletes a bucket safely by fencing writes before the emptiness check.
 
-That it is being closed is said in its row, which every node holds. Whoever is asked whether the
-bucket is empty is told so before, and takes nothing into it from then on. What is acknowledged is
-at a quorum, of which one at least is among those who were asked: it had that before, and says so,
-or it refuses.
+Deletion first marks the bucket row, which every node stores, as closing. The mark is sent with the
+emptiness scan, and a replica that has it rejects new writes. Read and write quorums intersect, so a
+concurrent write is either seen by the scan or fails to reach its quorum.
 
-Is the bucket empty, it goes: once a quorum knows that, nobody can open it again. Else it is opened.
-Whoever closed it may die in between. So who is refused long after that gives the attempt up: first
-a quorum must hold it, which lets it go no further; then it is over (`Closing`).
+If the bucket is empty, the deletion is committed. Once a quorum has the commit, the bucket cannot
+be reopened. If it is not empty, it is reopened.
+
+The coordinator may crash between these steps. A writer that is still rejected much later therefore
+aborts the deletion: it first fences the attempt on a quorum, which prevents the commit, and then
+ends it (see `DeletionPhase`).
 """
 
 from __future__ import annotations
@@ -33,15 +35,17 @@ from garage_lite.core.table.prefix_skip import Fold, Run
 from garage_lite.core.table.schema import Update
 
 GIVEN_UP_US: Final = 60_000_000
-"""Several times what it takes to see whether a bucket is empty."""
+"""Age after which a deletion counts as abandoned. An emptiness check takes a fraction of this."""
 _CLOCK_BYTES: Final = 8
 
 CheckEmpty = Callable[[BucketId, Sequence[Update]], Awaitable[None]]
-"""Raises BucketNotEmpty. Who answers is told these rows before."""
+"""Callback that raises BucketNotEmpty unless the bucket is empty. The given rows are pushed to each
+replica before it responds."""
 
 
 class Told:
-    """Tables as a listing reads them, of replicas that are told some rows before they answer."""
+    """Row source for a listing whose scans push the given rows to each replica before it
+    responds."""
 
     def __init__(self, tables: Tables, rows: Sequence[Update]) -> None:
         self._tables = tables
@@ -64,8 +68,11 @@ class Told:
 
 
 async def close(tables: Tables, bucket_id: BucketId, check_empty: CheckEmpty) -> None:
-    """The bucket is empty, stays so, and goes. Raises what `check_empty` raises: then it is open
-    again; NoSuchBucket, OperationAborted, QuorumNotReached."""
+    """Fence the bucket, check that it is empty, and commit to deleting it.
+
+    On return the bucket is empty and stays empty. If `check_empty` raises, the bucket is reopened
+    and the error propagates. Also raises NoSuchBucket, OperationAborted or QuorumNotReached.
+    """
     await tables.settings.fresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
     began = tables.stamp().to_bytes(_CLOCK_BYTES, "big")
@@ -83,9 +90,11 @@ async def close(tables: Tables, bucket_id: BucketId, check_empty: CheckEmpty) ->
 
 
 async def end_abandoned(tables: Tables, bucket_id: BucketId) -> None:
-    """For who was refused by BucketClosing: where the bucket was left closed long ago, by somebody
-    who is gone, its deletion is ended, one way or the other. Raises NoSuchBucket where it had got
-    so far that the bucket goes, QuorumNotReached."""
+    """Finish or roll back deletions of the bucket that their coordinator abandoned long ago.
+
+    A writer calls this after it was rejected with BucketClosing. Raises NoSuchBucket if the
+    deletion had already been committed, or QuorumNotReached.
+    """
     await tables.settings.look()
     bucket = stored_bucket(tables.latest(), bucket_id)
     before_us = tables.clock.now_us() - GIVEN_UP_US
@@ -108,7 +117,7 @@ async def end_abandoned(tables: Tables, bucket_id: BucketId) -> None:
 
 
 async def _open(tables: Tables, bucket: Bucket, attempt: bytes) -> None:
-    """An attempt that will not get further is over, as far as all nodes that can be told know."""
+    """End a deletion attempt that cannot proceed, and propagate that to all reachable nodes."""
     over = bucket_update(bucket.closed(attempt, Closing.OVER))
     await tables.write([over], checks=[closing_not(bucket.id, attempt, Closing.GOING)])
     await tables.settings.settle([over])

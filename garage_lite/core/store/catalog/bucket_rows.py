@@ -1,7 +1,7 @@
-"""How names and rights of buckets are said in rows. Pure: rows in, rows out.
+"""Pure functions that read and build the rows for bucket aliases and permissions.
 
-A global name is an alias row and an entry in the bucket's row; a name that only one key sees is
-an entry in the key's row and one ("KEYID:name") in the bucket's.
+A global alias is an alias row plus an entry in the bucket row. A local alias is an entry in the
+access key's row plus an entry "KEYID:name" in the bucket row.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from garage_lite.core.table.schema import Update, View
 
 
 def stored_bucket(view: View, bucket_id: BucketId) -> Bucket:
-    """Raises NoSuchBucket also for a deleted one."""
+    """Return the bucket. Raises NoSuchBucket if it is unknown or deleted."""
     row = view.get(everywhere_row(Table.BUCKET, bucket_id))
     bucket = None if row is None else Bucket.decode(bucket_id, row)
     if bucket is None or bucket.deleted:
@@ -27,7 +27,7 @@ def stored_bucket(view: View, bucket_id: BucketId) -> Bucket:
 
 
 def stored_key(view: View, access_key_id: str) -> AccessKey:
-    """Raises NoSuchAccessKey also for a deleted one."""
+    """Return the access key. Raises NoSuchAccessKey if it is unknown or deleted."""
     row = view.get(everywhere_row(Table.KEY, access_key_id.encode()))
     key = None if row is None else AccessKey.decode(access_key_id, row)
     if key is None or key.deleted:
@@ -43,20 +43,20 @@ def _if_there(view: View, bucket_id: bytes) -> Bucket | None:
 
 
 def global_target(view: View, name: str) -> Bucket | None:
-    """The bucket a global name leads to; None: the name is free."""
+    """Return the bucket that a global alias points to, or None if the name is free."""
     row = view.get(everywhere_row(Table.ALIAS, name.encode()))
     target = None if row is None else Alias.decode(row).target.value
     return None if target is None else _if_there(view, target)
 
 
 def local_target(view: View, name: str, key: AccessKey) -> Bucket | None:
-    """The bucket a name leads to for this key only; None: the name is free."""
+    """Return the bucket that the key's local alias points to, or None if the name is free."""
     target = key.local_aliases.get(name)
     return None if target is None else _if_there(view, bytes.fromhex(target))
 
 
 def target_of(view: View, name: str, key: AccessKey) -> Bucket | None:
-    """The bucket `key` means by `name`."""
+    """Return the bucket that `name` resolves to for `key`."""
     return local_target(view, name, key) or global_target(view, name)
 
 
@@ -83,13 +83,13 @@ def global_aliases_of(bucket: Bucket) -> list[str]:
 
 
 def local_aliases_of(bucket: Bucket) -> list[tuple[str, str]]:
-    """(access key id, name), sorted."""
+    """Return the bucket's local aliases as sorted (access key id, name) pairs."""
     joined = [entry.partition(":") for entry, _ in bucket.local_aliases.items()]
     return [(key_id, name) for key_id, _, name in joined]
 
 
 def with_right(bucket: Bucket, key: AccessKey, rights: Permission, stamp: int) -> Bucket:
-    """The key's rights on the bucket are `rights` from now on."""
+    """Return the bucket with the key's permissions set to `rights`."""
     return replace(bucket, keys=bucket.keys.set(key.id, int(rights) or None, stamp))
 
 
@@ -102,7 +102,8 @@ def key_update(key: AccessKey) -> Update:
 
 
 def alias_update(view: View, name: str, target: BucketId | None, stamp: int) -> Update:
-    """A global name leads to `target` from now on; None: nowhere."""
+    """Return the update that points a global alias to `target`, or removes it if `target` is
+    None."""
     row_key = everywhere_row(Table.ALIAS, name.encode())
     row = view.get(row_key)
     alias = Alias.decode(row) if row else Alias(Lww(0, None))
@@ -110,6 +111,7 @@ def alias_update(view: View, name: str, target: BucketId | None, stamp: int) -> 
 
 
 def local_alias_update(key: AccessKey, name: str, target: BucketId | None, stamp: int) -> Update:
-    """A name of this key leads to `target` from now on; None: nowhere."""
+    """Return the update that points a local alias to `target`, or removes it if `target` is
+    None."""
     value = None if target is None else target.hex()
     return key_update(replace(key, local_aliases=key.local_aliases.set(name, value, stamp)))

@@ -1,10 +1,12 @@
-"""Buckets, aliases, access keys, admin tokens, settings as every request needs them: in memory.
+"""In-memory copy of the catalog: buckets, aliases, access keys, admin tokens and settings.
 
-Loaded once by a scan, then told of each durable change of these rows, wherever it came from.
-Rows only grow by merging, so the order in which changes are told does not matter. Knows nothing
-of how the rows are written: that is `buckets.py`, `keys.py`, `tokens.py`. In a cluster they
-are only as good as this node's lease: whoever decides on them asks `fresh` before, and `look`s
-before he says that something does not exist.
+The cache is loaded by one scan and then notified of every durable change to these rows, whatever
+its origin. Rows change only by merging, so the order of notifications does not matter. Writes are
+in `core/store/buckets.py`, `access_keys.py` and `admin_tokens.py`.
+
+In a cluster the cache is only current while this node holds its lease. Callers must call
+`ensure_fresh` before they base a decision on it, and `fetch_latest` before they report that
+something does not exist.
 """
 
 from __future__ import annotations
@@ -26,10 +28,11 @@ _OWN_KEY: int = len(everywhere_row(Table.BUCKET, b""))
 
 
 class Directory:
-    """Every look-up is synchronous and takes a few dictionary accesses."""
+    """The cached catalog. Every lookup is synchronous and costs a few dictionary accesses."""
 
     def __init__(self, settings: SettingsLease | None = None) -> None:
-        """`settings` None: the rows it is told of are all there is."""
+        """If `settings` is None, there is no lease and the rows passed to `refresh` are the whole
+        catalog."""
         self._settings = settings
         self._buckets: dict[BucketId, Bucket] = {}
         self._aliases: dict[str, Alias] = {}
@@ -37,11 +40,11 @@ class Directory:
         self._tokens: dict[str, AdminToken] = {}
         self._shared: dict[str, Setting] = {}
         self._local_names: dict[str, set[str]] = {}
-        """Name -> ids of the keys that have, or had, it for a bucket of their own."""
+        """Maps a name to the ids of the keys that have, or had, it as a local alias."""
 
     @classmethod
     async def load(cls, tables: Tables) -> Directory:
-        """A directory that holds all rows there are and follows `tables` from now on."""
+        """Return a cache that holds all existing rows and follows later changes to `tables`."""
         directory = cls(tables.settings)
         tables.on_applied(directory.refresh)
         for table in (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING):
@@ -53,23 +56,25 @@ class Directory:
 
     @property
     def is_fresh(self) -> bool:
-        """Whether it holds every change that was acknowledged; only what is new may be missing."""
+        """Whether the cache holds every acknowledged change. Only newly created entries may be
+        missing."""
         return self._settings is None or self._settings.valid
 
     async def fresh(self) -> None:
-        """Holds every change acknowledged before the call on return. Raises QuorumNotReached."""
+        """Ensure that the cache holds every change acknowledged before the call. Raises
+        QuorumNotReached."""
         if self._settings is not None:
             await self._settings.fresh()
 
     async def look(self) -> None:
-        """As `fresh`, and holds also what was new. Raises QuorumNotReached."""
+        """Like `ensure_fresh`, but also fetch newly created entries. Raises QuorumNotReached."""
         if self._settings is not None:
             await self._settings.look()
 
     def refresh(self, key: bytes, value: bytes | None) -> None:
-        """Take a changed row in (None: it is gone). Rows of other tables are passed over.
+        """Merge a changed row into the cache, or drop it if `value` is None.
 
-        Raises StorageFailed on bytes that are no such row.
+        Rows of other tables are ignored. Raises StorageFailed if the row cannot be decoded.
         """
         own = key[_OWN_KEY:]
         if key[0] == Table.BUCKET:
@@ -126,14 +131,14 @@ class Directory:
         self._shared[name] = row.merge(known) if known else row
 
     def bucket_by_id(self, bucket_id: BucketId) -> Bucket:
-        """Raises NoSuchBucket also for a deleted one."""
+        """Return the bucket. Raises NoSuchBucket if it is unknown or deleted."""
         bucket = self._buckets.get(bucket_id)
         if bucket is None or bucket.deleted:
             raise NoSuchBucket
         return bucket
 
     def resolve(self, name: str, access_key_id: str | None = None) -> Bucket:
-        """The bucket a client means: the key's local alias first, then the global one.
+        """Resolve a client's bucket name, trying the key's local alias before the global alias.
 
         Raises NoSuchBucket.
         """
@@ -147,7 +152,8 @@ class Directory:
         return self.bucket_by_id(BucketId(alias.target.value))
 
     def named(self, name: str) -> list[Bucket]:
-        """Every bucket that somebody calls so: the global name, then keys' own."""
+        """Return every bucket with this alias: first the global one, then those of local
+        aliases."""
         found: dict[BucketId, Bucket] = {}
         for key_id in (None, *sorted(self._local_names.get(name, ()))):
             with suppress(NoSuchBucket):
@@ -156,8 +162,10 @@ class Directory:
         return list(found.values())
 
     async def find(self, name: str, access_key_id: str | None = None) -> Bucket:
-        """As `resolve`, and looks whether the name is new before it says that there is none.
-        Raises NoSuchBucket, QuorumNotReached."""
+        """Like `resolve`, but on a miss query the peers in case the name was just created.
+
+        Raises NoSuchBucket or QuorumNotReached.
+        """
         try:
             return self.resolve(name, access_key_id)
         except NoSuchBucket:
@@ -165,10 +173,10 @@ class Directory:
         return self.resolve(name, access_key_id)
 
     def resolve_for_admin(self, text: str) -> Bucket:
-        """The bucket an operator means: a global alias, or its id or the start of it (hex).
+        """Resolve an operator's bucket reference: a global alias, or a hex id or id prefix.
 
-        Never for requests of clients: an id is no secret, an alias may be one. Raises
-        NoSuchBucket, and InvalidArgument where several ids start so.
+        Never use this for client requests, because an alias may be a secret while an id is not.
+        Raises NoSuchBucket, or InvalidArgument if several ids have the prefix.
         """
         alias = self._aliases.get(text)
         if alias is not None and alias.target.value is not None:
@@ -181,17 +189,17 @@ class Directory:
         return matches[0]
 
     def key(self, access_key_id: str) -> AccessKey | None:
-        """None also for a deleted key; an expired one is returned."""
+        """Return the key, or None if it is unknown or deleted. An expired key is returned."""
         key = self._keys.get(access_key_id)
         return None if key is None or key.deleted else key
 
     def buckets(self) -> list[Bucket]:
-        """By id."""
+        """Return all buckets, sorted by id."""
         alive = (bucket for bucket in self._buckets.values() if not bucket.deleted)
         return sorted(alive, key=lambda bucket: bucket.id)
 
     def buckets_of(self, access_key_id: str) -> list[Bucket]:
-        """Where the key has a right or a name of its own, by id."""
+        """Return the buckets for which the key has a permission or a local alias, sorted by id."""
         key = self.key(access_key_id)
         named = {target for _, target in key.local_aliases.items()} if key else set()
         return [
@@ -201,27 +209,28 @@ class Directory:
         ]
 
     def access_keys(self) -> list[AccessKey]:
-        """By id."""
+        """Return all access keys, sorted by id."""
         alive = (key for key in self._keys.values() if not key.deleted)
         return sorted(alive, key=lambda key: key.id)
 
     def admin_token(self, token_id: str) -> AdminToken | None:
-        """None also for a deleted token; an expired one is returned."""
+        """Return the token, or None if it is unknown or deleted. An expired token is returned."""
         token = self._tokens.get(token_id)
         return None if token is None or token.deleted else token
 
     def admin_tokens(self) -> list[AdminToken]:
-        """By id."""
+        """Return all admin tokens, sorted by id."""
         alive = (token for token in self._tokens.values() if not token.deleted)
         return sorted(alive, key=lambda token: token.id)
 
     def setting(self, name: str) -> Any:
-        """The cluster's setting of that name; None: there is none. Not to be changed."""
+        """Return a cluster-wide setting, or None if it is not set. The caller must not mutate
+        it."""
         found = self._shared.get(name)
         return None if found is None else found.value.value
 
     def settings(self, prefix: str) -> dict[str, Any]:
-        """Those that there are under names that begin so. Not to be changed."""
+        """Return the settings whose names start with `prefix`. The caller must not mutate them."""
         return {
             name: found.value.value
             for name, found in sorted(self._shared.items())
@@ -230,7 +239,7 @@ class Directory:
 
     @property
     def settings_count(self) -> int:
-        """Names that were ever set."""
+        """Number of setting names that have ever been set."""
         return len(self._shared)
 
 

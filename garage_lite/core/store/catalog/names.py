@@ -1,7 +1,7 @@
-"""What buckets and access keys may be called. Pure rules: knows no rows, no clock.
+"""Naming rules for buckets and access keys. Pure: uses no rows and no clock.
 
-Bucket names follow AWS's "Bucket naming rules" for general purpose buckets; access keys follow
-Garage 2.3, which lets keys of another store be imported.
+Bucket names follow AWS's "Bucket naming rules" for general purpose buckets. Access keys follow
+Garage 2.3, which allows importing keys from another store.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _PUNYCODE: Final = "xn--"
 
 
 def check_bucket_name(name: str, *, allow_punycode: bool = False) -> None:
-    """Raises InvalidName, saying which rule `name` breaks."""
+    """Raise InvalidName, with the violated rule, if `name` is not a valid bucket name."""
     fault = _fault_of_bucket_name(name, allow_punycode)
     if fault:
         raise InvalidName(f"The specified bucket name is not valid: {fault}.")
@@ -44,7 +44,8 @@ def _fault_of_bucket_name(name: str, allow_punycode: bool) -> str | None:
 
 
 def check_access_key(key_id: str, secret: str) -> None:
-    """Raises InvalidArgument unless both can be imported. Never repeats the secret."""
+    """Raise InvalidArgument unless the id and secret can be imported. The message never contains
+    the secret."""
     if not _KEY_ID.fullmatch(key_id):
         raise InvalidArgument(
             "The access key id must have 8 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-'."
@@ -56,10 +57,10 @@ def check_access_key(key_id: str, secret: str) -> None:
 
 
 def new_key_id(entropy: Entropy) -> str:
-    """An access key id in Garage's form: GK and 24 hex digits."""
+    """Generate an access key id in Garage's format: GK followed by 24 hex digits."""
     return f"GK{entropy.token(12).hex()}"
 
 
 def new_secret(entropy: Entropy) -> str:
-    """A secret key in Garage's form: 64 hex digits."""
+    """Generate a secret key in Garage's format: 64 hex digits."""
     return entropy.token(32).hex()

@@ -1,18 +1,18 @@
-"""Read, decide, write as one step: how rows that every node holds are changed.
+"""Optimistic read-modify-write transactions on the catalog.
 
-An edit is a function from the rows as they are to the updates to make; it may refuse by raising.
-It is run once to learn the updates and once more at the instant of the write, with nothing in
-between: if rows moved meanwhile so that it decides otherwise, all is begun again. So of two
-concurrent edits that exclude each other exactly one succeeds. In a cluster that is so for global
-names, which are decided by ballot (name_edits.py); all else merges.
+An edit is a function from the current rows to a list of updates. It may reject the change by
+raising. It runs once to compute the updates and again atomically with the write. If the second run
+gives a different result, the transaction is retried. So of two conflicting concurrent edits,
+exactly one succeeds.
 
-An edit is decided on all that was acknowledged, and acknowledged when no node reads what was there
-before; only what is new (a bucket, a key) may be unknown to a node that has not looked yet.
+In a cluster this holds only for global aliases; all other rows merge. Each global alias is decided
+by a Paxos compare-and-set among all nodes, so exactly one of several creations of a name succeeds,
+whichever nodes coordinate them. The other rows of such an edit (bucket, access key) are written
+with its first alias.
 
-Edits that change global names, in a cluster: each name is decided by a ballot of all nodes.
-
-Of several creations of one name exactly one succeeds, wherever they are asked for. What else an
-edit writes (the bucket's row, a key's) is written with the first of its names.
+An edit sees all acknowledged changes, and is itself acknowledged only when no node can still read
+the old state. The exception is a newly created bucket or key, which a node may not know until it
+queries its peers.
 """
 
 from __future__ import annotations
@@ -34,13 +34,16 @@ Edit = Callable[[View, int], Sequence[Update]]
 
 
 def names_in(updates: Sequence[Update]) -> list[bytes]:
-    """The alias rows among the updates, each a register."""
+    """Return the keys of the alias rows among the updates. Each is a Paxos register."""
     return [update.key for update in updates if update.key[0] == Table.ALIAS]
 
 
 async def decide_names(tables: Tables, edit: Edit, names: Sequence[bytes]) -> list[Update]:
-    """Make an edit that changes these names; durable at a quorum on return. Returns what it
-    wrote. Raises what `edit` raises, QuorumNotReached, Unavailable."""
+    """Apply an edit that changes these global aliases, and return the rows written.
+
+    The rows are durable on a quorum on return. Raises the errors of `edit`, QuorumNotReached, or
+    Unavailable.
+    """
     first, *more = names
     before = {name: tables.latest().get(name) for name in more}
     wanted: dict[bytes, Update] = {}
@@ -78,7 +81,7 @@ def _stamp_of(alias: bytes | None) -> int:
 
 
 class _Over:
-    """A view with some rows that are newer than its own."""
+    """A view with some newer rows laid over it."""
 
     def __init__(self, view: View, rows: Mapping[bytes, bytes]) -> None:
         self._view = view
@@ -98,13 +101,17 @@ _ATTEMPTS_MAX: Final = 32
 
 
 class _Moved(Exception):
-    """Rows changed between the two runs of an edit."""
+    """The rows changed between the two runs of an edit."""
 
 
 async def write_edit(tables: Tables, edit: Edit, *, new: bool = False) -> None:
-    """Durable at a quorum on return, and seen by every node; `new`: what it makes is not named
-    anywhere yet, and who meets it will look. Raises what `edit` raises, then nothing has changed;
-    OperationAborted when others keep changing the same rows; QuorumNotReached.
+    """Apply an edit. On return it is durable on a quorum and visible on every node.
+
+    `new` means that the edit only creates entries that nothing refers to yet, which other nodes
+    fetch on a cache miss.
+
+    If `edit` raises, the error propagates and nothing is changed. Also raises OperationAborted if
+    concurrent edits keep changing the same rows, and QuorumNotReached.
     """
     await tables.settings.fresh()
     try:
@@ -119,7 +126,8 @@ async def write_edit(tables: Tables, edit: Edit, *, new: bool = False) -> None:
 
 
 def _is_here(tables: Tables, changes: Sequence[Update]) -> bool:
-    """Whether this node's own disk has it too: a quorum may have been faster."""
+    """Return whether the rows are also durable on this node. The quorum may have been reached
+    without it."""
     return all(tables.durable().get(change.key) is not None for change in changes)
 
 

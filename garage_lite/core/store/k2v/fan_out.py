@@ -1,6 +1,7 @@
-"""One question to all owners at once, whose answers are joined by who asked.
+"""Sends one request to all replicas concurrently and collects the responses for the caller to
+merge.
 
-Every owner is asked, not just as many as are needed: each knows best what it stamped itself.
+All replicas are queried, not just a quorum, because each knows best which dots it has assigned.
 """
 
 from __future__ import annotations
@@ -19,13 +20,14 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Verdict
 
 GRACE_SECONDS: Final = 0.1
-"""How long the others are waited for when a quorum has answered."""
+"""How long to wait for the remaining replicas after a quorum has responded."""
 
 T = TypeVar("T")
 
 
 class Asking:
-    """For one node; `here` answers for itself, without a message."""
+    """Fans out requests from one node. The node's own response is produced locally, without a
+    message."""
 
     def __init__(self, tables: Tables, layout: ClusterLayout, cluster: Cluster) -> None:
         self._tables = tables
@@ -39,8 +41,11 @@ class Asking:
         *,
         grace: float = 0.0,
     ) -> dict[NodeId, T]:
-        """What the nodes of the sets answer, a quorum of each; `question(node, layout version)`
-        asks one. Raises QuorumNotReached and what nobody's answer can mend."""
+        """Return the responses of the nodes in the sets, with at least a quorum of each set.
+
+        `request(node, layout version)` queries one node. Raises QuorumNotReached, and any error
+        that the other nodes' responses cannot make up for.
+        """
         for again in (True, False):
             lookup = self._layout.lookup
             asked = await self._round(_known(sets_of(lookup)), question, lookup, grace)
@@ -88,7 +93,7 @@ class Asking:
 
 
 def _known(sets: Sequence[NodeSet | None]) -> list[NodeSet]:
-    """Each once. Raises QuorumNotReached before the first layout."""
+    """Return the distinct sets. Raises QuorumNotReached if no layout has been applied yet."""
     if not all(sets):
         raise QuorumNotReached("no cluster layout was applied yet")
     return [one for one in dict.fromkeys(sets) if one is not None]

@@ -1,10 +1,10 @@
-"""The partition keys of a bucket, and what each holds.
+"""The K2V index: the partition keys of a bucket and the counts for each.
 
-Each owner counts what it holds, in the record of every change; the counters of one bucket are in
-all partitions. A reader asks every owner and takes the greatest number of those that now own the
-partition key.
+Each replica counts the items it stores, in the same WAL record as every change. The counters of one
+bucket are spread over all partitions. A reader queries every replica and takes the highest count
+among the current replicas of each partition key.
 
-    k2v/index: [layout version, bucket id, start, end, rows at most]
+    k2v/index: [layout version, bucket id, start, end, maximum rows]
                -> [[partition key, counters, ...], reach | nil]     end may be nil
 """
 
@@ -32,26 +32,26 @@ from garage_lite.core.table.schema import Update, View
 INDEX: Final = "k2v/index"
 CALL_SECONDS: Final = 10.0
 ROWS_MAX: Final = 1000
-"""In one answer."""
+"""Maximum rows per response."""
 _OWN_KEY: Final = 34
 _TURN_SCANS: Final = 16
-"""Partitions looked into before others get a turn of the event loop."""
+"""Partitions scanned before yielding to the event loop."""
 
 
 class IndexPage(NamedTuple):
-    """What one owner answers."""
+    """The response of one replica."""
 
     counts: dict[bytes, Counts]
-    """By partition key, ascending."""
+    """Counts by ascending partition key."""
     reach: bytes | None
-    """Up to which partition key these are all; None: to the end."""
+    """Partition key up to which `counts` is complete. None means up to the end of the range."""
 
 
 class Index:
-    """Serves at the cluster's endpoints from now on."""
+    """Reads and serves the index. Registers its RPC endpoint on construction."""
 
     def __init__(self, view: View, tables: Tables, layout: ClusterLayout, cluster: Cluster) -> None:
-        """`view`: durable rows."""
+        """`view` must show only durable rows."""
         self._view = view
         self._tables = tables
         self._layout = layout
@@ -62,8 +62,11 @@ class Index:
     async def entries(
         self, bucket: BucketId, wanted: Range, told: Sequence[Update] = ()
     ) -> AsyncGenerator[tuple[bytes, Counts], None]:
-        """The partition keys of a range that have items, ascending. In a cluster each owner is
-        `told` some rows before it answers. Raises QuorumNotReached."""
+        """Yield the partition keys in a range that have items, in ascending order.
+
+        In a cluster, `pushed_rows` are sent to each replica before it responds. Raises
+        QuorumNotReached.
+        """
         after: bytes | None
         after, end = wanted.bounds(PARTITION_KEYS)
         while after is not None:
@@ -110,12 +113,12 @@ class Index:
         owners = readers.nodes if readers is not None else ()
         return [Counts(), *(counts for node, counts in found.items() if node in owners)]
 
-    # --- here
+    # --- replica side
 
     async def page(
         self, bucket: BucketId, start: bytes, end: bytes | None, most: int = ROWS_MAX
     ) -> IndexPage:
-        """What this node has counted, in order, as much as fits an answer."""
+        """Return this node's counts in order, as many as fit in one response."""
         found: dict[bytes, Counts] = {}
         size = 0
         scans = []
@@ -155,20 +158,21 @@ class Index:
         raise InvalidArgument("a peer asked for what is no index")
 
     def _refuse_unsure(self, bucket: BucketId) -> None:
-        """Raises Recovering while rows that this node has counted once may be missing."""
+        """Raise Recovering if rows that this node once counted may be missing."""
         for partition in self._layout.lookup.partitions_of(self._cluster.node):
             self._tables.rows.readable(bytes((Table.K2V_ITEM, partition)) + bucket)
 
 
 def any_counted(view: View, bucket: BucketId) -> bool:
-    """Whether this node counts any item of the bucket; takes some milliseconds."""
+    """Return whether this node counts any item in the bucket. Takes a few milliseconds."""
     bases = (bytes((Table.K2V_COUNTER, partition)) + bucket for partition in range(PARTITIONS))
     rows = chain.from_iterable(_rows(view, base, after_prefix(base)) for base in bases)
     return any(Counts.decode(value).entries for _, _, value in rows)
 
 
 def _rows(view: View, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """Rows by what follows table, partition and bucket."""
+    """Yield (suffix, key, value) for each row. The suffix is the key without table, partition and
+    bucket."""
     for keys, values in view.scan(start, end):
         for key, value in zip(keys, values, strict=True):
             yield key[_OWN_KEY:], key, value

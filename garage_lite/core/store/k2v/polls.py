@@ -1,8 +1,9 @@
-"""Polls: wait until an item, or anything in a range of items, is newer than a client has seen.
+"""Long polls, which wait until an item or a range of items is newer than what a client has seen.
 
-For a range every owner says what it holds that the client's marker does not cover, and up to which
-time its own stamps are all among that; so the marker stays small (core/model/k2v_marker.py). What
-is answered is at a write quorum before: no later read goes back behind it.
+For a range, every replica returns its items that the client's marker does not cover. It also
+returns the time up to which its own dots are all included, which keeps the marker small (see
+`core/model/k2v.py`). Results are written to a write quorum before they are returned, so no later
+read returns older data.
 
     k2v/news: [layout version, start, end, marker, after]
               -> [id, time, [row key, value, ...], reach | nil]
@@ -42,24 +43,24 @@ T = TypeVar("T")
 
 
 class News(NamedTuple):
-    """What one owner holds that the marker does not cover, or a part of it."""
+    """The items on one replica that the marker does not cover, or one page of them."""
 
     stamps: Stamps
     rows: dict[bytes, bytes]
     reach: bytes | None
-    """Up to which row key that is all; None: to the end."""
+    """Row key up to which `rows` is complete. None means up to the end of the range."""
 
 
 class Seen(NamedTuple):
-    """What a poll of a range found."""
+    """The result of a range poll."""
 
     items: dict[bytes, Item]
-    """By sort key, ascending: those in which there is something new."""
+    """The items that have new values, by ascending sort key."""
     marker: Marker
 
 
 class Polls:
-    """Serves at the cluster's endpoints from now on."""
+    """Runs item and range polls. Registers its RPC endpoint on construction."""
 
     def __init__(
         self,
@@ -71,7 +72,7 @@ class Polls:
         changes: Changes,
         rooms: Rooms,
     ) -> None:
-        """`view`: durable rows."""
+        """`view` must show only durable rows."""
         self._view = view
         self._tables = tables
         self._layout = layout
@@ -85,8 +86,11 @@ class Polls:
         cluster.endpoints.serve(NEWS, self._on_news)
 
     async def item(self, key: bytes, seen: Context, seconds: float) -> Item | None:
-        """The item of this row key as soon as there is something in it that was not seen; None
-        when the time is over. Raises QuorumNotReached, Unavailable (too many polls wait)."""
+        """Wait until the item at row key `key` has values not covered by `seen`, and return it.
+
+        Return None on timeout. Raises QuorumNotReached, or Unavailable if too many polls are
+        waiting.
+        """
 
         async def look() -> Item | None:
             row = await self._tables.get(key)
@@ -98,9 +102,11 @@ class Polls:
     async def range(
         self, prefix: bytes, wanted: Range, marker: Marker | None, seconds: float
     ) -> Seen | None:
-        """What is new in a range of the items with this common start, as soon as there is any
-        (without a marker at once); None when the time is over. Raises as `item`, InvalidArgument
-        where the answer would be too big."""
+        """Wait for changes in a range of the items with row key prefix `prefix`, and return them.
+
+        Without a marker, return immediately. Return None on timeout. Raises the errors of `item`,
+        and InvalidArgument if the response would be too large.
+        """
         bounds = rows_between(prefix, *wanted.bounds(SORT_KEYS))
 
         async def look() -> Seen | None:
@@ -111,7 +117,7 @@ class Polls:
         return await self._until(prefix, look, seconds)
 
     def end(self) -> None:
-        """Let every poll end now, as if its time were over."""
+        """End all polls now, as if they had timed out."""
         self._over = True
         for event in self._polls:
             event.set()
@@ -119,8 +125,11 @@ class Polls:
     async def _until(
         self, key: bytes, look: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
-        """What `look` finds, as soon as it is something. It is tried again when it fails, but not
-        the first time: then the client had better ask another node."""
+        """Call `read` after each change until it returns a result.
+
+        Failed reads are retried, except for the first. If the first read fails, the client is
+        better served by another node.
+        """
         loop = asyncio.get_running_loop()
         until = loop.time() + seconds
         with self._polling(key) as event:
@@ -170,7 +179,7 @@ class Polls:
         packed = marker.encode()
 
         def room() -> Room:
-            """Of what one owner says."""
+            """Reserve memory for one replica's response."""
             return rooms.enter_context(self._rooms.room())
 
         if self._tables.alone:
@@ -194,7 +203,7 @@ class Polls:
         return Seen(new, marker.after(new, clocks))
 
     async def _keep(self, rows: Mapping[bytes, Item], news: Mapping[NodeId, News]) -> None:
-        """Bring to a write quorum what is not known to be there."""
+        """Write back the items that are not known to be on a write quorum (read repair)."""
         lacking: list[Update] = []
         size = 0
         for key, item in rows.items():
@@ -223,11 +232,12 @@ class Polls:
 
         return await _whole(ask, room)
 
-    # --- here
+    # --- replica side
 
     async def _news(self, bounds: tuple[bytes, bytes], packed: bytes, after: bytes) -> News:
-        """A part of what this node holds, from `after` on."""
-        stamps = self._stamping.stamps()  # first: what is stamped later may be missing below
+        """Return one page of this node's items that the marker does not cover, starting at
+        `after`."""
+        stamps = self._stamping.stamps()  # read first, because the scan below may miss later dots
         marker = Marker.decode(packed)
         start, end = max(bounds[0], after), bounds[1]
         at = len(k2v_prefix_of(bounds[0]))
@@ -244,7 +254,7 @@ class Polls:
         return News(stamps, rows, None)
 
     def _readable(self, key: bytes) -> None:
-        """Raises Recovering while items may be missing here."""
+        """Raise Recovering if items may be missing on this node."""
         if not self._tables.alone:
             self._tables.rows.readable(key)
 
@@ -267,7 +277,8 @@ class Polls:
 
 
 async def _whole(part: Callable[[bytes], Awaitable[News]], room: Room) -> News:
-    """All parts as one. The stamps are those before the first."""
+    """Fetch all pages and combine them. The result has the dot counter from before the first
+    page."""
     first = news = await part(b"")
     rows: dict[bytes, bytes] = {}
     while True:

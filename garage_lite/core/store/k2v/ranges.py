@@ -1,4 +1,4 @@
-"""Ranges of names as K2V's listings have them, forwards and backwards. Pure but for the rows."""
+"""Forward and reverse key ranges for K2V listings. Pure, except for iterating over rows."""
 
 from __future__ import annotations
 
@@ -18,23 +18,26 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """Names (partition or sort keys), UTF-8, in the order of their bytes."""
+    """A range of partition keys or sort keys. Keys are UTF-8 and ordered bytewise."""
 
     prefix: bytes | None = None
     start: bytes | None = None
-    """The first one; backwards the greatest."""
+    """The first key. In a reverse range it is the greatest."""
     end: bytes | None = None
-    """Excluded; backwards it is below `start`."""
+    """Exclusive end. In a reverse range it is below `start`."""
     limit: int | None = None
     reverse: bool = False
 
     def check(self) -> None:
-        """Raises InvalidArgument."""
+        """Raise InvalidArgument if the range is invalid."""
         if self.start is not None and not self.start.startswith(self.prefix or b""):
             raise InvalidArgument("The start key does not begin with the prefix.")
 
     def bounds(self, naming: Naming) -> tuple[bytes, bytes | None]:
-        """The names as they are in row keys, from the first up to the second (None: to the end)."""
+        """Return the inclusive lower and exclusive upper bound, encoded as in row keys.
+
+        An upper bound of None means unbounded.
+        """
         part, whole = naming
         first, after = (self.end, self.start) if self.reverse else (self.start, self.end)
         low = part(self.prefix or b"")
@@ -48,10 +51,10 @@ class Range:
 
 
 class Naming(NamedTuple):
-    """How names are written in row keys, order kept."""
+    """An order-preserving encoding of names in row keys."""
 
     part: Callable[[bytes], bytes]
-    """What a name begins with."""
+    """Encodes a prefix of a name."""
     whole: Callable[[bytes], bytes]
 
 
@@ -60,19 +63,19 @@ PARTITION_KEYS: Final = Naming(escape, lambda name: escape(name) + KEY_END)
 
 
 def rows_between(base: bytes, low: bytes, high: bytes | None) -> tuple[bytes, bytes]:
-    """The range of row keys that are `base` and then names of these bounds."""
+    """Return the range of row keys that consist of `base` followed by a name within the bounds."""
     return base + low, after_prefix(base) if high is None else base + high
 
 
 class Rooms:
-    """What all answers that are being put together may hold at once."""
+    """The memory budget shared by all K2V responses that are being built."""
 
     def __init__(self, size: int = K2V_ANSWERS_BYTES_MAX) -> None:
         self._left = size
 
     @contextmanager
     def room(self) -> Iterator[Room]:
-        """For one answer, as long as it is being put together."""
+        """Yield a reservation for one response, and release it when the response is built."""
         room = Room(shared=self)
         try:
             yield room
@@ -80,14 +83,14 @@ class Rooms:
             self._left += room.taken
 
     def take(self, size: int) -> None:
-        """Raises Unavailable."""
+        """Take `size` bytes from the budget. Raises Unavailable if too few are left."""
         if size > self._left:
             raise Unavailable("Too many big answers are being put together at this node.")
         self._left -= size
 
 
 class Room:
-    """What one answer may hold."""
+    """The memory reserved for one response."""
 
     def __init__(self, size: int = K2V_ANSWER_BYTES_MAX, shared: Rooms | None = None) -> None:
         self.taken = 0
@@ -95,8 +98,11 @@ class Room:
         self._shared = shared
 
     def take(self, size: int) -> None:
-        """Negative: give back. Raises InvalidArgument where the answer becomes too big,
-        Unavailable where too many big ones are being put together."""
+        """Reserve `size` more bytes, or release bytes if `size` is negative.
+
+        Raises InvalidArgument if the response becomes too large, or Unavailable if too many large
+        responses are being built.
+        """
         if self.taken + size > self._size:
             raise InvalidArgument(
                 "The answer would be too big: ask for a smaller range, or set a limit."
@@ -109,17 +115,17 @@ class Room:
 @dataclass(frozen=True, slots=True)
 class Page(Generic[T]):
     entries: list[tuple[bytes, T]]
-    """By name."""
+    """(name, value) pairs, ordered by name."""
     next_start: bytes | None = None
-    """The first one that the limit left out."""
+    """The first name that the limit excluded."""
 
 
 async def page_of(
     found: AsyncGenerator[tuple[bytes, T, int], None], wanted: Range, room: Room
 ) -> Page[T]:
-    """The page of a range, of what is found in it in ascending order: name, thing, size.
+    """Build the page for a range from (name, value, size) entries in ascending order.
 
-    Backwards all of the range is read, and as much of it kept as the page needs.
+    For a reverse range, all entries are read and only as many are kept as the page needs.
     """
     most = None if wanted.limit is None else wanted.limit + 1
     kept: deque[tuple[bytes, T, int]] = deque()
@@ -143,7 +149,7 @@ async def page_of(
 async def in_turns(
     batches: AsyncIterator[tuple[list[bytes], list[bytes]]],
 ) -> AsyncGenerator[tuple[bytes, bytes], None]:
-    """The rows of batches, others getting a turn of the event loop after each."""
+    """Iterate over the rows of the batches, yielding to the event loop after each batch."""
     async for keys, values in batches:
         for row in zip(keys, values, strict=True):
             yield row

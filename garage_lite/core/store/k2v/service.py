@@ -1,8 +1,8 @@
-"""The verbs of K2V: a store of small values under a partition key and a sort key.
+"""K2V operations. K2V stores small values under a partition key and a sort key.
 
-Items live beside the objects of a bucket and have nothing in common with them but names, keys and
-rights. Reads are quorum reads that bring what they found to a write quorum: they never go back.
-Whether the caller may do what he asks is decided before.
+Items belong to a bucket and share its aliases, access keys and permissions, but are otherwise
+independent of its objects. Reads are quorum reads that write their result back to a write quorum,
+so reads are monotonic. The caller must authorize the request first.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ _NOTHING_SEEN: Final[Context] = {}
 
 
 class Insert(NamedTuple):
-    """One write; value None deletes. What is not in `seen` stays beside it."""
+    """One write. A value of None deletes. Values not covered by the causal context `seen` remain as
+    concurrent values."""
 
     partition_key: bytes
     sort_key: bytes
@@ -51,11 +52,11 @@ class Insert(NamedTuple):
 
 
 class Kind(NamedTuple):
-    """Which items of a range are meant."""
+    """Selects which items of a range are returned."""
 
     conflicts_only: bool = False
     tombstones: bool = False
-    """Deleted ones, too."""
+    """Whether to include deleted items."""
 
     def takes(self, item: Item) -> bool:
         if item.deleted and not self.tombstones:
@@ -64,9 +65,9 @@ class Kind(NamedTuple):
 
 
 class K2v:
-    """All of K2V on one node. Partition and sort keys are UTF-8.
+    """The K2V service of one node. Partition keys and sort keys are UTF-8.
 
-    All raise KeyTooLong, QuorumNotReached; what else they raise they say.
+    All methods may raise KeyTooLong and QuorumNotReached, in addition to the errors they list.
     """
 
     def __init__(
@@ -77,7 +78,7 @@ class K2v:
         cluster: Cluster,
         recovering: Recovering,
     ) -> None:
-        """Serves this node's items at the cluster's endpoints from now on."""
+        """Register the RPC endpoints that serve this node's items."""
         self._tables = tables
         view = replica.durable
         self._stamping = Stamping(replica, tables, layout, cluster, recovering)
@@ -90,7 +91,7 @@ class K2v:
         )
 
     def end_polls(self) -> None:
-        """Let every poll end now: the node is about to stop."""
+        """End all polls now, because the node is shutting down."""
         self._polls.end()
 
     async def stop(self) -> None:
@@ -98,19 +99,22 @@ class K2v:
         await self._changes.stop()
 
     def room(self) -> AbstractContextManager[Room]:
-        """For an answer of several items, while it is put together."""
+        """Return a context manager that reserves memory while a multi-item response is built."""
         return self._rooms.room()
 
-    # --- one item
+    # --- single items
 
     async def get(self, bucket: BucketId, partition_key: bytes, sort_key: bytes) -> Item | None:
-        """A deleted item is an item."""
+        """Return the item, or None if it does not exist. A deleted item is returned as an item."""
         row = await self._tables.get(_key(bucket, partition_key, sort_key))
         return None if row is None else Item.decode(row)
 
     async def insert(self, bucket: BucketId, inserts: Sequence[Insert]) -> None:
-        """Durable at a write quorum on return. No transaction: after an error some may be done.
-        Raises NoSuchBucket, EntityTooLarge, InvalidToken, DiskFull."""
+        """Write items. They are durable on a write quorum on return.
+
+        This is not a transaction: after an error, some writes may have been applied. Raises
+        NoSuchBucket, EntityTooLarge, InvalidToken or DiskFull.
+        """
         await self._stamping.insert(
             bucket,
             [Write(_key(bucket, one.partition_key, one.sort_key), *one[2:]) for one in inserts],
@@ -124,24 +128,31 @@ class K2v:
         seen: Context,
         seconds: float,
     ) -> Item | None:
-        """The item as soon as it is newer than what was seen; None when the time is over. Raises
-        Unavailable: too many polls wait."""
+        """Wait until the item is newer than `seen` and return it, or return None on timeout.
+
+        Raises Unavailable if too many polls are waiting.
+        """
         return await self._polls.item(_key(bucket, partition_key, sort_key), seen, seconds)
 
-    # --- ranges of a partition key
+    # --- ranges within a partition key
 
     async def items(
         self, bucket: BucketId, partition_key: bytes, wanted: Range, kind: Kind, room: Room
     ) -> Page[Item]:
-        """Items by sort key. Raises InvalidArgument: the range is none, or too big for `room`;
-        Unavailable: just now."""
+        """Return a page of items ordered by sort key.
+
+        Raises InvalidArgument if the range is invalid or the result exceeds `reservation`, and
+        Unavailable if memory is temporarily short.
+        """
         wanted.check()
         prefix = _prefix(bucket, partition_key)
         return await page_of(self._scan(prefix, wanted, kind), wanted, room)
 
     async def delete(self, bucket: BucketId, partition_key: bytes, wanted: Range) -> int:
-        """Delete what is in the range as it is read; how many items. Raises as `insert` and
-        InvalidArgument."""
+        """Delete the items in the range as they are read, and return their number.
+
+        Raises InvalidArgument and the errors of `insert`.
+        """
         wanted.check()
         prefix = _prefix(bucket, partition_key)
         count = 0
@@ -163,9 +174,11 @@ class K2v:
         marker: Marker | None,
         seconds: float,
     ) -> Seen | None:
-        """The items in the range that are newer than what the marker says, as soon as there are
-        any; without a marker all there is, at once. None when the time is over. Raises as
-        `items`, Unavailable."""
+        """Wait for items in the range that are newer than the marker, and return them.
+
+        Without a marker, return all items immediately. Return None on timeout. Raises Unavailable
+        and the errors of `items`.
+        """
         wanted.check()
         prefix = _prefix(bucket, partition_key)
         return await self._polls.range(prefix, wanted, marker, seconds)
@@ -180,16 +193,18 @@ class K2v:
                 if kind.takes(item):
                     yield key[len(prefix) :], item, len(row) + len(key)
 
-    # --- the index
+    # --- index
 
     async def holds_any(self, bucket: BucketId, told: Sequence[Update] = ()) -> bool:
-        """Whether there is any item in the bucket that is not deleted; each owner is `told` some
-        rows before it says so."""
+        """Return whether the bucket has any item that is not deleted.
+
+        `pushed_rows` are sent to each replica before it responds.
+        """
         async with aclosing(self._index.entries(bucket, Range(), told)) as entries:
             return await anext(entries, None) is not None
 
     async def index(self, bucket: BucketId, wanted: Range, room: Room) -> Page[Counts]:
-        """The partition keys that have items. Raises as `items`."""
+        """Return a page of the partition keys that have items. Raises the errors of `items`."""
         wanted.check()
 
         async def found() -> AsyncGenerator[tuple[bytes, Counts, int], None]:
@@ -201,7 +216,7 @@ class K2v:
 
 
 _COUNTS_BYTES: Final = 100
-"""What an entry of the index takes in an answer, besides its name."""
+"""Size of an index entry in a response, excluding its name."""
 _DELETED_AT_ONCE: Final = 1000
 
 

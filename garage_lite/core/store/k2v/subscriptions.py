@@ -1,13 +1,15 @@
-"""Who waits for changes of K2V items, here and at the other owners.
+"""Change notifications for K2V polls, from this node and from the other replicas.
 
-A node remembers its last changes, as hashes of what was changed: the item, and its partition key.
-A peer with clients that wait names what it knows already and what it is interested in, and is
-answered as soon as there is more. However many clients wait, there is one call under way to each
-owner, and while nothing changes nothing is sent but that call anew, every minute. What is told is
-only that there may be something new: whoever waits then reads.
+A node remembers its recent changes as hashes of the changed item and of its partition key. A peer
+with waiting clients sends its position in that history and the hashes it is interested in. It gets
+a response as soon as one of them changes.
+
+There is one call in flight to each replica, however many clients are waiting. While nothing
+changes, the only traffic is the renewal of that call every minute. A notification only means that
+something may have changed, and the waiter then reads the item.
 
     k2v/changes: [epoch, number, [hash, ...], seconds] -> [epoch, number, [hash, ...]]
-                 epoch, number: up to where the peer knows the changes of this node
+                 epoch, number: the peer's position in this node's change history
 """
 
 from __future__ import annotations
@@ -35,15 +37,19 @@ _HASH_BYTES: Final = 16
 
 
 def interest(key: bytes) -> bytes:
-    """What stands for an item's row key, or for the common start of a partition key's items."""
+    """Return the hash that identifies an item's row key, or the row key prefix of a partition
+    key."""
     return blake3(key).digest(_HASH_BYTES)
 
 
 class Changes:
-    """Serves at the cluster's endpoints from now on; to be told of changes by `written`."""
+    """Tracks changes and wakes the polls that wait for them.
+
+    Registers its RPC endpoint on construction. Local changes must be reported through `written`.
+    """
 
     def __init__(self, cluster: Cluster, epoch: bytes) -> None:
-        """`epoch`: another one after each start."""
+        """`epoch` must be different after each restart."""
         self._cluster = cluster
         self._epoch = epoch
         self._number = 0
@@ -53,7 +59,8 @@ class Changes:
         cluster.endpoints.serve(CHANGES, self._on_changes)
 
     def written(self, key: bytes) -> None:
-        """The item of this row key has changed, durably and for all who read here."""
+        """Record that the item at this row key has changed. The change must be durable and visible
+        to local readers."""
         self._number += 1
         change = interest(key), interest(k2v_prefix_of(key))
         self._recent.append(change)
@@ -62,8 +69,10 @@ class Changes:
 
     @contextlib.contextmanager
     def watched(self, key: bytes, owners: Iterable[NodeId]) -> Iterator[asyncio.Event]:
-        """While inside, the event is set whenever something may have changed at one of the owners;
-        `key` of an item's row, or the common start of those of a partition key."""
+        """Yield an event that is set whenever the key may have changed on one of the replicas.
+
+        `key` is the row key of an item or the row key prefix of a partition key.
+        """
         hashed, event = interest(key), asyncio.Event()
         others = [node for node in owners if node != self._cluster.node]
         with self._listening([hashed], event):
@@ -77,7 +86,7 @@ class Changes:
                     each.drop(hashed)
 
     async def stop(self) -> None:
-        """Follow nobody any more."""
+        """Cancel all subscriptions to peers."""
         tasks = [followed.task for followed in self._followed.values()]
         for task in tasks:
             task.cancel()
@@ -101,7 +110,7 @@ class Changes:
             for event in self._waiting.get(hashed, ()):
                 event.set()
 
-    # --- at other owners
+    # --- subscriptions to other replicas
 
     def _begin(self, node: NodeId) -> _Followed:
         task = asyncio.create_task(self._follow(node))
@@ -109,7 +118,7 @@ class Changes:
         return followed
 
     async def _follow(self, node: NodeId) -> None:
-        """Wake whoever waits here for what changes there, until nobody does."""
+        """Wake local waiters for changes on `node`, until no waiters are left."""
         followed = self._followed[node]
         known: tuple[bytes, int] = (b"", 0)
         try:
@@ -143,7 +152,7 @@ class Changes:
                 return epoch, number
         raise Unavailable("a peer answered with what are no changes")
 
-    # --- for peers
+    # --- requests from peers
 
     async def _on_changes(self, request: Request) -> list[Any]:
         match request.payload:
@@ -167,7 +176,8 @@ class Changes:
         return [self._epoch, self._number, sorted(found)]
 
     def _since(self, epoch: bytes, number: int, wanted: set[bytes]) -> set[bytes]:
-        """Which of the wanted ones have changed; all of them where it is not known."""
+        """Return the wanted hashes that changed since the given position, or all of them if that is
+        unknown."""
         count = self._number - number
         if epoch != self._epoch or not 0 <= count <= len(self._recent):
             return wanted
@@ -176,14 +186,14 @@ class Changes:
 
 
 class _Followed:
-    """An owner that is asked for its changes, and which ones are wanted."""
+    """A subscription to the changes of one replica."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self.task = task
         self.wanted: dict[bytes, int] = {}
-        """How many wait for each."""
+        """Number of waiters for each hash."""
         self.changed = asyncio.Event()
-        """Something new is wanted, or nothing any more."""
+        """Set when a new hash is wanted, or when none is wanted any more."""
 
     def add(self, hashed: bytes) -> None:
         self.wanted[hashed] = self.wanted.get(hashed, 0) + 1

@@ -1,10 +1,11 @@
-"""Writes of K2V items: an owner gives each its dot, then brings it to a write quorum.
+"""K2V writes: one replica assigns each write its dot, then replicates it to a write quorum.
 
-The node that is asked stamps itself where it holds the item, else it hands the writes to the
-nearest owner. A dot is never used twice: the counter is in the record of what it stamped, before
-any other node hears of it, and the id under which a node stamps is drawn anew whenever rows may
-have been lost here. The whole item travels on, so whoever learns of a dot learns of every earlier
-one of that id.
+A dot is a (writer id, time) pair. The coordinator assigns dots itself if it is a replica of the
+item, and otherwise forwards the writes to the nearest replica.
+
+A dot is never reused. The counter is stored in the same WAL record as the writes, before any other
+node sees them, and a node draws a new writer id whenever it may have lost rows. The whole item is
+replicated, so a node that learns of a dot also learns of every earlier dot with that id.
 
     k2v/insert: [bucket id, [[row key, value | nil, [id, time, ...]], ...]] -> nil
 """
@@ -43,28 +44,29 @@ from garage_lite.core.wire.mux import PeerFailed
 
 INSERT: Final = "k2v/insert"
 CALL_SECONDS: Final = 5.0
-"""Then the next owner is asked: what was stamped twice reads as one value."""
+"""Timeout after which the next replica is tried. A write that gets two dots this way is read as one
+value."""
 WRITES_MAX: Final = 256
-"""In one message, and in one record."""
+"""Maximum writes per message and per WAL record."""
 BATCH_BYTES_MAX: Final = 512 * 1024
 PARTITIONS_AT_ONCE: Final = 8
 _FUTURE_US: Final = 366 * 86_400_000_000
-"""A context that is further ahead of all clocks than this was made up."""
+"""A causal context that is further than this ahead of all clocks is considered forged."""
 _STAMPS: Final = local_row(Table.NODE, b"k2v stamps")
 _TAG: Final = 1
 
 
 class Write(NamedTuple):
-    """One write of an item. Value None deletes."""
+    """One write of an item. A value of None deletes."""
 
     key: bytes
-    """Of the item's row."""
+    """The item's row key."""
     value: bytes | None
     seen: Context
 
 
 class Stamps(NamedTuple):
-    """Under which id this node stamps, and the last time it gave out."""
+    """This node's writer id and the last time it assigned to a dot."""
 
     id: int
     time: int
@@ -80,7 +82,7 @@ class Stamps(NamedTuple):
 
 
 class Stamping:
-    """Serves at the cluster's endpoints from now on."""
+    """Assigns dots to writes and replicates them. Registers its RPC endpoint on construction."""
 
     def __init__(
         self,
@@ -100,10 +102,10 @@ class Stamping:
         cluster.endpoints.serve(INSERT, self._on_insert)
 
     async def insert(self, bucket: BucketId, writes: Sequence[Write]) -> None:
-        """All durable at a write quorum on return; writes of one item in the order given.
+        """Apply the writes. They are durable on a write quorum on return.
 
-        Raises NoSuchBucket, BucketClosing, EntityTooLarge, DiskFull, QuorumNotReached: then some
-        may be done.
+        Writes to the same item are applied in the order given. Raises NoSuchBucket, BucketClosing,
+        EntityTooLarge, DiskFull or QuorumNotReached; some writes may then have been applied.
         """
         partitions: dict[int, list[Write]] = {}
         for write in writes:
@@ -131,7 +133,8 @@ class Stamping:
             raise
 
     def stamps(self) -> Stamps:
-        """As they are durable: every dot of this id up to that time is."""
+        """Return the durable dot counter. Every dot with its id, up to its time, is durable on this
+        node."""
         stored = self._replica.durable.get(_STAMPS)
         known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
         return known if known.id == self._identity(known) else Stamps(0, 0)
@@ -143,16 +146,16 @@ class Stamping:
         if any(time > ahead for time in write.seen.values()):
             raise errors.InvalidToken
 
-    # --- here
+    # --- local writes
 
     async def stamp(self, bucket: BucketId, writes: Sequence[Write]) -> None:
-        """As `insert`, at this node, which holds the items."""
+        """Like `insert`, for items of which this node is a replica."""
         rest = list(writes)
         while rest:
             rest = rest[await self._stamp_some(bucket, rest) :]
 
     async def _stamp_some(self, bucket: BucketId, writes: Sequence[Write]) -> int:
-        """The first of the writes, as many as fit one record; how many."""
+        """Apply as many of the leading writes as fit in one WAL record, and return their number."""
         checks = [bucket_exists(bucket)]
         changes: list[Change] = []
         done = 0
@@ -181,7 +184,11 @@ class Stamping:
     def _stamped(
         self, writes: Sequence[Write], stored: bytes | None
     ) -> tuple[int, Stamps, dict[bytes, Item]]:
-        """How many were stamped, the stamps after them, the items. Raises EntityTooLarge."""
+        """Assign dots to the leading writes.
+
+        Return the number of writes handled, the new dot counter and the updated items. Raises
+        EntityTooLarge.
+        """
         known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
         identity = self._identity(known)
         time = known.time if known.id == identity else 0
@@ -217,7 +224,7 @@ class Stamping:
             self._id = int.from_bytes(self._tables.entropy.token(8)) or 1
         return self._id
 
-    # --- elsewhere
+    # --- forwarding
 
     async def _hand_over(self, bucket: BucketId, partition: int, writes: Sequence[Write]) -> None:
         readers = self._layout.lookup.read_set(partition)
@@ -255,7 +262,7 @@ class Stamping:
 
 
 def _check_room(old: Item, new: Item, size: int, identity: int) -> None:
-    """Raises EntityTooLarge where an item would grow beyond what can be written."""
+    """Raise EntityTooLarge if an item would grow beyond the size that can be written."""
     too_much = size > K2V_ITEM_BYTES_MAX or new.bytes_of(identity) > K2V_VALUE_BYTES_MAX + 16
     if too_much and size > len(old.encode()):
         raise EntityTooLarge(
@@ -279,7 +286,7 @@ def _messages(writes: Sequence[Write]) -> Iterable[list[Write]]:
 
 
 def _received(bucket: bytes, sent: Any) -> Write:
-    """Raises InvalidArgument."""
+    """Decode a write received from a peer. Raises InvalidArgument."""
     match sent:
         case [bytes() as key, bytes() | None as value, list() as dots]:
             numbers = all(type(number) is int and 0 <= number < 1 << 64 for number in dots)
@@ -298,7 +305,8 @@ def _received(bucket: bytes, sent: Any) -> Write:
 
 
 def _refusal(error: PeerFailed) -> CallerError | None:
-    """What the owner refuses for good, by its name."""
+    """Reconstruct a replica's permanent rejection from its error code. Return None for other
+    errors."""
     kind = getattr(errors, error.code, None)
     if isinstance(kind, type) and issubclass(kind, CallerError):
         return kind(str(error))

@@ -1,9 +1,11 @@
-"""Where a listing runs: the rows it may meet, and how names fold into common prefixes.
+"""The row key range of a listing, and the roll-up of object keys into common prefixes.
 
-Pure arithmetic on names and row keys; what a row means is the listing's own business. A listing
-is the sorted sequence of its items, each an object key or a common prefix (a name cut after the
-first delimiter past the prefix). A marker is an item, or any other bytes: listing goes on with
-the items greater than it. So a marker inside a folded group skips the group, as in S3.
+These are pure functions of names and row keys; the listing interprets the rows. A listing is a
+sorted sequence of items. Each item is an object key or a common prefix, which is a name cut after
+the first delimiter that follows the prefix.
+
+A marker is an item or any other byte string, and the listing continues with the items greater than
+it. As in S3, a marker inside a common prefix therefore skips that whole prefix.
 """
 
 from __future__ import annotations
@@ -23,14 +25,14 @@ from garage_lite.core.model.rowkeys import (
 )
 
 _PAST_KEY: Final = KEY_END[:-1] + bytes([KEY_END[-1] + 1])
-"""After the escaped key: past all its rows, before every longer key (which goes on with 00 FF
-or with a byte other than 00)."""
+"""Suffix for an escaped key that sorts after all rows of that key and before every longer key. A
+longer key continues with 00 FF or with a byte other than 00."""
 
 
 class Window:
-    """The rows of `table` in a bucket whose name starts with `prefix`.
+    """The rows of `table` in one bucket whose name starts with `prefix`.
 
-    `suffix`: how many bytes of a row key follow the name and its end mark.
+    `suffix` is the number of bytes in a row key after the name and its terminator.
     """
 
     __slots__ = ("_base", "_delimiter", "_prefix", "_tail", "end")
@@ -43,10 +45,13 @@ class Window:
         self._delimiter = delimiter
         self._tail = -(suffix + len(KEY_END))
         self.end = after_prefix(self._base + escape(prefix))
-        """The row key before which all rows of the window are."""
+        """Exclusive upper bound of the row keys in the range."""
 
     def start(self, after: bytes, *, inclusive: bool) -> bytes:
-        """The row key from which the items after `after` are (or from it on); b"": all."""
+        """Return the first row key for the items after `after`, or from `after` if `inclusive`.
+
+        An empty `after` selects all items.
+        """
         first = self._base + escape(self._prefix)
         if not after:
             return first
@@ -56,21 +61,22 @@ class Window:
         return max(first, self.from_name(after) if inclusive else self.past_name(after))
 
     def fold(self, name: bytes) -> bytes | None:
-        """The common prefix that stands for `name`, or None where it stands for itself."""
+        """Return the common prefix that `name` rolls up into, or None if it is listed itself."""
         if not self._delimiter:
             return None
         cut = name.find(self._delimiter, len(self._prefix))
         return None if cut < 0 else name[: cut + len(self._delimiter)]
 
     def stem(self, row_key: bytes) -> bytes:
-        """What the rows of one name have in common, and no others."""
+        """Return the part of a row key that all rows of one name, and no other rows, share."""
         return row_key[: self._tail]
 
     def name(self, stem: bytes) -> bytes:
         return unescape(stem[len(self._base) :])
 
     def from_name(self, name: bytes) -> bytes:
-        """The row key at or before the rows of `name`, past those of all lesser names."""
+        """Return a row key at or before the rows of `name` and after the rows of all smaller
+        names."""
         return self._base + escape(name)
 
     def past_name(self, name: bytes) -> bytes:
@@ -81,12 +87,12 @@ class Window:
 
 
 def past_stem(stem: bytes) -> bytes:
-    """The row key past all rows of the name with this stem."""
+    """Return a row key just after all rows of the name with this stem."""
     return stem + _PAST_KEY
 
 
 def first_at(keys: Sequence[bytes], resume: bytes, index: int = 0) -> int:
-    """The index of the first key at or after `resume`, looking near `index` first."""
+    """Return the index of the first key at or after `resume`, trying `index` first."""
     if index < len(keys) and keys[index] >= resume:
         return index
     return bisect_left(keys, resume, index)

@@ -1,11 +1,14 @@
-"""One page of a listing, built from sorted rows. Pure: is fed batches, says where to read on.
+"""Builds one page of a listing from batches of sorted rows. Pure.
 
-A page takes rows of object versions (newest first under each key, see model/rowkeys.py), decides
-key by key what a reader sees, folds names into common prefixes and stops at its limit. After
-each `feed` the caller looks at `done` and `resume`: rows before `resume` no longer matter, so a
-reader that is far from it seeks instead of reading on.
+A builder consumes object version rows, which are ordered newest first within each key (see
+`core/model/rowkeys.py`). It determines what is visible for each key, rolls keys up into common
+prefixes, and stops at its limit.
 
-Truncation is exact: a page is full only once an item beyond the limit has been met.
+After each `feed`, the caller checks `done` and `resume`. Rows before `resume` are irrelevant, so a
+caller that is far behind it should seek instead of continuing the scan.
+
+Truncation is exact: a page is marked as truncated only after an item beyond the limit has been
+seen.
 """
 
 from __future__ import annotations
@@ -29,18 +32,18 @@ from garage_lite.core.store.listing.key_range import Window, first_at, past_stem
 
 _TAGS: Final = frozenset((TAG, TAG_WITH_REGISTERS))
 _REMOVED: Final = 2
-"""The flag of a removed version (model/objects.py)."""
+"""Flag bit of a removed version (see `core/model/objects.py`)."""
 _DELETE_MARKER: Final = int(Kind.DELETE_MARKER)
 
 
 class ListEntry(NamedTuple):
-    """The current version of a key, as much as a listing shows of it."""
+    """The fields of a key's current version that a listing shows."""
 
     key: bytes
     size: int
     etag: bytes
     parts: int
-    """As in ObjectVersion: 0 for a simple object."""
+    """Number of parts, or 0 if the object is not multipart, as in `ObjectVersion`."""
     mtime_ms: int
 
 
@@ -49,7 +52,7 @@ class VersionEntry(NamedTuple):
 
     key: bytes
     version_id: str
-    """"null", or 32 hex digits."""
+    """Either "null" or 32 hex digits."""
     is_marker: bool
     is_latest: bool
     size: int
@@ -59,29 +62,33 @@ class VersionEntry(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """Where the next page of objects begins: `objects(..., after=mark.key, inclusive=...)`."""
+    """Start of the next page of objects: `objects(..., after=mark.key, inclusive=...)`."""
 
     key: bytes
     inclusive: bool
 
 
 class VersionMark(NamedTuple):
-    """Where the next page of versions begins: after this version of the key, or (None) after
-    the key or common prefix."""
+    """Start of the next page of versions.
+
+    The page starts after this version of the key or, if `version_id` is None, after the key or
+    common prefix.
+    """
 
     key: bytes
     version_id: str | None
-    """A stamp's text, also of a null version: it marks a place even when the version is gone."""
+    """The version's timestamp as text, even for a null version. It remains a valid position after
+    the version is deleted."""
 
 
 @dataclass(slots=True)
 class ListPage:
-    """Keys and common prefixes, each sorted; together at most the limit."""
+    """Sorted keys and sorted common prefixes. Their total does not exceed the limit."""
 
     entries: list[ListEntry] = field(default_factory=list)
     prefixes: list[bytes] = field(default_factory=list)
     next: Mark | None = None
-    """None: there is nothing more."""
+    """None if this is the last page."""
 
 
 @dataclass(slots=True)
@@ -95,21 +102,22 @@ class ObjectPageBuilder:
     """Builds a page of current objects."""
 
     def __init__(self, window: Window, after: bytes, inclusive: bool, limit: int) -> None:
-        """`window`: of the OBJECT table. `limit` 0 gives an empty page that is not truncated."""
+        """`key_range` must be a range of the OBJECT table. A `limit` of 0 gives an empty page that
+        is not truncated."""
         self._window = window
         self._left = limit
         self._last = b""
         self._current_of: bytes | None = None
-        """The stem of the key whose current version was met last; older ones don't matter."""
+        """Stem of the last key whose current version was found. Its older versions are skipped."""
         self._undecided: bytes | None = None
-        """The stem of the key that `_newer` is about."""
+        """Stem of the key that `_newer` tracks."""
         self._newer = Newer()
         self.page = ListPage()
         self.resume = window.start(after, inclusive=inclusive)
         self.done = limit <= 0 or self.resume >= window.end
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        """Take the next rows, in order. Raises StorageFailed on bytes that are no such rows."""
+        """Consume the next rows, in order. Raises StorageFailed if a row cannot be decoded."""
         window = self._window
         index = first_at(keys, self.resume)
         while index < len(keys) and not self.done:
@@ -143,7 +151,8 @@ class ObjectPageBuilder:
                 index = first_at(keys, self.resume, index)
 
     def _admit(self, stem: bytes, key: bytes, value: bytes) -> bool:
-        """Whether a version is the current one of a key whose newest version is removed."""
+        """Return whether this version is the current one, for a key whose newest version is
+        removed."""
         if stem != self._undecided:
             self._undecided = stem
             self._newer = Newer()
@@ -160,19 +169,21 @@ class ObjectPageBuilder:
 
 
 class VersionPageBuilder:
-    """Builds a page of versions and delete markers, newest first under each key."""
+    """Builds a page of versions and delete markers, newest first within each key."""
 
     def __init__(
         self, window: Window, after: bytes, limit: int, begun: Sequence[ObjectVersion] | None = None
     ) -> None:
-        """From after all versions of the key `after`, or after the last of `begun`: versions of
-        that key, newest first, on which it depends whether the older ones survive, and the current
-        one if it is not older than the last."""
+        """Start after all versions of the key `after`, or after the last version in `preceding`.
+
+        `preceding` lists, newest first, the versions of that key that determine which older
+        versions are live. It includes the current version unless that is older than the last entry.
+        """
         self._window = window
         self._left = limit
         self._last = VersionMark(b"", None)
         self._current_of: bytes | None = None
-        """The stem of the key being read."""
+        """Stem of the key being read."""
         self._name = b""
         self._group: bytes | None = None
         self._newer = Newer()
@@ -188,7 +199,7 @@ class VersionPageBuilder:
         self.done = limit <= 0 or self.resume >= window.end
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        """Take the next rows, in order. Raises StorageFailed on bytes that are no such rows."""
+        """Consume the next rows, in order. Raises StorageFailed if a row cannot be decoded."""
         window = self._window
         index = first_at(keys, self.resume)
         while index < len(keys) and not self.done:
@@ -207,7 +218,7 @@ class VersionPageBuilder:
         self._latest = True
 
     def _admit(self, version: ObjectVersion) -> tuple[bool, bool]:
-        """Whether the next older version is shown, and as the latest."""
+        """Return whether the next older version is listed, and whether it is the latest."""
         shown = self._newer.admit(version) and not version.is_tombstone
         is_latest = shown and self._latest
         self._latest = self._latest and not shown

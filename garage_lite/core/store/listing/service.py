@@ -1,7 +1,8 @@
-"""ListObjects and ListObjectVersions: read rows in order until a page is built.
+"""ListObjects and ListObjectVersions: reads rows in key order until a page is full.
 
-Reads what is durable. Knows when to read on and when to seek; what a page holds is decided in
-`listing_pages.py`. In a cluster the replicas leave out most of what folds into common prefixes.
+Only durable rows are read. This module decides when to continue a scan and when to seek; `pages.py`
+decides what a page contains. In a cluster, the replicas skip most rows that roll up into common
+prefixes.
 """
 
 from __future__ import annotations
@@ -31,17 +32,19 @@ from garage_lite.core.store.objects.commit import decoded
 from garage_lite.core.table.prefix_skip import Fold, Run
 
 _READ_ON_BATCHES: Final = 3
-"""Batches of rows that don't matter which are read before seeking: a seek costs about as much
-as reading a few."""
+"""Number of irrelevant batches to read before seeking. A seek costs about as much as reading a few
+batches."""
 _SPARE_ROWS: Final = 100
-"""Rows asked of the replicas beyond the items of a page: some don't count."""
+"""Rows requested from replicas beyond the page size, because some rows produce no entry."""
 _YIELD_ROWS: Final = 256
-"""Rows between two turns of the event loop: under a millisecond of work."""
+"""Rows processed before yielding to the event loop. This is less than a millisecond of work."""
 
 
 class Rows(Protocol):
-    """What a listing needs of core/cluster/tables.py. A batch may be empty: the reader has
-    passed over much, and others should run."""
+    """The part of `core/cluster/table/coordinator.py` that a listing needs.
+
+    A scan may yield an empty batch after it has skipped many rows, so that other tasks can run.
+    """
 
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]: ...
 
@@ -63,7 +66,7 @@ class _Builder(Protocol):
 
 
 class Listing:
-    """Lists the objects of a bucket. The caller has checked that the bucket exists."""
+    """Lists the objects of a bucket. The caller must check that the bucket exists."""
 
     def __init__(self, rows: Rows) -> None:
         self._rows = rows
@@ -78,10 +81,11 @@ class Listing:
         inclusive: bool = False,
         limit: int = LIST_KEYS_MAX,
     ) -> ListPage:
-        """The keys that have a current version with data, and common prefixes, greater than
-        `after` (`inclusive`: or equal), in byte order; `limit` counts both together.
+        """Return a page of keys and common prefixes after `after`, in byte order.
 
-        Raises StorageFailed where a row can't be read.
+        A key is listed if its current version has data. With `inclusive`, `after` itself is
+        included. `limit` counts keys and common prefixes together. Raises StorageFailed if a row
+        cannot be read.
         """
         window = Window(Table.OBJECT, bucket, prefix, delimiter, STAMP_BYTES)
         builder = ObjectPageBuilder(window, after, inclusive, limit)
@@ -98,11 +102,12 @@ class Listing:
         version_marker: str | None = None,
         limit: int = LIST_KEYS_MAX,
     ) -> VersionPage:
-        """All versions and delete markers, keys in byte order, newest first under each; from
-        after `version_marker` (of a page before, an id or "null") of `key_marker`, or after all
-        versions of it.
+        """Return a page of versions and delete markers, with keys in byte order and newest versions
+        first.
 
-        Raises StorageFailed where a row can't be read.
+        The page starts after the version `version_marker` of `key_marker`, or after all versions of
+        that key if there is no version marker. `version_marker` is a marker from a previous page, a
+        version id, or "null". Raises StorageFailed if a row cannot be read.
         """
         window = Window(Table.OBJECT, bucket, prefix, delimiter, STAMP_BYTES)
         begun = await self._up_to(object_prefix(bucket, key_marker), version_marker)
@@ -111,8 +116,11 @@ class Listing:
         return builder.page
 
     async def _up_to(self, prefix: bytes, marker: str | None) -> list[ObjectVersion] | None:
-        """The versions of a key, down to the marked one, that the older ones depend on; None
-        where nothing is marked."""
+        """Return the key's versions down to the marker that determine which older versions are
+        live.
+
+        Return None if the marker identifies no version.
+        """
         if marker is None:
             return None
         stamp = stamp_from_text(marker)
@@ -141,7 +149,8 @@ class Listing:
                     break
                 builder.feed(run.keys, run.values)
                 at = max(run.past, builder.resume)
-            most = max(most, LIST_KEYS_MAX + _SPARE_ROWS)  # much does not count: it was deleted
+            # many rows were deleted and produced no entry
+            most = max(most, LIST_KEYS_MAX + _SPARE_ROWS)
 
     async def _fill_here(self, builder: _Builder, end: bytes) -> None:
         rows = 0

@@ -1,14 +1,17 @@
-"""CompleteMultipartUpload: parts become an object, exactly once.
+"""CompleteMultipartUpload: turns the parts into an object exactly once.
 
-The object, the end of the upload and the part lists are one write: of a racing completion and
-abort one wins, and nothing half done can be left. Of two completions that name different parts one
-wins too, and what has reached a few replicas alone must not mix with another: in a cluster each is
-decided by ballot, whose first phase goes on while the parts are read. The parts' data stays where
-it is. What was answered is kept in the upload's row, so that a client that did not hear the answer
-gets it again.
+The new version, the upload's final state and the part lists are one atomic write. If a completion
+races with an abort, one of them wins and nothing is left half done.
 
-A part list entry takes at most some 95 bytes (with SHA-256 checksums), so 10,000 parts stay below
-TRANSACTION_BYTES_MAX; a test holds that.
+Of two completions that name different parts, also only one wins, and a completion that reached only
+a few replicas must not mix with another. In a cluster each completion is therefore a Paxos
+compare-and-set, whose prepare phase runs while the parts are read.
+
+The parts' data is not moved. The result is stored in the upload's row, so that a client that missed
+the response gets it again on retry.
+
+A part list entry takes at most about 95 bytes (with SHA-256 checksums), so 10,000 parts stay below
+TRANSACTION_BYTES_MAX. A test checks this.
 """
 
 from __future__ import annotations
@@ -76,13 +79,13 @@ Rows = list[tuple[bytes, bytes]]
 
 
 class PartClaim(NamedTuple):
-    """A part as the client lists it."""
+    """A part as listed in the client's request."""
 
     number: int
     etag: str
-    """Quoted or bare."""
+    """With or without quotes."""
     checksum: bytes | None = None
-    """Its additional checksum, where the client repeats it."""
+    """The part's additional checksum, if the client repeats it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,22 +95,23 @@ class CompleteRequest:
     upload_id: VersionId
     parts: Sequence[PartClaim]
     checksum: Checksum | None = None
-    """Of the whole object, where the client gives it."""
+    """Checksum of the whole object, if the client provides it."""
     size: int | None = None
-    """x-amz-mp-object-size."""
+    """Value of the x-amz-mp-object-size header."""
     guard: WriteCondition | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class CompleteResult:
     version_id: str
-    """"null" in a bucket without versioning."""
+    """The version id, which is "null" in an unversioned bucket."""
     etag: str
     """Without quotes."""
     parts: int
     checksum: Checksum | None
     version: ObjectVersion | None = field(default=None, compare=False)
-    """As it is now. None: it is gone, and this is a repeated answer."""
+    """The version in its current state. None if this is a replayed result and the version has been
+    deleted."""
 
 
 _ETAG_BYTES_MAX: Final = 64
@@ -115,11 +119,11 @@ _ATTEMPTS_MAX: Final = 16
 
 
 async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult:
-    """Make the parts the current version of the key; durable on return.
+    """Make the parts the current version of the key. It is durable on return.
 
-    A repeated request gets the first answer. Raises NoSuchUpload, InvalidPartOrder, InvalidPart,
-    EntityTooSmall, EntityTooLarge, BadDigest, NotAllowedHere (the size is not as announced),
-    PreconditionFailed, NoSuchKey, QuotaExceeded: then the upload is as it was.
+    A repeated request gets the original result. Raises NoSuchUpload, InvalidPartOrder, InvalidPart,
+    EntityTooSmall, EntityTooLarge, BadDigest, NotAllowedHere (the size differs from the declared
+    one), PreconditionFailed, NoSuchKey or QuotaExceeded. In these cases the upload is unchanged.
     """
     tables = storage.tables
     wanted = _digest_of(request.parts)
@@ -135,7 +139,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
             answer = await _answer_again(storage, request, upload, wanted)
             if answer is not None:
                 return answer
-        # Ten thousand parts take a while: others go on meanwhile.
+        # Planning 10,000 parts takes a while, so keep it off the event loop.
         planned = await asyncio.get_running_loop().run_in_executor(
             storage.pool, _planned, request, rows
         )
@@ -178,7 +182,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
                 once=once,
             )
         except (OperationAborted, NoSuchUpload):
-            continue  # a part was uploaded again meanwhile, or somebody else was faster
+            continue  # a part was uploaded again, or a concurrent request won
         return CompleteResult(
             placed.version_id, placed.etag_text, placed.parts, version.meta.checksum, placed
         )
@@ -186,7 +190,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
 
 
 async def stored_upload(tables: Tables, row: bytes) -> Upload:
-    """The upload of a row, open or completed. Raises NoSuchUpload."""
+    """Return the open or completed upload stored at `row`. Raises NoSuchUpload."""
     stored = await tables.get_latest(row)
     upload = Upload.decode(stored) if stored is not None else None
     if upload is None or upload.state not in (UploadState.OPEN, UploadState.COMPLETED):
@@ -195,8 +199,8 @@ async def stored_upload(tables: Tables, row: bytes) -> Upload:
 
 
 async def _begun(tables: Tables, bucket: Bucket, key: bytes) -> tuple[int, Prepared | None]:
-    """What the version's place will be found by: the newest clock, or the first phase of a
-    ballot."""
+    """Return what is needed to order the version: the newest clock value, or a Paxos prepare
+    result."""
     prefix = object_prefix(bucket.id, key)
     if tables.alone or not tables.registers.exact:
         return await newest_clock(tables, prefix), None
@@ -205,15 +209,17 @@ async def _begun(tables: Tables, bucket: Bucket, key: bytes) -> tuple[int, Prepa
 
 
 def _stamp(storage: Storage, request: CompleteRequest, upload: Upload, above: int) -> Stamp:
-    """That of the version, above the clock of the newest of its key; one that did not get far is
-    finished as it was begun."""
+    """Return the version's timestamp, which is above the clock value of the key's newest version.
+
+    A partially written completion is finished with its original timestamp.
+    """
     if upload.completed is not None:
         return upload.completed.stamp
     return Stamp(storage.tables.stamp(above), 0, request.upload_id)
 
 
 def _digest_of(parts: Sequence[PartClaim]) -> bytes:
-    """What makes two completions the same request."""
+    """Return a digest that is equal for two completions exactly if they are the same request."""
     digest = blake3()
     for part in parts:
         etag = _bare(part.etag).encode()[:_ETAG_BYTES_MAX]
@@ -222,7 +228,8 @@ def _digest_of(parts: Sequence[PartClaim]) -> bytes:
 
 
 def _named_by(parts: Sequence[PartClaim]) -> tuple[bytes, int]:
-    """ETag and number of parts of the version that a request asks for. Raises NoSuchUpload."""
+    """Return the ETag and part count of the version that a request describes. Raises
+    NoSuchUpload."""
     try:
         etags = bytes.fromhex("".join(_bare(part.etag) for part in parts))
     except ValueError:
@@ -237,7 +244,10 @@ def _bare(etag: str) -> str:
 async def _answer_again(
     storage: Storage, request: CompleteRequest, upload: Upload, wanted: bytes
 ) -> CompleteResult | None:
-    """None where it is not sure that the version has a quorum: then it is written once more."""
+    """Return the result of an earlier completion for a repeated request.
+
+    Return None if the version is not known to be on a quorum. The caller then writes it again.
+    """
     done = upload.completed
     if done is None or done.parts_digest not in (wanted, b""):
         raise NoSuchUpload
@@ -273,7 +283,8 @@ def _rows_in(view: View, prefix: bytes) -> Rows:
 
 
 class _Planned(NamedTuple):
-    """The parts that are wanted, the rows that will list them, and that no part is replaced."""
+    """The selected parts, their part list rows, and the precondition that none has been
+    replaced."""
 
     entries: list[PartEntry]
     lists: list[Update]
@@ -283,7 +294,8 @@ class _Planned(NamedTuple):
 def _planned(request: CompleteRequest, rows: Rows) -> _Planned:
     newest: dict[int, tuple[bytes, bytes]] = {}
     for key, value in rows:
-        newest.setdefault(part_number_of(key), (key, value))  # the newest of a number comes first
+        # the newest row of each part number comes first
+        newest.setdefault(part_number_of(key), (key, value))
     entries = _chosen(request.parts, {number: value for number, (_, value) in newest.items()})
     prefix = parts_prefix(request.bucket.id, request.upload_id)
     keys = [newest[entry.number][0] for entry in entries]
@@ -292,8 +304,10 @@ def _planned(request: CompleteRequest, rows: Rows) -> _Planned:
 
 
 def _chosen(claims: Sequence[PartClaim], stored: Mapping[int, bytes]) -> list[PartEntry]:
-    """The parts the client lists, from those stored by number. Raises InvalidPart,
-    InvalidPartOrder."""
+    """Select the parts that the client lists from the stored parts, which are keyed by number.
+
+    Raises InvalidPart or InvalidPartOrder.
+    """
     if not claims:
         raise InvalidArgument("You must specify at least one part.")
     if any(one.number >= two.number for one, two in zip(claims, claims[1:], strict=False)):
@@ -349,7 +363,7 @@ def _version(
 
 
 def whole_checksum(upload: Upload, entries: Sequence[PartEntry]) -> Checksum | None:
-    """The object's checksum from its parts', of the type the upload was begun with."""
+    """Compute the object's checksum from its parts' checksums, using the upload's checksum type."""
     algorithm = upload.checksum_algorithm
     if algorithm is None:
         return None
@@ -364,9 +378,10 @@ def whole_checksum(upload: Upload, entries: Sequence[PartEntry]) -> Checksum | N
 
 
 def _part_lists(bucket: BucketId, version: VersionId, entries: Sequence[PartEntry]) -> list[Update]:
-    """The part list rows, each named by the end of its last part.
+    """Return the part list rows, each keyed by the end offset of its last part.
 
-    Empty parts stay with the one before: two lists with one end would be one row.
+    An empty part stays in the same list as the part before it, because two lists with the same end
+    offset would have the same row key.
     """
     updates = []
     batch: list[PartEntry] = []

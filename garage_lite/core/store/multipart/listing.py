@@ -1,4 +1,4 @@
-"""ListParts and ListMultipartUploads: pages of what is being uploaded."""
+"""Builds the result pages of ListParts and ListMultipartUploads."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from garage_lite.core.table.prefix_skip import Fold
 
 _UPLOAD_ID_BYTES: Final = 16
 _SPARE_ROWS: Final = 100
-"""Rows asked of the replicas beyond the items of a page: some don't count."""
+"""Rows requested from replicas beyond the page size, because some rows produce no entry."""
 
 
 @dataclass(slots=True)
@@ -29,7 +29,7 @@ class PartsPage:
     upload: Upload
     parts: list[tuple[int, Part]] = field(default_factory=list)
     next_marker: int | None = None
-    """None: there is nothing more."""
+    """None if this is the last page."""
 
 
 class UploadEntry(NamedTuple):
@@ -39,7 +39,8 @@ class UploadEntry(NamedTuple):
 
 
 class UploadMark(NamedTuple):
-    """Where a page ended: an upload of a key, or (without upload id) a key or common prefix."""
+    """The last item of a page: an upload of a key or, without an upload id, a key or common
+    prefix."""
 
     key: bytes
     upload_id: VersionId | None = None
@@ -47,7 +48,8 @@ class UploadMark(NamedTuple):
 
 @dataclass(slots=True)
 class UploadsPage:
-    """Uploads by key, then by upload id; common prefixes sorted; together at most the limit."""
+    """Uploads sorted by key and upload id, and sorted common prefixes. Their total does not exceed
+    the limit."""
 
     entries: list[UploadEntry] = field(default_factory=list)
     prefixes: list[bytes] = field(default_factory=list)
@@ -62,7 +64,8 @@ async def list_parts(
     marker: int,
     limit: int,
 ) -> None:
-    """Fill `page` with the parts numbered above `marker`, newest upload of each number."""
+    """Fill `page` with the parts numbered above `marker`, using the newest upload of each
+    number."""
     prefix = parts_prefix(bucket, upload_id)
     start = prefix + (marker + 1).to_bytes(2, "big")
     last = marker
@@ -86,7 +89,7 @@ async def list_uploads(
     after: UploadMark | None,
     limit: int,
 ) -> UploadsPage:
-    """The open uploads of a bucket after a mark."""
+    """Return a page of the bucket's open uploads, starting after the marker `after`."""
     window = Window(Table.UPLOAD, bucket, prefix, delimiter, _UPLOAD_ID_BYTES)
     page = UploadsPage()
     inclusive = after is not None and after.upload_id is not None
@@ -119,7 +122,8 @@ async def _fill_here(
     after: UploadMark | None,
     limit: int,
 ) -> bytes | None:
-    """Read on from a row; returns where to seek to, if there may be more."""
+    """Fill the page by scanning from `start`. Return the row key to seek to if there may be
+    more."""
     async for keys, values in tables.scan(start, window.end):
         resume = _fill(page, window, keys, values, after, limit)
         if resume is not None or page.next is not None:
@@ -135,7 +139,7 @@ def _fill(
     after: UploadMark | None,
     limit: int,
 ) -> bytes | None:
-    """Take rows; returns where to seek to when a common prefix was met."""
+    """Add rows to the page. Return the row key to seek to after a common prefix was added."""
     for key, value in zip(keys, values, strict=True):
         name, upload_id = upload_name_of(key), upload_id_of(key)
         if (
@@ -159,7 +163,7 @@ def _fill(
 
 
 def _last_item(page: UploadsPage) -> UploadMark:
-    """The greatest item of a page: prefixes and keys interleave in byte order."""
+    """Return the greatest item of a page. Common prefixes and keys interleave in byte order."""
     prefix = page.prefixes[-1] if page.prefixes else b""
     if page.entries and page.entries[-1].key > prefix:
         return UploadMark(page.entries[-1].key, page.entries[-1].upload_id)

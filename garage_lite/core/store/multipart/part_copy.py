@@ -1,7 +1,8 @@
-"""A range of a version as the body of a part, sharing the version's blocks.
+"""UploadPartCopy by block sharing: uses a range of a version as the body of a part.
 
-Its bytes are read once, for the part's ETag and checksum. Only a block that an end of the range
-cuts is stored anew, so a copy takes next to no room, and no line carries it to the other nodes.
+The range is read once to compute the part's ETag and checksum. Only blocks that are cut by an end
+of the range are stored again. The copy therefore takes almost no space, and its data is not sent to
+other nodes.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from garage_lite.core.store.objects.writer import Attempt, Storage
 
 @dataclass(frozen=True, slots=True)
 class SharedRange:
-    """The bytes [start, end), one at least, of a version that has blocks and is not encrypted."""
+    """The non-empty byte range [start, end) of an unencrypted version that is stored in blocks."""
 
     storage: Storage
     bucket: BucketId
@@ -31,9 +32,10 @@ class SharedRange:
     end: int
 
     async def fill(self, attempt: Attempt, digests: Iterable[str]) -> dict[str, bytes]:
-        """Make them all of an attempt without a cipher, and end it; gives their MD5 and `digests`.
+        """Write the range as the entire content of an unencrypted `writer`, and end the writer.
 
-        Raises Unavailable where the version was removed meanwhile, and as reading and storing do.
+        Return the MD5 and `digests` of the range. Raises Unavailable if the version was deleted
+        concurrently, and the errors of reading and storing blocks.
         """
         try:
             with self.storage.blocks.leases.hold(self.bucket, self.version.id):

@@ -1,7 +1,7 @@
-"""The verbs of multipart uploads: create, put a part, complete, abort, list.
+"""Multipart upload operations: create, upload a part, complete, abort and list.
 
-The data of a part is a run of blocks of its own (`writing.py`); its row makes it part of the
-upload. Completion is in `completion.py`, listing in `upload_pages.py`.
+Each part's data is a separate sequence of blocks (see `core/store/objects/writer.py`), and the
+part's row attaches it to the upload. Completion is in `complete.py` and listing in `listing.py`.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ from garage_lite.core.table.preconditions import Check, Rule, bucket_exists
 from garage_lite.core.table.schema import Update
 
 _KNOWN_BYTES: Final = 256 * 1024
-"""Of uploads, as they are when they begin: some hundreds."""
+"""Size of the cache of uploads in their initial state. It holds a few hundred."""
 _SETTLE_TRIES_MAX: Final = 4
 
 
@@ -78,9 +78,9 @@ class CreateRequest:
     customer_key: CustomerKey | None = None
     checksum_algorithm: str | None = None
     checksum_type: ChecksumType | None = None
-    """None: what S3 takes by default for the algorithm."""
+    """None selects S3's default for the algorithm."""
     registers: LwwMap[Any] = LwwMap()
-    """As `Upload.registers`."""
+    """See `Upload.attributes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class PartRequest:
 
 
 def upload_id_from(text: str) -> VersionId:
-    """An upload id as clients write it (32 hex digits). Raises NoSuchUpload."""
+    """Parse an upload id in the client format of 32 hex digits. Raises NoSuchUpload."""
     try:
         upload_id = bytes.fromhex(text)
     except ValueError:
@@ -105,8 +105,11 @@ def upload_id_from(text: str) -> VersionId:
 
 
 def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> ChecksumType | None:
-    """The type of an upload's checksum. Raises InvalidArgument for a pair S3 does not know:
-    SHA and MD5 are composite only, CRC64NVME of the full object only."""
+    """Return the checksum type of an upload.
+
+    Raises InvalidArgument for a combination that S3 does not support: SHA and MD5 are composite
+    only, and CRC64NVME is full-object only.
+    """
     if algorithm is None:
         if wanted is not None:
             raise NotAllowedHere("A checksum type needs a checksum algorithm.")
@@ -124,7 +127,8 @@ def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> Chec
 def _part_cipher(
     encryption: Encryption | None, key: CustomerKey | None, data: DataId
 ) -> Cipher | None:
-    """As `cipher_for`, in the words that S3 has for a part that does not go with its upload."""
+    """Like `cipher_for`, with S3's error messages for a part whose encryption does not match its
+    upload."""
     try:
         return cipher_for(encryption, key, data)
     except NotAllowedHere as error:
@@ -148,11 +152,14 @@ class Uploads:
         self._storage = storage
         self._tables = storage.tables
         self._known = ByteCache[Upload](_KNOWN_BYTES)
-        """By row: whether it still takes parts this does not say, all else never changes."""
+        """Uploads by row key. An entry does not show whether the upload is still open; its other
+        fields never change."""
 
     async def create(self, request: CreateRequest) -> tuple[VersionId, Upload]:
-        """Begin an upload; its id will be that of the version it becomes.
-        Raises NoSuchBucket and BucketClosing, in a cluster."""
+        """Start an upload. Its id becomes the id of the resulting version.
+
+        In a cluster, raises NoSuchBucket or BucketClosing.
+        """
         entropy = self._tables.entropy
         upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
         key = request.customer_key
@@ -177,7 +184,7 @@ class Uploads:
         return upload_id, upload
 
     async def find(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> Upload:
-        """An upload that takes parts. Raises NoSuchUpload."""
+        """Return an open upload. Raises NoSuchUpload."""
         row = upload_row(bucket, key, upload_id)
         upload = await stored_upload(self._tables, row)
         if upload.state is not UploadState.OPEN:
@@ -193,8 +200,11 @@ class Uploads:
     async def _found(
         self, request: PartRequest
     ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload], asyncio.Task[int]]]:
-        """The upload, a look whether it is open, and one for `_newest_clock`: where this node knows
-        the upload, they go on beside what is done with it. Raises NoSuchUpload."""
+        """Yield the upload, a task that checks that it is open, and a task for `_newest_clock`.
+
+        If the upload is cached, both tasks run concurrently with the caller's work. Raises
+        NoSuchUpload.
+        """
         bucket, key, upload_id = request.bucket.id, request.key, request.upload_id
         above = asyncio.create_task(self._newest_clock(bucket, upload_id, request.number))
         looking = asyncio.create_task(self.find(bucket, key, upload_id))
@@ -207,8 +217,11 @@ class Uploads:
             await asyncio.gather(looking, above, return_exceptions=True)
 
     async def _newest_clock(self, bucket: BucketId, upload_id: VersionId, number: int) -> int:
-        """Of the part of this number that a quorum has now, or 0: the node that took it may have a
-        clock that is ahead of this one's."""
+        """Return the clock value of the newest part with this number on a quorum, or 0 if there is
+        none.
+
+        The node that stored that part may have a clock that is ahead of this node's.
+        """
         if not self._tables.alone:
             prefix = part_number_prefix(bucket, upload_id, number)
             async for keys, _ in self._tables.scan(prefix, after_prefix(prefix)):
@@ -217,10 +230,10 @@ class Uploads:
         return 0
 
     async def put_part(self, request: PartRequest) -> Part:
-        """Store a part, in place of one with the same number; durable on return.
+        """Store a part, replacing any part with the same number. It is durable on return.
 
-        Raises NoSuchUpload, also where the upload ended meanwhile, and as
-        `Objects.put`: then nothing of this part is left behind.
+        Raises NoSuchUpload, also if the upload ended concurrently, and the errors of `Objects.put`.
+        In these cases nothing of the part is left behind.
         """
         async with self._found(request) as (upload, looking, above):
             return await self._put_part(request, upload, looking, above)
@@ -269,17 +282,18 @@ class Uploads:
         return part
 
     async def complete(self, request: CompleteRequest) -> CompleteResult:
-        """See `completion.complete`."""
+        """Complete an upload. See `complete.complete`."""
         return await complete(self._storage, request)
 
     async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
-        """End an upload; its parts go. Raises NoSuchUpload, where it was completed too."""
+        """Abort an upload and delete its parts. Raises NoSuchUpload, also if it was completed."""
         for _ in range(_SETTLE_TRIES_MAX):
             try:
                 await self._abort(bucket, key, upload_id)
                 return
             except Undecided:
-                # A completion was begun: which of the two it is, is known once that is settled.
+                # A completion is undecided in Paxos. Settling it determines whether it or the abort
+                # wins.
                 await self._tables.registers.settle(object_prefix(bucket, key))
         await self._abort(bucket, key, upload_id)
 
@@ -307,7 +321,7 @@ class Uploads:
         marker: int = 0,
         limit: int = LIST_KEYS_MAX,
     ) -> PartsPage:
-        """The parts numbered above `marker`. Raises NoSuchUpload."""
+        """Return a page of the parts with numbers above `marker`. Raises NoSuchUpload."""
         page = PartsPage(await self.find(bucket, key, upload_id))
         await list_parts(self._tables, bucket, upload_id, page, marker, limit)
         return page
@@ -321,5 +335,5 @@ class Uploads:
         after: UploadMark | None = None,
         limit: int = LIST_KEYS_MAX,
     ) -> UploadsPage:
-        """The open uploads of a bucket, from after a mark."""
+        """Return a page of the bucket's open uploads, starting after the marker `after`."""
         return await list_uploads(self._tables, bucket, prefix, delimiter, after, limit)

@@ -1,0 +1,15 @@
+"""Object versions and their content, from the request body to the committed version and back.
+
+service         put, head, read and delete
+requests        request bodies and conditional headers
+commit          finding the current version and committing a new one
+put_batch       batched fast path for small PUTs on a single node
+delete          batched deletion of keys and versions
+attributes      mutable attributes of a version, such as tags
+writer          writing a byte stream as blocks
+reader          reading a byte range from blocks
+checksums       MD5 and S3's additional checksums
+sse_c           encryption with customer-provided keys
+memory_budget   memory limit shared by all request and response bodies
+block_users     the objects and uploads that use a block
+"""

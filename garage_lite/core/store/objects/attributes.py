@@ -1,11 +1,13 @@
-"""Changing what clients may change of a version: its registers (tags).
+"""Updates the mutable attributes of a version, such as its tags.
 
-The version that was looked up is written once more with the register set, to a quorum, and nothing
-else of it changes: neither its ETag nor its date. What happens to it meanwhile stands. A version
-that is under a floor goes again where it comes late, one that was removed stays so, since a
-removal beats what is joined into it; its tags go with it.
+The version is read, and then written back to a quorum with the attribute set. Nothing else changes,
+including its ETag and modification time.
 
-A replica that missed the version gets all of it, so its inline bytes go along.
+Concurrent changes to the version still take effect. A superseded version is dropped again by any
+replica that receives it late. A deleted version stays deleted, because deletion wins the merge, and
+its tags are deleted with it.
+
+A replica that missed the version receives all of it, so the write includes the inline data.
 """
 
 from __future__ import annotations
@@ -28,11 +30,12 @@ _ATTEMPTS_MAX: Final = 16
 async def set_register(
     tables: Tables, bucket: BucketId, key: bytes, version_id: str | None, name: str, value: Any
 ) -> ObjectVersion:
-    """Set a register of the current version, or of the one asked for, to a document (None: as if
-    never set); durable on return. Returns the version with it.
+    """Set an attribute of the current or the given version, and return the updated version.
 
-    Raises NoSuchKey, NoSuchVersion, as `find`; QuorumNotReached, DiskFull. OperationAborted where
-    others keep replacing the version.
+    `value` is a document, or None to unset the attribute. The change is durable on return.
+
+    Raises NoSuchKey and NoSuchVersion like `find`, QuorumNotReached, DiskFull, or OperationAborted
+    if concurrent writes keep replacing the version.
     """
     for _ in range(_ATTEMPTS_MAX):
         version = await find(tables, bucket, key, version_id)
@@ -40,7 +43,7 @@ async def set_register(
         changed = version._replace(registers=registers)
         rows = await _rows_of(tables, bucket, key, changed)
         if rows is None:
-            continue  # removed since it was looked up
+            continue  # deleted since the lookup
         guard = _Standing(tables, bucket, key, version) if tables.alone else None
         try:
             await tables.write(rows, guard, new=False)
@@ -64,8 +67,10 @@ async def _rows_of(
 
 
 class _Standing:
-    """Where this node is alone, rows of what was removed are soon forgotten: a version must still
-    be there when it is written."""
+    """Write guard which checks that the version is still live.
+
+    A single node drops tombstones quickly, so the version must still exist when it is written back.
+    """
 
     def __init__(
         self, tables: Tables, bucket: BucketId, key: bytes, version: ObjectVersion
@@ -75,7 +80,7 @@ class _Standing:
         self._stamp = version.stamp
 
     def __call__(self) -> None:
-        """Raises Overtaken."""
+        """Raise WriteConflict if the version is no longer live."""
         row = object_row(self._prefix, self._stamp)
         rows = rows_that_decide(self._tables.latest(), self._prefix, [row])
         if all(version.stamp != self._stamp for version in survivors(decoded(rows))):

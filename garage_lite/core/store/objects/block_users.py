@@ -1,7 +1,7 @@
-"""Which objects and uploads a block is part of, found from its references.
+"""Finds the objects and uploads that use a block, starting from its block references.
 
-A reference says which data of which bucket uses the block, not which key: that takes a walk over
-the bucket's rows. Meant for an operator who asks about a few blocks.
+A reference names the bucket and the data id but not the object key, so finding the key takes a scan
+of the bucket's rows. This is meant for an operator who inspects a few blocks.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from garage_lite.core.model.uploads import Part, Upload, UploadState
 
 
 class ObjectUser(NamedTuple):
-    """A version of an object that holds the data."""
+    """An object version that contains the data."""
 
     key: bytes
     version: ObjectVersion
 
 
 class UploadUser(NamedTuple):
-    """A multipart upload one of whose parts is the data."""
+    """A multipart upload that has the data as one of its parts."""
 
     key: bytes
     upload: VersionId
@@ -43,14 +43,14 @@ class UploadUser(NamedTuple):
 
 
 class BlockUser(NamedTuple):
-    """One reference, and who it is for; None: nobody was found."""
+    """A block reference and the object or upload that uses it, or None if none was found."""
 
     reference: Reference
     user: ObjectUser | UploadUser | None
 
 
 async def users_of(tables: Tables, references: Iterable[Reference]) -> list[BlockUser]:
-    """Who uses the data of each reference, in their order. Raises what reading rows raises."""
+    """Return the user of each reference, in the order given. Errors from reading rows propagate."""
     wanted = list(references)
     found: dict[tuple[BucketId, bytes], ObjectUser | UploadUser] = {}
     for bucket in dict.fromkeys(reference.bucket for reference in wanted):

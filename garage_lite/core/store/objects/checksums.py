@@ -1,10 +1,11 @@
-"""Digests of streams: MD5, the SHA and the CRC checksums that S3 knows, and how CRCs join.
+"""Streaming digests: MD5, the SHA and CRC checksums of S3, and the combination of CRCs. Pure.
 
-Pure arithmetic over bytes. MD5, SHA and CRC32 come from the interpreter; CRC32C and CRC64NVME
-from anycrc, which folds by carry-less multiplication: a table in pure Python does 8 MB/s, too
-slow for the checksum that the AWS CLI sends by default.
+MD5, SHA and CRC32 come from the standard library. CRC32C and CRC64NVME come from anycrc, which uses
+carry-less multiplication. A table-driven CRC in pure Python reaches 8 MB/s, which is too slow for
+the checksum that the AWS CLI sends by default.
 
-Values are raw digests, CRCs big-endian, as S3 writes them in base64.
+Values are raw digests, with CRCs in big-endian order. These are the bytes that S3 encodes in
+base64.
 """
 
 from __future__ import annotations
@@ -28,8 +29,11 @@ DIGEST_BYTES: Final[Mapping[str, int]] = {
     "SHA512": 64,
     MD5: 16,
 }
-"""The algorithms of S3's additional checksums, and how long their values are. Its XXHASH3,
-XXHASH64 and XXHASH128 are not here: the interpreter has none, and no client sends them unasked."""
+"""S3's additional checksum algorithms and their digest lengths.
+
+XXHASH3, XXHASH64 and XXHASH128 are omitted. The standard library lacks them, and no client sends
+them by default.
+"""
 
 _MODELS: Final[Mapping[str, Any]] = {
     "CRC32": anycrc.Model("CRC32"),
@@ -45,7 +49,7 @@ class Digest(Protocol):
 
 
 class _Crc:
-    """A CRC by a function that continues from an earlier value."""
+    """A running CRC, computed by a function that continues from a previous value."""
 
     __slots__ = ("_continue", "_length", "_value")
 
@@ -65,7 +69,7 @@ def _anycrc(name: str) -> Callable[[Buffer, int], int]:
     model = _MODELS[name]
 
     def proceed(data: Buffer, value: int) -> int:
-        # An empty stream continued from "nothing yet" must not touch the initial value.
+        # Empty input must leave the value unchanged, including the initial value.
         result: int = model.calc(data, value) if len(data) else value
         return result
 
@@ -73,7 +77,7 @@ def _anycrc(name: str) -> Callable[[Buffer, int], int]:
 
 
 def new_digest(name: str) -> Digest:
-    """A running digest. Raises KeyError for a name that is not in DIGEST_BYTES."""
+    """Return a new running digest. Raises KeyError if the name is not in DIGEST_BYTES."""
     if name == MD5:
         return hashlib.md5(usedforsecurity=False)
     if name == "SHA256":
@@ -88,17 +92,18 @@ def new_digest(name: str) -> Digest:
 
 
 class Digests:
-    """Several digests of one stream, fed in order. Not for two threads at once."""
+    """Several running digests of one stream, updated in order. Not thread-safe."""
 
     __slots__ = ("_running", "size")
 
     def __init__(self, names: Iterable[str]) -> None:
         self._running = {name: new_digest(name) for name in names}
         self.size = 0
-        """Bytes seen."""
+        """Number of bytes processed."""
 
     def update(self, parts: Iterable[Buffer]) -> None:
-        """Feed the next bytes. Part by part through all digests while it is in the cache."""
+        """Process the next bytes. Each part passes through all digests while it is in the CPU
+        cache."""
         running = list(self._running.values())
         for part in parts:
             self.size += len(part)
@@ -110,7 +115,7 @@ class Digests:
 
 
 def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:
-    """MD5 and the named ones, of bytes that are all here."""
+    """Return the MD5 and the named digests of content that is entirely in memory."""
     results = {MD5: hashlib.md5(content, usedforsecurity=False).digest()}
     for name in names:
         digest = new_digest(name)
@@ -120,14 +125,14 @@ def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:
 
 
 def combines(algorithm: str) -> bool:
-    """Whether the checksum of a whole follows from those of its parts."""
+    """Return whether the checksum of an object can be computed from the checksums of its parts."""
     return algorithm in _MODELS
 
 
 def combine(algorithm: str, parts: Sequence[tuple[bytes, int]]) -> bytes:
-    """The CRC of the concatenation of parts, each given by its CRC and its size.
+    """Return the CRC of a concatenation of parts, each given as (CRC, size).
 
-    Multiplication by x^(8 size) modulo the polynomial: zlib's crc32_combine (M. Adler).
+    This multiplies by x^(8 size) modulo the polynomial, like zlib's crc32_combine (M. Adler).
     """
     model = _MODELS[algorithm]
     length = DIGEST_BYTES[algorithm]
@@ -139,7 +144,7 @@ def combine(algorithm: str, parts: Sequence[tuple[bytes, int]]) -> bytes:
 
 
 def composite(algorithm: str, values: Iterable[bytes]) -> bytes:
-    """S3's checksum of checksums: the digest of the parts' values one after another."""
+    """Return S3's composite checksum: the digest of the concatenated part checksums."""
     digest = new_digest(algorithm)
     for value in values:
         digest.update(value)

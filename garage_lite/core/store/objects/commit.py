@@ -1,18 +1,19 @@
-"""The versions of one key: finding the current one, and making a new one current.
+"""Finds the current version of a key and commits new versions.
 
-Readers see durable rows. On a node alone a new version is decided in the guard of its write,
-against the writers' view: conditions and quotas hold at the moment the write takes its place. In a
-cluster no single replica can tell: quotas are asked before the write, conditions by a ballot.
+Readers see only durable rows. On a single node, conditions and quotas are evaluated in the guard of
+the write, against the writers' view, so they hold at the moment the write is ordered.
 
-How a new version takes its place among those of its key in a cluster, where no one replica can
-tell what is there.
+In a cluster no single replica knows the current version. Quotas are checked before the write, and a
+version is committed in one of three ways:
 
-- A small write is *blind*: stamped by this node's clock, sent to all replicas, done once a quorum
-  had it on time. Is it late at too many, a ballot finishes it.
-- A write that took long has *asked* meanwhile: stamped above all that a quorum had since it began,
-  it is after all that had ended by then, so it stands wherever a quorum has it, late or not.
-- A conditional one is *decided* by ballot; so is one that others may be writing too, under the
-  same id and with other content, of which one may stand.
+- A small write is blind. It gets a timestamp from this node's clock, is sent to all replicas, and
+  succeeds once a quorum has received it on time. If it is late at too many replicas, a Paxos round
+  finishes it.
+- A long write reads the newest timestamp from a quorum while it runs, and uses a higher one. It is
+  then ordered after every write that had ended before that read, so it succeeds on any quorum, late
+  or not.
+- A conditional write is a Paxos compare-and-set. So is a write that other coordinators may be
+  making under the same id with different content, of which only one may succeed.
 """
 
 from __future__ import annotations
@@ -60,11 +61,11 @@ from garage_lite.core.table.schema import Change, Update, View
 from garage_lite.core.table.version_history import rows_that_decide
 
 Riders = Callable[[Stamp], Sequence[Change]]
-"""The rows that are written with a version, by its stamp."""
+"""Function from a version's timestamp to the rows that are written with the version."""
 
 
 class Write(Protocol):
-    """`Tables.write`, or what stands in its place."""
+    """`TableCoordinator.write`, or a replacement with the same signature."""
 
     def __call__(
         self, changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Check]
@@ -72,8 +73,11 @@ class Write(Protocol):
 
 
 class Commit(Protocol):
-    """Adds to a write what makes it the end of something longer. It is done `by` what is given,
-    else by `Tables.write`, which is told `new`."""
+    """Commits the final write of an upload, on the precondition that the upload was not aborted.
+
+    `by` replaces the default writer, `TableCoordinator.write`. `new` is passed to the default
+    writer.
+    """
 
     def __call__(
         self,
@@ -91,20 +95,21 @@ class Outdated(VersioningChanged):
     """The bucket's versioning was changed meanwhile. Try again."""
 
     def __init__(self, sent: Stamp | None = None) -> None:
-        """`sent`: the stamp under which a few replicas may have taken the write all the same."""
+        """`sent` is the timestamp under which a few replicas may have stored the write anyway."""
         super().__init__()
         self.sent = sent
 
 
 async def newest_clock(tables: Tables, prefix: bytes) -> int:
-    """Of the newest version of a key that a quorum has now; 0 if there is none."""
+    """Return the clock value of the key's newest version on a quorum, or 0 if there is none."""
     rows = await tables.versions(prefix)
     return stamp_of(rows[0][0]).clock if rows else 0
 
 
 @contextlib.asynccontextmanager
 async def asking(tables: Tables, prefix: bytes) -> AsyncIterator[Awaitable[int] | None]:
-    """`newest_clock`, asked for while something longer goes on; None for a node alone."""
+    """Run `newest_clock` concurrently with a long write. Yield its task, or None on a single
+    node."""
     if tables.alone:
         yield None
         return
@@ -117,17 +122,21 @@ async def asking(tables: Tables, prefix: bytes) -> AsyncIterator[Awaitable[int] 
 
 
 class Once(NamedTuple):
-    """Others may be making another version under the same id: one of them may stand."""
+    """Marks a commit that may race with different versions under the same id. Only one may
+    succeed."""
 
     prepared: Prepared | None
-    """Of the key's register, where that was done already."""
+    """Result of the Paxos prepare phase on the key's register, if it has already run."""
     conditions: Sequence[Check]
-    """Of what is proposed, also when somebody else finishes it."""
+    """Preconditions of the proposal. They also apply when another proposer finishes it."""
 
 
 class Place(NamedTuple):
-    """A place to be taken. `version` has its bucket's floor, and no stamp yet. All ways raise
-    Outdated, besides what they name."""
+    """A version that is ready to be committed, with one method for each commit protocol.
+
+    `version` already says which versions it supersedes, but has no timestamp yet. In addition to
+    the errors they list, all methods raise `Outdated` if the bucket's versioning has changed.
+    """
 
     tables: Tables
     prefix: bytes
@@ -135,12 +144,12 @@ class Place(NamedTuple):
     riders: Riders
     checks: Sequence[Check]
     commit: Commit | None = None
-    """None: it ends nothing longer."""
+    """None if this write does not end an upload."""
     once: Once | None = None
 
     @property
     def decided(self) -> bool:
-        """Whether it is decided by ballot, condition or not."""
+        """Whether the commit needs Paxos even without a condition."""
         return self.once is not None and self.tables.registers.exact
 
     def _at(self, stamp: Stamp) -> tuple[ObjectVersion, list[Change]]:
@@ -149,7 +158,7 @@ class Place(NamedTuple):
         return placed, [row, *self.riders(stamp)]
 
     async def blindly(self) -> ObjectVersion:
-        """Raises QuorumNotReached, and what the checks raise."""
+        """Commit by a blind write. Raises QuorumNotReached and the errors of the preconditions."""
         placed, changes = self._at(Stamp(self.tables.stamp(), 0, self.version.id))
         try:
             await (self.commit or self.tables.write)(changes, None, checks=self.checks)
@@ -161,8 +170,11 @@ class Place(NamedTuple):
         return placed
 
     async def above(self, clock: int, stamp: Stamp | None = None) -> ObjectVersion:
-        """`clock`: what `newest_clock` gave since this write began; or a `stamp` made above one.
-        Raises as `blindly`."""
+        """Commit with a timestamp above `clock`, or with `stamp` if given.
+
+        `clock` must come from a `newest_clock` read that started after this write began, and
+        `stamp` must be above such a value. Raises the errors of `write_blind`.
+        """
         stamp = stamp or Stamp(self.tables.stamp(clock), 0, self.version.id)
         placed, changes = self._at(stamp)
         try:
@@ -172,8 +184,12 @@ class Place(NamedTuple):
         return placed
 
     async def if_allowed(self, judging: Judging) -> ObjectVersion:
-        """Raises what `judging` raises, or as `Registers.decide`. OperationAborted too where
-        somebody else made the version of this id, or this one can't stand."""
+        """Commit by a Paxos compare-and-set, if `check_allowed` does not raise.
+
+        Raises the errors of `check_allowed` and of the register's `decide`. Also raises
+        OperationAborted if another coordinator created the version with this id, or if this version
+        cannot be committed.
+        """
         prepared, conditions = self.once or (None, None)
         judge = conditional(self.prefix, self.version, judging, self._rows, conditions)
         result: list[ObjectVersion] = []
@@ -213,9 +229,12 @@ async def finished(
     clock: int,
     checks: Sequence[Check] = (),
 ) -> ObjectVersion:
-    """A blind write that was late at too many replicas, or what replaces it under its id: it
-    stands on return. `clock`: the highest met. `checks` are those of the write. Raises Outdated,
-    and as `Registers.decide`."""
+    """Finish a blind write that was late at too many replicas.
+
+    On return, the write or a replacement with the same id is committed. `clock` is the highest
+    clock value seen, and `checks` are the write's preconditions. Raises `Outdated` and the errors
+    of the register's `decide`.
+    """
     if tables.registers.exact:
         judge = finishing_blind(prefix, late, late.id, riders)
         try:
@@ -237,36 +256,37 @@ FLOORS: Final[dict[int, Floor]] = {
     Versioning.SUSPENDED: Floor.NULL,
     Versioning.ENABLED: Floor.NONE,
 }
-"""What a new version removes below itself, by the value of its bucket's versioning."""
+"""The older versions that a new version supersedes, by the bucket's versioning state."""
 
 
 class Overtaken(Exception):
-    """Something came between a decision and its write: decide again."""
+    """Another write came between a decision and its write. The caller must decide again."""
 
 
 def unplaced(version: VersionId) -> Stamp:
-    """The stamp of a version that `publish` has not placed yet."""
+    """Return the placeholder timestamp of a version that `commit_version` has not ordered yet."""
     return Stamp(0, 0, version)
 
 
 def decoded(rows: Iterable[tuple[bytes, bytes]]) -> list[ObjectVersion]:
-    """Versions of one key from its rows, newest first."""
+    """Decode the rows of one key into versions, newest first."""
     return [ObjectVersion.decode(stamp_of(key), value) for key, value in rows]
 
 
 def newest(rows: Sequence[tuple[bytes, bytes]]) -> ObjectVersion | None:
-    """The current version among the rows of one key: the newest survivor, also a delete marker."""
+    """Return the newest live version among the rows of one key. It may be a delete marker."""
     alive = survivors(decoded(rows))
     return alive[0] if alive else None
 
 
 def with_id(rows: Sequence[tuple[bytes, bytes]], version_id: str) -> ObjectVersion | None:
-    """The survivor that clients know by `version_id`."""
+    """Return the live version with the S3 version id `version_id`, or None."""
     return known_by(survivors(decoded(rows)), version_id)
 
 
 def known_by(versions: Iterable[ObjectVersion], version_id: str) -> ObjectVersion | None:
-    """The version that clients know by `version_id`; tombstones they don't know."""
+    """Return the version with the S3 version id `version_id`. Tombstones are invisible to clients
+    and never match."""
     for version in versions:
         if version.version_id == version_id and not version.is_tombstone:
             return version
@@ -274,8 +294,10 @@ def known_by(versions: Iterable[ObjectVersion], version_id: str) -> ObjectVersio
 
 
 def row_of(prefix: bytes, version_id: str) -> list[bytes]:
-    """The row of the version that clients know by this id; none for "null", which tells nothing,
-    and for what is no id."""
+    """Return the row key for an S3 version id, as a list of at most one element.
+
+    The list is empty for an invalid id and for "null", which does not identify a row.
+    """
     stamp = stamp_from_text(version_id)
     return [] if stamp is None else [object_row(prefix, stamp)]
 
@@ -283,8 +305,10 @@ def row_of(prefix: bytes, version_id: str) -> list[bytes]:
 async def find(
     tables: Tables, bucket: BucketId, key: bytes, version_id: str | None = None
 ) -> ObjectVersion:
-    """The current version, or the one asked for. Raises NoSuchKey (KeyIsDeleted where it is a
-    delete marker) and NoSuchVersion."""
+    """Return the current version, or the one with the given id.
+
+    Raises NoSuchKey (KeyIsDeleted for a delete marker) or NoSuchVersion.
+    """
     prefix = object_prefix(bucket, key)
     if version_id is None:
         version = tables.known_version(prefix)
@@ -305,7 +329,7 @@ async def find(
 
 
 def current(view: View, bucket: BucketId, key: bytes) -> ObjectVersion | None:
-    """The current version in a view, None where there is none or it is a delete marker."""
+    """Return the current version in a view, or None if there is none or it is a delete marker."""
     version = newest(rows_that_decide(view, object_prefix(bucket, key)))
     return version if version is not None and version.has_data else None
 
@@ -316,7 +340,7 @@ def has_quotas(bucket: Bucket) -> bool:
 
 
 async def counted(tables: Tables, bucket: BucketId) -> Counters:
-    """What the bucket holds, as far as its owners have counted."""
+    """Return the bucket's usage, as counted by its replicas."""
     row = await tables.get(counter_row(bucket))
     return Counters() if row is None else Counters.decode(row)
 
@@ -324,11 +348,11 @@ async def counted(tables: Tables, bucket: BucketId) -> Counters:
 def check_quota(
     bucket: Bucket, held: Counters, alive: Sequence[ObjectVersion], new: ObjectVersion
 ) -> None:
-    """Whether the bucket, which holds `held`, may hold `new` in place of what it removes. Raises
-    QuotaExceeded.
+    """Raise QuotaExceeded if storing `new` would exceed the bucket's quota.
 
-    `alive`: the survivors of the key. Only an increase is refused, so that a bucket above a
-    lowered quota can still be cleaned up by overwriting.
+    `usage` is the bucket's current usage and `alive` the live versions of the key. Versions that
+    `new` supersedes are subtracted. Only an increase is rejected, so that a bucket above a lowered
+    quota can still be shrunk by overwriting.
     """
     if not has_quotas(bucket):
         return
@@ -361,19 +385,21 @@ async def publish(
     stamp: Stamp | None = None,
     once: Once | None = None,
 ) -> ObjectVersion:
-    """Make `version` (with an `unplaced` stamp) the current one; durable on return.
+    """Make `version`, which has a placeholder timestamp, current. It is durable on return.
 
-    What it removes below itself follows the bucket's versioning, as that is when it takes its
-    place. `riders` give what is written with it. `checks` hold at every replica that applies it;
-    `guard` is what more can be asked where this node is alone. A write that reads nothing is
-    ordered by its stamp alone; one that was decided on what is there comes after it. What took long
-    has a `commit` of its own or checks, and in a cluster gives `above`, the `newest_clock` asked
-    for since it began, or a `stamp` made above one.
+    The bucket's versioning state at commit time determines which older versions are superseded. A
+    blind write is ordered by its timestamp alone. A write that depends on existing versions is
+    ordered after them.
 
-    Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and what `commit`, `checks` and `guard`
-    raise; then no quorum has it. What took long raises NoSuchBucket where the bucket was deleted
-    meanwhile, BucketClosing where it may be. Unavailable where it is unknown whether it took
-    effect. With `once` also OperationAborted, where it did not.
+    `companions` returns the rows to write with the version. `checks` are preconditions that every
+    replica evaluates before it applies the write. `guard` is an additional check for a single node.
+    A long write passes its own `commit` or `checks`. In a cluster it also passes either `above`, a
+    `newest_clock` read that started after the write began, or a `stamp` above such a clock value.
+
+    Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit`, `checks` and
+    `guard`; in these cases no quorum has the version. A long write raises NoSuchBucket if the
+    bucket was deleted in the meantime, or BucketClosing if it may be. Unavailable means that the
+    outcome is unknown. With `once`, OperationAborted means that the write did not take effect.
     """
     prefix = object_prefix(bucket.id, key)
     if not tables.alone or commit is not None or checks:
@@ -403,20 +429,25 @@ async def publish(
 
 
 def _versioned(version: ObjectVersion, bucket: Bucket) -> ObjectVersion:
-    """By the bucket's versioning, as it is known here."""
+    """Set the version's null flag and what it supersedes from the locally known versioning
+    state."""
     versioning = bucket.versioning.value
     return version._replace(null=versioning != Versioning.ENABLED, floor=FLOORS[versioning])
 
 
 def acting_on(bucket: Bucket) -> list[Check]:
-    """What must hold where the bucket's versioning removes versions."""
+    """Return the preconditions that a write needs if the bucket's versioning state supersedes
+    versions."""
     removes = FLOORS[bucket.versioning.value] is not Floor.NONE
     return [versioning_known(bucket)] if removes else []
 
 
 async def as_changed(tables: Tables, bucket: Bucket) -> Bucket:
-    """The bucket as it is now, where replicas have said that its versioning has changed: also where
-    whoever changes it has come no further. Raises NoSuchBucket, QuorumNotReached."""
+    """Return the bucket with its current versioning state, after replicas reported a change.
+
+    This also works if the coordinator of that change stopped before it updated the bucket row.
+    Raises NoSuchBucket or QuorumNotReached.
+    """
     row = await tables.get(bucket_state_row(bucket.id))
     said = BucketState() if row is None else BucketState.decode(row)
     known = stored_bucket(tables.latest(), bucket.id)
@@ -427,15 +458,21 @@ async def as_changed(tables: Tables, bucket: Bucket) -> Bucket:
 
 
 async def was_taken(tables: Tables, prefix: bytes, sent: Stamp | None) -> bool:
-    """Whether a replica took what was `sent` before it knew of the new versioning. It may have
-    dropped the null version for it then, and others may have done so for other writes: if all of
-    these were void, no null version would be left. Raises QuorumNotReached."""
+    """Return whether a replica stored the write `sent` before it learned of the versioning change.
+
+    That replica may have pruned the null version already, and other replicas may have done so for
+    other writes. If every such write were then discarded, the key would have no null version left.
+    Raises QuorumNotReached.
+    """
     return sent is not None and await tables.get(object_row(prefix, sent)) is not None
 
 
 def as_before(bucket: Bucket) -> Bucket:
-    """For a write that is to end as one from before the bucket's versioning was changed: it takes
-    the place of the null version, and of none that came since."""
+    """Return the bucket as seen by a write that must finish as if it preceded the versioning
+    change.
+
+    Such a write replaces the null version, but no version created since the change.
+    """
     known = bucket.versioning
     return replace(bucket, versioning=replace(known, value=int(Versioning.SUSPENDED)))
 
@@ -472,7 +509,8 @@ async def _place_alone(
     guard: Guard | None,
     stamp: Stamp | None,
 ) -> ObjectVersion:
-    """Stamped anew when another was faster than what was decided."""
+    """Commit on a single node. If another write overtakes the decision, retry with a new
+    timestamp."""
     tables, version = place.tables, place.version
     judged = condition is not None or (version.has_data and has_quotas(bucket))
     while True:

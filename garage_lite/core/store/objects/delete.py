@@ -1,9 +1,9 @@
-"""Deleting keys and versions, many in one write.
+"""Deletes keys and versions, many per write.
 
-Deleting the current version of a key writes a marker that removes or hides what is below it. A
-node alone looks first whether there is something to remove; in a cluster that would cost a round
-trip, so the marker is written blindly and forgotten later. A deletion of one version by its id
-looks it up, for its row must say what it was.
+Deleting the current version of a key writes a marker that supersedes or hides the older versions. A
+single node first checks whether there is anything to delete. In a cluster that check would cost a
+round trip, so the marker is written blindly and garbage-collected later. Deleting a version by id
+reads the version first, because its tombstone must record what it was.
 """
 
 from __future__ import annotations
@@ -47,11 +47,14 @@ from garage_lite.core.table.schema import Change, Update, View
 from garage_lite.core.table.version_history import rows_that_decide
 
 _BATCH_KEYS: Final = 64
-"""Keys deleted in one record: decided and planned at one go, so few enough that others need not
-wait, and far below TRANSACTION_BYTES_MAX even for the longest keys (a marker, what that removes,
-a reminder to forget: 4 rows of up to 2.2 KiB each)."""
+"""Keys deleted per WAL record.
+
+A batch is planned without yielding to the event loop, so it must be small enough not to delay other
+requests. It also stays far below TRANSACTION_BYTES_MAX for the longest keys: the marker, the rows
+it removes and the tombstone GC entry are 4 rows of up to 2.2 KiB each.
+"""
 _LOOKUPS_MAX: Final = 64
-"""Versions looked up at once in a cluster."""
+"""Maximum concurrent version lookups in a cluster."""
 
 _NO_STAMPS: Final[Mapping[int, Stamp]] = MappingProxyType({})
 
@@ -65,12 +68,13 @@ class DeleteKey(NamedTuple):
 
 
 class DeleteResult(NamedTuple):
-    """What became of a key. All defaults: nothing was there, or nothing a client knows of."""
+    """The result of deleting one key. The defaults mean that no version visible to clients was
+    involved."""
 
     version_id: str | None = None
-    """The version that was removed, or the delete marker that was made; None: unversioned."""
+    """Id of the deleted version or the new delete marker. None in an unversioned bucket."""
     delete_marker: bool = False
-    """Whether `version_id` is a delete marker, made or removed."""
+    """Whether `version_id` is a delete marker, either created or deleted."""
 
 
 _NOTHING_TO_TELL: Final = DeleteResult()
@@ -83,16 +87,18 @@ class _NothingThere(CallerError):
 
 
 async def delete_many(tables: Tables, bucket: Bucket, keys: Sequence[DeleteKey]) -> Results:
-    """Delete several keys; the result of each, in order. Durable on return. In a cluster all
-    batches are under way at once."""
+    """Delete several keys and return the result for each, in order.
+
+    The deletions are durable on return. In a cluster, all batches are in flight concurrently.
+    """
     batches = [keys[at : at + _BATCH_KEYS] for at in range(0, len(keys), _BATCH_KEYS)]
     deletion = _Deletion(tables, bucket)
     if tables.alone:
         return [result for batch in batches for result in await deletion.by_looking(batch)]
 
     async def in_turn(turn: int, batch: Sequence[DeleteKey]) -> Results:
-        # One in each turn of the event loop: the first is on its way while the next are made, and
-        # other requests get between them.
+        # Start one batch per event loop iteration. The first is then sent while the next ones are
+        # being built, and other requests can run in between.
         for _ in range(turn):
             await asyncio.sleep(0)
         return await deletion.in_cluster(batch)
@@ -102,7 +108,7 @@ async def delete_many(tables: Tables, bucket: Bucket, keys: Sequence[DeleteKey])
 
 
 class _Deletion:
-    """One request to delete keys of a bucket."""
+    """One request to delete keys from a bucket."""
 
     def __init__(self, tables: Tables, bucket: Bucket) -> None:
         self._tables = tables
@@ -113,14 +119,17 @@ class _Deletion:
         self._lookups = asyncio.Semaphore(_LOOKUPS_MAX)
 
     async def _changed(self) -> _Deletion:
-        """The same by the versioning that the bucket has now."""
+        """Return a new `_Deletion` that uses the bucket's current versioning state."""
         return _Deletion(self._tables, await as_changed(self._tables, self._bucket))
 
-    # --- on a node alone
+    # --- single node
 
     async def by_looking(self, keys: Sequence[DeleteKey]) -> Results:
-        """Unconditional deletes are ordered by their stamp; what was decided on a condition is
-        decided again when something came between."""
+        """Delete keys after reading their versions locally.
+
+        Unconditional deletes are ordered by timestamp. Conditions are evaluated again if another
+        write intervenes.
+        """
         while True:
             view = self._tables.latest()
             changes: list[Update] = []
@@ -130,7 +139,8 @@ class _Deletion:
                 prefix = object_prefix(self._bucket.id, wanted.key)
                 named = row_of(prefix, wanted.version_id or "")
                 found = view.get(named[0]) if named and wanted.condition is None else None
-                # Whether it exists its row says, however many there are above it.
+                # The version's own row shows whether it exists, however many newer versions there
+                # are.
                 rows = [(named[0], found)] if found else rows_that_decide(view, prefix, named)
                 if wanted.condition is not None:
                     judged[prefix] = rows_that_decide(view, prefix)
@@ -196,11 +206,14 @@ class _Deletion:
             return _NOTHING_TO_TELL
         return DeleteResult(marker.version_id, delete_marker=True)
 
-    # --- in a cluster
+    # --- cluster
 
     async def in_cluster(self, keys: Sequence[DeleteKey]) -> Results:
-        """Markers are one write, removals of single versions another beside it; what has a
-        condition is decided key by key."""
+        """Delete keys in a cluster.
+
+        All markers form one write, and all deletions by version id form a second, concurrent write.
+        Conditional deletes are decided key by key.
+        """
         results: Results = [DeleteResult()] * len(keys)
         current: list[int] = []
         named: list[int] = []
@@ -225,7 +238,11 @@ class _Deletion:
         results: Results,
         sent: Mapping[int, Stamp] = _NO_STAMPS,
     ) -> None:
-        """`sent`: the stamps of markers that a few replicas may have taken, and are void."""
+        """Write delete markers for the keys.
+
+        `sent` holds the timestamps of aborted earlier markers, which a few replicas may have
+        stored.
+        """
         if not keys:
             return
         changes = []
@@ -265,7 +282,10 @@ class _Deletion:
     async def _mark_again(
         self, keys: list[tuple[int, bytes]], results: Results, sent: Mapping[int, Stamp]
     ) -> None:
-        """By the versioning that the bucket has now, but for what was taken before it changed."""
+        """Write the markers again under the bucket's current versioning state.
+
+        A marker that a replica stored before the change is rewritten as if it preceded the change.
+        """
 
         async def taken(index: int, key: bytes) -> bool:
             async with self._lookups:
@@ -283,7 +303,11 @@ class _Deletion:
     async def _remove_if(
         self, index: int, wanted: DeleteKey, version_id: str, results: Results
     ) -> None:
-        """Its row is looked up before, for it may be far below those that are decided on."""
+        """Conditionally delete one version by id.
+
+        Its row is read first, because it may be far older than the versions that the Paxos round
+        sees.
+        """
         prefix = object_prefix(self._bucket.id, wanted.key)
         named = row_of(prefix, version_id)
         below: list[ObjectVersion] = []
@@ -332,7 +356,10 @@ class _Deletion:
             results[index] = error
 
     async def _at_one_look(self, keys: Sequence[DeleteKey]) -> dict[bytes, Rows]:
-        """By object prefix, as far as one question tells: the rows that the version ids need."""
+        """Fetch the rows for the given version ids in one request, grouped by object prefix.
+
+        Keys that the response does not cover are missing from the result.
+        """
         if len(keys) < 2:
             return {}
         prefixes, rows = [], []
@@ -345,7 +372,8 @@ class _Deletion:
         try:
             return await self._tables.named(self._bucket.id, prefixes, rows)
         except (InvalidArgument, QuorumNotReached):
-            return {}  # older nodes refuse it; if it was anything else, the next question says so
+            # older nodes reject this request; any other error recurs in the per-key lookup
+            return {}
 
     async def _remove(self, keys: list[tuple[int, DeleteKey]], results: Results) -> None:
         known = await self._at_one_look([wanted for _, wanted in keys])
@@ -353,7 +381,7 @@ class _Deletion:
         async def look_up(prefix: bytes, named: list[bytes]) -> Rows:
             async with self._lookups:
                 found = await self._tables.get(named[0]) if named else None
-                # What is not met may be undecided.
+                # A row that is not found may still be undecided in Paxos.
                 return [(named[0], found)] if found else await self._tables.versions(prefix, named)
 
         async def removal_of(index: int, wanted: DeleteKey) -> Update | None:

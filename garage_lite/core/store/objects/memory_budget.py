@@ -1,13 +1,17 @@
-"""One budget of bytes for the bodies of all clients, that slow clients can't hold on to.
+"""A memory budget shared by all request and response bodies, which slow clients cannot monopolize.
 
-A stream asks for the rest of its block when the block's first bytes are there, first come, first
-served; then fast clients fill whole blocks and the others wait in TCP. But nobody may keep memory
-while he waits for his client: when others have waited for `patience_s`, streams lose what they
-reserved and have not filled, and after that the largest are asked to let go of what they hold
-(an upload stores a shorter block, a download drops the block and reads it again later). All
-memory is thus either on its way to the disk or can be taken back: there is no deadlock, whatever
-the number of streams. Streams that have not moved at all for that long (a paused video) let go as
-soon as anybody waits, all that is waited for at once.
+When the first bytes of a block arrive, the stream reserves memory for the rest of the block.
+Reservations are granted in FIFO order. Fast clients then fill whole blocks, while the others are
+held back by TCP backpressure.
+
+A stream may not keep memory indefinitely while it waits for its client. Once other streams have
+waited for `reclaim_after_s`, slow streams lose the unused part of their reservations. If that is
+not enough, the largest must release what they hold: an upload stores a shorter block, and a
+download drops its block and fetches it again later. All memory is thus either in flight to disk or
+reclaimable, so no number of streams can deadlock.
+
+Streams that have been completely idle for that long, such as a paused video, release their memory
+as soon as any stream waits. Enough is reclaimed from them at once to satisfy all waiters.
 """
 
 from __future__ import annotations
@@ -19,7 +23,7 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 PATIENCE_S: Final = 0.5
-"""How long a stream may take over a block while others wait."""
+"""How long a stream may spend on one block while other streams wait for memory."""
 
 
 class _Waiter(NamedTuple):
@@ -30,47 +34,51 @@ class _Waiter(NamedTuple):
     granted: asyncio.Future[None]
 
     def amount(self, total: int, *, modest: bool) -> int:
-        """What must be free: the rest of the block, or just what is in hand."""
+        """Return the free bytes needed for the rest of the block or, if `minimal`, only for the
+        pending chunk."""
         used = self.hold.used
         goal = used + self.chunk if modest else min(used + self.room, total)
         return max(goal, used + self.chunk) - self.hold.reserved
 
 
 class Hold:
-    """What one stream has of the budget. Made by `Budget.hold`; to be closed."""
+    """One stream's share of the budget. Created by `MemoryBudget.reservation`, and must be
+    closed."""
 
     __slots__ = ("_budget", "let_go", "moved_at", "reserved", "since", "used")
 
     def __init__(self, budget: Budget, let_go: Callable[[], None]) -> None:
         self._budget = budget
         self.let_go = let_go
-        """Asks the stream to give back, now or soon, what it holds unfinished."""
+        """Callback that makes the stream release, now or soon, the memory of its unfinished
+        block."""
         self.reserved = 0
         self.used = 0
         self.since = 0.0
-        """When it last began to reserve, on the loop's clock."""
+        """Event loop time at which the current reservation began."""
         self.moved_at = 0.0
 
     def moves(self) -> None:
-        """Its client has sent or taken something, or has just got the chance to."""
+        """Record activity: the client has sent or received data, or has just become able to."""
         self.moved_at = asyncio.get_running_loop().time()
 
     async def take(self, chunk: int, room: int) -> None:
-        """Account for `chunk` more bytes; reserves up to `room` (the rest of the block) at once.
+        """Account for `chunk` more bytes, reserving up to `room` (the rest of the block) at once.
 
-        Waits its turn when there is too little. More than the whole budget counts as all of it.
+        Waits in FIFO order if too little memory is free. A request larger than the whole budget is
+        capped to the budget.
         """
         self.moves()
         await self._budget.grant(self, chunk, max(chunk, room))
 
     def try_take(self, chunk: int) -> bool:
-        """As `take`, but never waits and never goes before those who do."""
+        """Like `acquire`, but return False instead of waiting or overtaking a waiter."""
         return self._budget.grant_now(self, chunk, chunk)
 
     def leave(self, size: int) -> int:
-        """`size` bytes go on without the stream (they are being stored).
+        """Detach `size` bytes that are being stored and no longer belong to the stream.
 
-        Returns what to `Budget.give` back when they are done.
+        Return the amount to pass to `MemoryBudget.release_detached` once they are stored.
         """
         amount = min(size, self.reserved)
         self.reserved -= amount
@@ -80,35 +88,36 @@ class Hold:
         return amount
 
     def trim(self) -> None:
-        """Give back what is reserved and not used."""
+        """Release the memory that is reserved but unused."""
         excess = self.reserved - self.used
         self.reserved = self.used
         if excess:
             self._budget.release(excess)
 
     def drop(self) -> None:
-        """Give back everything at once; the hold can be used again."""
+        """Release all memory at once. The reservation can be used again."""
         self.used = 0
         self.trim()
 
     def close(self) -> None:
         self.drop()
         self._budget.forget(self)
-        self.let_go = _holds_nothing  # else it and its stream would wait for the collector
+        # break the reference cycle with the stream, which only the garbage collector would free
+        self.let_go = _holds_nothing
 
 
 def _holds_nothing() -> None:
-    """A closed hold has nothing to give back."""
+    """Do nothing. A closed reservation has no memory to release."""
 
 
 class Budget:
-    """`total` bytes shared by all holds."""
+    """A budget of `total` bytes, shared by all reservations."""
 
     def __init__(self, total: int, patience_s: float = PATIENCE_S) -> None:
         self.total = total
         self.free = total
         self.leaving = 0
-        """Bytes on their way to the disk: they come back without anybody being asked."""
+        """Bytes in flight to disk. They will be released without being reclaimed."""
         self._patience_s = patience_s
         self._holds: set[Hold] = set()
         self._waiters: deque[_Waiter] = deque()
@@ -122,14 +131,15 @@ class Budget:
 
     @property
     def holds(self) -> int:
-        """How many there are now."""
+        """Number of open reservations."""
         return len(self._holds)
 
     def forget(self, hold: Hold) -> None:
         self._holds.discard(hold)
 
     def grant_now(self, hold: Hold, chunk: int, room: int) -> bool:
-        """Grant what is reserved already, or all that is wanted if it is free and nobody waits."""
+        """Grant the request if it is already reserved, or if all of it is free and no stream is
+        waiting."""
         chunk = min(chunk, self.total)
         if hold.used + chunk > hold.reserved:
             more = min(hold.used + room, self.total) - hold.reserved
@@ -159,7 +169,7 @@ class Budget:
             raise
 
     def give(self, amount: int) -> None:
-        """What `Hold.leave` returned has been stored."""
+        """Release the amount returned by `Reservation.detach`, after its data has been stored."""
         self.leaving -= amount
         self.release(amount)
 
@@ -175,8 +185,11 @@ class Budget:
         self.free -= amount
 
     def _serve(self, slow: Sequence[Hold] = ()) -> None:
-        """Grant to those who wait; if they can't go on, take memory back from the `slow`, or
-        from each other when there is nobody else who could ever give any."""
+        """Grant memory to waiters, and reclaim memory if they cannot proceed.
+
+        Memory is reclaimed from the `slow` reservations, or from the waiters themselves if no other
+        stream could ever release any.
+        """
         if self._serving:
             return
         self._serving = True
@@ -188,7 +201,11 @@ class Budget:
             self._serving = False
 
     def _grant_waiting(self, modest: bool) -> None:
-        """In order. `modest`: the first gets what is in his hand, if his block has no room."""
+        """Grant memory to waiters in FIFO order.
+
+        If `minimal` is true and the first waiter's whole block does not fit, it gets memory for its
+        pending chunk only.
+        """
         while self._waiters:
             waiter = self._waiters[0]
             amount = waiter.amount(self.total, modest=False)
@@ -204,7 +221,7 @@ class Budget:
                 waiter.granted.set_result(None)
 
     def _stuck(self) -> bool:
-        """Whether all memory is held by streams that wait for more."""
+        """Return whether all memory is held by streams that are waiting for more."""
         if self.leaving:
             return False
         waiting = {waiter.hold for waiter in self._waiters}
@@ -223,7 +240,7 @@ class Budget:
             hold.let_go()
 
     def _take_from_still(self) -> None:
-        """As much as all who wait need, from those who stand still, the largest first."""
+        """Reclaim as much as all waiters need from idle streams, largest first."""
         before = asyncio.get_running_loop().time() - self._patience_s
         still = {hold for hold in self._holds if hold.reserved and hold.moved_at <= before}
         if still:
@@ -237,7 +254,7 @@ class Budget:
                 hold.let_go()
 
     def _lose_patience(self) -> None:
-        """The first in the queue may have waited long enough: see who is slow."""
+        """Reclaim memory from slow streams if the first waiter has waited long enough."""
         loop = asyncio.get_running_loop()
         now = loop.time()
         self._timer = None

@@ -1,8 +1,8 @@
-"""Small objects on a node alone, where nothing is to be decided: their stamps place them.
+"""Fast path for small unconditional PUTs on a single node, which are ordered by timestamp alone.
 
-Most of what such a put costs is spent on its write, not on its rows: the bucket's check and
-counter, a record of the log, the counts. So under load those that come for one bucket in one
-turn of the event loop share a write: they would wait for the same sync anyway.
+Most of the cost of such a PUT is per write rather than per row: the bucket's precondition and
+counter, the WAL record, and the metrics. Under load, the PUTs that arrive for one bucket in one
+event loop iteration therefore share a write. They would wait for the same fsync anyway.
 """
 
 from __future__ import annotations
@@ -22,21 +22,23 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 
 FEW_PUTS: Final = 4
-"""While no more are under way each writes by itself: a group of one or two costs more."""
+"""With at most this many PUTs in flight, each writes on its own. A batch of one or two costs more
+than it saves."""
 GROUP_PUTS_MAX: Final = 32
 GROUPS_MAX: Final = 16
-"""A group outlives clients that go away, so behind a disk that stalls they could pile up. Beyond
-this each put writes by itself, and ends with its client."""
+"""Maximum batches in flight. A batch outlives clients that disconnect, so batches could pile up
+behind a stalled disk. Beyond this limit each PUT writes on its own and is cancelled with its
+client."""
 
 Small = tuple[PutRequest, bytes, bytes, Checksum | None]
-"""A request, its verified content, the MD5 of that, and its additional checksum."""
+"""A request, its verified content, the content's MD5, and its additional checksum."""
 _Outcome = asyncio.Future[ObjectVersion | None]
 _Group = list[tuple[Small, _Outcome]]
 _INLINE: Final = Kind.INLINE
 
 
 class PlainPuts:
-    """Writes the small objects of one node."""
+    """Batches the small PUTs of one node."""
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
@@ -45,8 +47,12 @@ class PlainPuts:
         self._groups: set[asyncio.Task[None]] = set()
 
     async def put(self, small: Small) -> ObjectVersion | None:
-        """The version, durable and current; None: nothing was written, and this put is not plain
-        after all or must be tried by itself. Raises as `Tables.write` and `Tables.stamp`."""
+        """Store a small object and return its version, which is durable and current.
+
+        Return None if nothing was written, because the fast path does not apply or the PUT must be
+        retried on its own. Raises the errors of `TableCoordinator.write` and of timestamp
+        allocation.
+        """
         bucket = small[0].bucket
         self._under_way += 1
         try:
@@ -60,7 +66,10 @@ class PlainPuts:
             self._under_way -= 1
 
     def _group_for(self, bucket: Bucket) -> _Group | None:
-        """One takes puts until its task has its first turn. None: there are too many."""
+        """Return the bucket's open batch, starting one if needed, or None if there are too many.
+
+        A batch accepts PUTs until its task first runs.
+        """
         known, group = self._open.get(bucket.id, (None, []))
         if known is bucket and len(group) < GROUP_PUTS_MAX:
             return group
@@ -91,8 +100,11 @@ class PlainPuts:
                     outcome.set_result(version)
 
     async def _write(self, bucket: Bucket, puts: Sequence[Small]) -> Sequence[ObjectVersion | None]:
-        """Stamped only now: a conditional write that was decided while they waited, without
-        seeing them, must lie below them."""
+        """Write the PUTs in one record.
+
+        Timestamps are assigned only now. A conditional write that was decided while these PUTs
+        waited did not see them, and must be ordered before them.
+        """
         tables = self._tables
         if not tables.alone:
             return [None] * len(puts)
@@ -121,6 +133,6 @@ class PlainPuts:
             rows.append(Update(inline_row(bucket_id, version_id), content))
         try:
             await tables.write(rows, checks=acting_on(bucket))
-        except (VersioningChanged, DamagedRow):  # damage is a matter of one key, not of them all
+        except (VersioningChanged, DamagedRow):  # one damaged key must not fail the whole batch
             return [None] * len(puts)
         return versions

@@ -1,11 +1,13 @@
-"""Reading the bytes of a version, block by block.
+"""Reads the content of a version, block by block.
 
-Pages and part lists are walked lazily and entered where the range begins, so neither the length
-of an object nor where a range lies in it costs memory. Two blocks are fetched ahead. A block
-counts against the budget of all bodies; while others wait for it, a client that is slow over a
-block loses it, and it is read again when he comes back.
+Block-list pages and part lists are read lazily, starting at the requested range. Memory use
+therefore depends neither on the object's size nor on the position of the range. Two blocks are
+prefetched.
 
-    span  a stretch of one block that is wanted, in order
+Each block is charged to the memory budget shared by all bodies. If other streams are waiting for
+memory, a slow client's block is dropped and fetched again when the client continues.
+
+A span is the requested byte range within one block. Spans are produced in order.
 """
 
 from __future__ import annotations
@@ -34,17 +36,19 @@ from garage_lite.core.store.objects.sse_c import OVERHEAD, Cipher, CustomerKey, 
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
-"""A client is given this much at a time; it is a copy, so that the block itself can go."""
+"""Maximum bytes handed to a client at a time. Each piece is a copy, so that its block can be
+freed."""
 _PIECE_BYTES_MIN: Final = 32 * 1024
 _PIECES_BYTES: Final = 32 * PIECE_BYTES
-"""Shared among all blocks under way: a piece stays for as long as its client is slow."""
+"""Total size of the pieces, divided among all blocks in flight. A piece stays in memory for as long
+as its client takes to receive it."""
 _AHEAD: Final = 3
-"""Blocks of one stream that are on their way or being sent: over a link of 200 ms two would not
-fill 50 Mbit/s."""
+"""Blocks per stream that are being fetched or sent. Two would not fill 50 Mbit/s on a 200 ms
+link."""
 
 
 class Span(NamedTuple):
-    """The plain bytes [first, last) of a block that begins at `offset` of its data id."""
+    """The plaintext bytes [first, last) of a block that starts at `offset` within its data id."""
 
     data: DataId
     block: BlockEntry
@@ -58,7 +62,7 @@ class RowsGone(BlockMissing):
 
 
 class PlacedPart(NamedTuple):
-    """A part of a multipart version and where it begins in the whole."""
+    """A part of a multipart version and its offset in the object."""
 
     part: PartEntry
     offset: int
@@ -67,7 +71,8 @@ class PlacedPart(NamedTuple):
 async def parts_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int = 0
 ) -> AsyncIterator[PlacedPart]:
-    """The parts of a multipart version in order, from the one that holds byte `start` on."""
+    """Yield the parts of a multipart version in order, starting with the one that contains byte
+    `start`."""
     seen, reached = False, start
     for key, value in [*_lists_here(storage, bucket, version, start)]:
         parts = decode_part_list(value)
@@ -85,7 +90,7 @@ async def parts_of(
 
 
 def _placed(parts: list[PartEntry], end: int, start: int) -> Iterator[PlacedPart]:
-    """The parts of a list that ends at byte `end` of the whole, from byte `start` on."""
+    """Yield the parts of one part list that ends at object offset `end`, from byte `start` on."""
     offset = end - sum(part.size for part in parts)
     for part in parts:
         if offset + part.size > start or not start:
@@ -96,7 +101,7 @@ def _placed(parts: list[PartEntry], end: int, start: int) -> Iterator[PlacedPart
 def _lists_here(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int
 ) -> Iterator[Row]:
-    """Part lists as `_pages_here`."""
+    """Yield the locally available part lists, like `_local_pages`."""
     reached = start
     first = part_list_row(bucket, version.id, end=start + 1 if start else 0)
     for key, value in _rows_here(storage, first, part_lists_prefix(bucket, version.id)):
@@ -108,8 +113,11 @@ def _lists_here(
 
 
 def _rows_here(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
-    """The rows of a list, from `first` on, that are on this node or came with the version; none
-    from where they can't be read: others may have them."""
+    """Yield the rows of a list, from `first` on, that are stored locally or were prefetched with
+    the version.
+
+    Stop at a damaged row, because other replicas may still have it.
+    """
     here = False
     try:
         for keys, values in storage.tables.durable().scan(first, after_prefix(prefix)):
@@ -124,8 +132,11 @@ def _rows_here(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
 async def pages_of(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int = 0, start: int = 0
 ) -> AsyncIterator[tuple[int, list[BlockEntry]]]:
-    """The pages of a data id in order, each with the plain offset where it begins, from the one
-    that holds byte `start` on. `overhead`: what encryption adds to a block."""
+    """Yield the block-list pages of a data id in order, each with its plaintext start offset.
+
+    Start with the page that contains byte `start`. `overhead` is the number of bytes that
+    encryption adds to each block.
+    """
     first = page_row(bucket, data, end=start + 1)
     async for keys, values in storage.tables.scan(first, after_prefix(pages_prefix(bucket, data))):
         for key, value in zip(keys, values, strict=True):
@@ -137,10 +148,10 @@ async def pages_of(
 async def _pages_here(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int, start: int
 ) -> AsyncIterator[tuple[int, list[BlockEntry]]]:
-    """As `pages_of`, of those pages that are at hand; ends before the first that is not.
+    """Like `pages_of`, but yield only locally available pages and stop at the first missing one.
 
-    A page never changes while its version lives, and that it lives is known already: a page that
-    is here needs no other node's word.
+    A page never changes while its version is live, and the caller has already established that it
+    is. A local page therefore needs no quorum read.
     """
     reached = start
     first = page_row(bucket, data, end=start + 1)
@@ -156,7 +167,7 @@ async def _pages_here(
 async def data_spans(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int, start: int, end: int
 ) -> AsyncIterator[Span]:
-    """As `spans_of`, of one data id; `start` < `end`. Raises RowsGone."""
+    """Like `spans_of`, for one data id. Requires `start` < `end`. Raises RowsGone."""
     reached = start
     for pages in (_pages_here, pages_of):
         async for offset, blocks in pages(storage, bucket, data, overhead, reached):
@@ -176,7 +187,7 @@ async def data_spans(
 async def spans_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
 ) -> AsyncGenerator[Span, None]:
-    """The stretches of blocks that make up the plain bytes [start, end) of a version."""
+    """Yield the spans that make up the plaintext bytes [start, end) of a version."""
     overhead = OVERHEAD if version.meta.encryption else 0
     if version.kind is Kind.BLOCKS:
         data = DataId(version.id)
@@ -193,7 +204,8 @@ async def spans_of(
             async for span in data_spans(storage, bucket, part.data, overhead, first, last):
                 yield span
             if ahead is not None:
-                await asyncio.wait([ahead])  # if it has failed, the part's own question says why
+                # if the prefetch failed, the part's own read reports the error
+                await asyncio.wait([ahead])
         finally:
             if ahead is not None:
                 ahead.cancel()
@@ -202,7 +214,7 @@ async def spans_of(
 async def _parts_within(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
 ) -> AsyncIterator[PlacedPart]:
-    """Those that have some of the bytes [start, end), without a gap. Raises RowsGone."""
+    """Yield the contiguous parts that overlap the bytes [start, end). Raises RowsGone."""
     reached = start
     async for placed in parts_of(storage, bucket, version, start):
         if placed.offset > reached:
@@ -216,8 +228,10 @@ async def _parts_within(
 
 
 def _ask_ahead(storage: Storage, bucket: BucketId, data: DataId) -> asyncio.Task[None] | None:
-    """Bring the first pages of a part to hand, unless they are: else the line would stand idle for
-    a round trip between any two parts."""
+    """Start prefetching the first block-list pages of a part, unless they are available locally.
+
+    Without this, the connection would be idle for one round trip between any two parts.
+    """
     prefix = pages_prefix(bucket, data)
     if storage.tables.alone or any(_rows_here(storage, prefix, prefix)):
         return None
@@ -232,7 +246,8 @@ def _ask_ahead(storage: Storage, bucket: BucketId, data: DataId) -> asyncio.Task
 
 
 class _Fetch:
-    """One span on its way: its block in memory, or to be got (again)."""
+    """The fetch of one span. Its block is either in memory or still has to be fetched, possibly
+    again."""
 
     def __init__(self, storage: Storage, span: Span, cipher: Cipher | None) -> None:
         self._storage = storage
@@ -243,7 +258,7 @@ class _Fetch:
         self._early: asyncio.Task[None] | None = None
 
     def start_early(self) -> None:
-        """Begin to read if there is memory for it now."""
+        """Start fetching the block if memory is available now."""
         if self._hold.try_take(self._span.block.size):
             self._early = asyncio.create_task(self._load())
             self._early.add_done_callback(_noticed)
@@ -299,13 +314,14 @@ class _Fetch:
 
 
 def _noticed(task: asyncio.Task[None]) -> None:
-    """Nobody may be left to hear of a failure: the client went away."""
+    """Mark the task's exception as retrieved. If the client disconnected, nothing else awaits
+    it."""
     if not task.cancelled():
         task.exception()
 
 
 class ByteStream(Protocol):
-    """Chunks of bytes, to be closed when they are not read to the end."""
+    """An async iterator of byte chunks. It must be closed if it is not read to the end."""
 
     def __aiter__(self) -> AsyncIterator[bytes]: ...
 
@@ -315,10 +331,10 @@ class ByteStream(Protocol):
 
 
 class ObjectStream:
-    """The bytes [start, end) of a version: an async iterator of chunks, to be closed.
+    """An async iterator over the bytes [start, end) of a version. It must be closed.
 
-    Raises, in the middle if need be, BlockMissing, BlockCorrupt, StorageFailed: then the answer
-    must be broken off, for what was sent is not the object.
+    It may raise BlockMissing, BlockCorrupt or StorageFailed in mid-stream. The caller must then
+    abort the response, because the bytes sent so far are not the whole object.
     """
 
     def __init__(
@@ -340,12 +356,13 @@ class ObjectStream:
         self._pieces: AsyncGenerator[bytes, None] | None = None
         self._next: bytes | None = None
         self._left = self._unplanned = end - start
-        """Bytes not given yet; those of them that are in no fetch."""
+        """Bytes not yet returned, and the subset of them that no fetch covers yet."""
 
     async def begin(self) -> None:
-        """Get the first chunk, so that what can't be read is known before anything is sent.
+        """Fetch the first chunk, so that an unreadable object is detected before the response
+        starts.
 
-        Raises Unavailable where the version was removed since it was looked up.
+        Raises Unavailable if the version was deleted since it was looked up.
         """
         try:
             self._next = await self._advance()
@@ -374,7 +391,7 @@ class ObjectStream:
         return piece
 
     async def aclose(self) -> None:
-        """Let go of everything; may be called at any time, more than once."""
+        """Release all resources. May be called at any time and more than once."""
         for fetch in self._fetches:
             fetch.close()
         self._fetches.clear()
@@ -402,8 +419,11 @@ class ObjectStream:
             self._pieces = self._fetches[0].pieces()
 
     async def _look_ahead(self) -> None:
-        """Fill up the fetches under way. One that is alone is read by who wants it: a task of its
-        own would cost a small object half as much again."""
+        """Top up the queue of fetches in flight.
+
+        A lone fetch runs in the consumer's task. A separate task would make reading a small object
+        50% more expensive.
+        """
         new = []
         while self._unplanned > 0 and len(self._fetches) < _AHEAD:
             span = await anext(self._spans, None)
@@ -427,10 +447,11 @@ async def read_version(
     end: int,
     key: CustomerKey | None = None,
 ) -> ByteStream:
-    """A stream of the plain bytes [start, end) of a version; close it if it is not read out.
+    """Return a stream of the plaintext bytes [start, end) of a version.
 
-    The key must fit (`encryption.check_key`). Nothing is left to fail at once when it returns:
-    the first chunk is there.
+    The caller must have validated the key with `sse_c.check_key`, and must close the stream if it
+    does not read to the end. The first chunk has been fetched on return, so the first read cannot
+    fail.
     """
     if version.kind is Kind.INLINE:
         return _Once((await _inline(storage, bucket, version, key))[start:end])
@@ -453,7 +474,7 @@ async def _inline(
 
 
 class _Once:
-    """A stream of one chunk, or of none if it is empty."""
+    """A stream of one chunk, or of none if the content is empty."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content

@@ -1,10 +1,11 @@
-"""What a PUT or an UploadPart reads, and what it asks for.
+"""Request types for object operations: bodies, PUT requests and conditional headers.
 
-Conditions of requests against the current version of a key. Pure.
+Conditions are pure functions of the key's current version. A write condition is evaluated
+atomically with the write (in the guard of `TableCoordinator.write`), so exactly one of several
+racing writers wins. It is also evaluated before the body is read, so that a client is rejected
+before it sends gigabytes.
 
-A write condition is decided where the write is (in the guard of `Tables.write`), so that of many
-racing writers exactly one wins; it is looked at once more before the body is read, so that a
-refusal comes before gigabytes are sent. Precedence of read conditions: RFC 9110, section 13.2.2.
+Read conditions follow the precedence of RFC 9110, section 13.2.2.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ ANY = "*"
 
 
 def etag_matches(expected: str, version: ObjectVersion) -> bool:
-    """Whether one of a comma separated list of ETags (quoted or bare), or `*`, is the version's."""
+    """Return whether `expected` matches the version's ETag.
+
+    `expected` is `*` or a comma-separated list of ETags, quoted or not.
+    """
     if expected.strip() == ANY:
         return True
     candidates = (item.strip().removeprefix("W/").strip('"') for item in expected.split(","))
@@ -33,18 +37,21 @@ def etag_matches(expected: str, version: ObjectVersion) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class WriteCondition:
-    """What must hold of the current version when a write takes effect."""
+    """Conditions that the current version must meet when a write takes effect."""
 
     if_none_match: str | None = None
-    """`*`: no object may be there; ETags: not one of these."""
+    """`*` requires that no object exists. A list of ETags requires that none of them matches."""
     if_match: str | None = None
-    """ETags, or `*` for any object."""
+    """A list of ETags, or `*` for any existing object."""
     if_version: ObjectVersion | None = None
-    """The current version is this very one, and nobody has changed its registers."""
+    """Requires that exactly this version is current and that its attributes are unchanged."""
 
 
 def check_write(condition: WriteCondition | None, current: ObjectVersion | None) -> None:
-    """Raises PreconditionFailed; NoSuchKey where If-Match meets nothing, as AWS does."""
+    """Raise PreconditionFailed if the condition does not hold.
+
+    As in AWS, If-Match on a missing object raises NoSuchKey instead.
+    """
     if condition is None:
         return
     meant = condition.if_version
@@ -71,7 +78,7 @@ class Outcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ReadCondition:
-    """The four conditions of a read, or of the source of a copy. Times in seconds, as in HTTP."""
+    """The four conditional headers of a read or a copy source. Times are in seconds, as in HTTP."""
 
     if_match: str | None = None
     if_none_match: str | None = None
@@ -79,10 +86,10 @@ class ReadCondition:
     if_unmodified_since: int | None = None
 
     def outcome(self, version: ObjectVersion) -> tuple[Outcome, str]:
-        """What to do, and the name of the header that decided.
+        """Evaluate the conditions. Return the outcome and the name of the deciding header.
 
-        If-Match, once it holds, makes If-Unmodified-Since count no more; likewise If-None-Match
-        and If-Modified-Since.
+        If-Unmodified-Since is ignored when If-Match holds. Likewise, If-Modified-Since is ignored
+        when If-None-Match holds.
         """
         mtime = version.mtime_ms // 1000
         if self.if_match is not None:
@@ -99,7 +106,7 @@ class ReadCondition:
 
 
 def check_source(condition: ReadCondition | None, source: ObjectVersion) -> None:
-    """Conditions on a copy's source: whatever does not hold is PreconditionFailed."""
+    """Raise PreconditionFailed if any condition on a copy source does not hold."""
     if condition is None:
         return
     outcome, header = condition.outcome(source)
@@ -108,29 +115,30 @@ def check_source(condition: ReadCondition | None, source: ObjectVersion) -> None
 
 
 class Body(Protocol):
-    """The content of a request, decoded, whatever form it came in."""
+    """The decoded body of a PUT or UploadPart request, whatever its transfer encoding."""
 
     @property
     def size(self) -> int | None:
-        """Decoded length, where the client announced it."""
+        """Decoded length, if the client declared it."""
         ...
 
     @property
     def digests(self) -> frozenset[str]:
-        """What to compute besides MD5; names of `digests.DIGEST_BYTES`."""
+        """Digests to compute in addition to MD5, as keys of `checksums.DIGEST_BYTES`."""
         ...
 
     async def read(self) -> bytes:
-        """The next chunk, at most 256 KiB as a rule; empty at the end.
+        """Return the next chunk, normally at most 256 KiB, or empty bytes at the end.
 
-        Raises BadContent or AccessDenied where the body is not what was announced or signed.
+        Raises BadContent or AccessDenied if the body differs from what was declared or signed.
         """
         ...
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
-        """Verify the whole; called once, after the end and before anything becomes visible.
+        """Verify the complete body and return the additional checksum to store.
 
-        `digests` holds "MD5" too. Returns the additional checksum to store. Raises BadDigest.
+        Called once, after the last chunk and before anything becomes visible. `digests` also
+        contains "MD5". Raises BadDigest.
         """
         ...
 
@@ -140,10 +148,10 @@ class PutRequest(NamedTuple):
     key: bytes
     body: Body
     headers: tuple[tuple[str, str], ...] = ()
-    """As `ObjectMeta.headers`."""
+    """See `ObjectMeta.headers`."""
     customer_key: CustomerKey | None = None
     guard: WriteCondition | None = None
     registers: LwwMap[Any] = LwwMap()
-    """As `ObjectVersion.registers`."""
+    """See `ObjectVersion.attributes`."""
     content: bytes | None = None
-    """All that `body` had to read, where the caller has taken that out of it."""
+    """The complete content, if the caller has already read it from `body`."""

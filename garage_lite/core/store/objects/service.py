@@ -1,8 +1,7 @@
-"""The verbs on one object: put, look up, read, delete.
+"""Object operations: put, head, read and delete. Independent of HTTP.
 
-Straight-line and without a word of HTTP. A small object is one write of two rows and reads
-nothing first; a bigger one goes through an attempt (`writing.py`) and becomes visible in its
-last write.
+A small object is one write of two rows, with no read before it. A larger object is streamed through
+a `DataWriter` (`writer.py`) and becomes visible with its final write.
 """
 
 from __future__ import annotations
@@ -61,10 +60,11 @@ class Objects:
     # --- put
 
     async def put(self, request: PutRequest) -> ObjectVersion:
-        """Store a new version; durable and current on return.
+        """Store a new version. It is durable and current on return.
 
-        Raises PreconditionFailed, NoSuchKey (If-Match of nothing), QuotaExceeded, what the body
-        raises, DiskFull and StorageFailed: then the key is as it was and nothing is left behind.
+        Raises PreconditionFailed, NoSuchKey (If-Match on a missing key), QuotaExceeded, DiskFull,
+        StorageFailed, and the errors of the body. In these cases the key is unchanged and no data
+        is left behind.
         """
         body = request.body
         is_judged = request.guard is not None or has_quotas(request.bucket)
@@ -85,7 +85,7 @@ class Objects:
         return await self._put_in_blocks(request, chunks)
 
     async def _put_in_blocks(self, request: PutRequest, chunks: list[bytes]) -> ObjectVersion:
-        """`chunks`: what was read of the body already."""
+        """Store the body as blocks. `chunks` is the part of the body that has already been read."""
         body = request.body
         version_id, encryption, cipher = self._begin(request)
         data = DataId(version_id)
@@ -160,8 +160,10 @@ class Objects:
         )
 
     async def _check_early(self, request: PutRequest, size: int) -> None:
-        """Of a request with a condition or a quota: refuse what is sure to be refused before
-        gigabytes are read. Decided again at the end."""
+        """Check conditions and quotas before the body is read, so that a doomed upload fails early.
+
+        The checks are repeated at commit.
+        """
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._inline_bytes
         if not limited and short and not self._tables.alone:
@@ -181,7 +183,7 @@ class Objects:
         check_quota(request.bucket, await counted(self._tables, request.bucket.id), alive, version)
 
     async def _first_chunks(self, body: Body) -> tuple[list[bytes], bool]:
-        """Chunks up to the inline limit; whether the body ended there."""
+        """Read the body up to the inline limit. Return the chunks and whether the body ended."""
         limit = self._inline_bytes
         chunks: list[bytes] = []
         size = 0
@@ -194,20 +196,22 @@ class Objects:
                 return chunks, False
         return chunks, True
 
-    # --- look up and read
+    # --- head and read
 
     async def head(
         self, bucket: BucketId, key: bytes, version_id: str | None = None
     ) -> ObjectVersion:
-        """The current version, or the one with that id ("null": the null version).
+        """Return the current version, or the one with the given id ("null" for the null version).
 
-        Raises NoSuchKey (a delete marker too) and NoSuchVersion.
+        Raises NoSuchKey, also for a delete marker, or NoSuchVersion.
         """
         return await find(self._tables, bucket, key, version_id)
 
     async def heads(self, bucket: BucketId, keys: Sequence[bytes]) -> list[ObjectVersion | None]:
-        """The current version of each key, None where there is none; asked for at once where
-        their rows are on other nodes."""
+        """Return the current version of each key, or None for a key that has none.
+
+        In a cluster the lookups run concurrently.
+        """
         if self._tables.alone:
             return [await self._current(bucket, key) for key in keys]
         return list(await asyncio.gather(*[self._current(bucket, key) for key in keys]))
@@ -226,11 +230,14 @@ class Objects:
         end: int,
         customer_key: CustomerKey | None = None,
     ) -> ByteStream:
-        """The plain bytes [start, end), in chunks of up to 256 KiB; the first is there on return.
+        """Return a stream of the plaintext bytes [start, end), in chunks of up to 256 KiB.
 
-        Has an `aclose` to call when it is not read to its end. Raises NotAllowedHere (a key is
-        missing, needless or wrong), Unavailable (removed meanwhile);
-        then, from the iterator, StorageFailed kinds: the answer must be broken off.
+        The first chunk has been fetched on return. The caller must call `aclose` if it does not
+        read to the end.
+
+        Raises NotAllowedHere (the SSE-C key is missing, not needed or wrong) or Unavailable (the
+        version was deleted concurrently). The iterator may later raise StorageFailed or a subclass,
+        and the caller must then abort the response.
         """
         check_key(version.meta.encryption, customer_key)
         return await read_version(self._storage, bucket, version, start, end, customer_key)
@@ -238,14 +245,16 @@ class Objects:
     def part_ranges(
         self, bucket: BucketId, version: ObjectVersion, start: int = 0
     ) -> AsyncIterator[PlacedPart]:
-        """The parts of a multipart version with where each begins, read page by page, from the
-        part that holds byte `start` on."""
+        """Iterate over the parts of a multipart version and their offsets.
+
+        Iteration starts at the part that contains byte `start`. Part lists are read page by page.
+        """
         return parts_of(self._storage, bucket, version, start)
 
     async def set_register(
         self, bucket: BucketId, key: bytes, version_id: str | None, name: str, value: Any
     ) -> ObjectVersion:
-        """See `version_registers.set_register`."""
+        """Set an attribute of a version. See `attributes.set_attribute`."""
         return await set_register(self._tables, bucket, key, version_id, name, value)
 
     # --- delete
@@ -257,10 +266,11 @@ class Objects:
         version_id: str | None = None,
         condition: WriteCondition | None = None,
     ) -> DeleteResult:
-        """Remove the current version (in a versioned bucket: hide it by a delete marker), or one
-        version for good. Deleting what is not there is no error.
+        """Delete the current version, or permanently delete the given version.
 
-        Raises PreconditionFailed and NoSuchKey where a condition does not hold.
+        In a versioned bucket, deleting the current version adds a delete marker. Deleting something
+        that does not exist is not an error. Raises PreconditionFailed or NoSuchKey if a condition
+        does not hold.
         """
         (result,) = await self.delete_many(bucket, [DeleteKey(key, version_id, condition)])
         if isinstance(result, CallerError):
@@ -270,5 +280,5 @@ class Objects:
     async def delete_many(
         self, bucket: Bucket, keys: Sequence[DeleteKey]
     ) -> list[DeleteResult | CallerError]:
-        """Delete several keys, many in one write; the result of each, in order."""
+        """Delete several keys in batched writes, and return the result for each in order."""
         return await delete_many(self._tables, bucket, keys)

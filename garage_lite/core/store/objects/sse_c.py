@@ -1,19 +1,20 @@
-"""SSE-C: encryption of a version's bytes with a key that the customer brings each time.
+"""SSE-C: encryption of a version's content with a key that the client sends with each request.
 
-    data key = BLAKE3 keyed by the customer's key, of: label | salt | data id
-    block    = XChaCha20-Poly1305(data key, nonce, plain, position)
-    nonce    = offset of the block in the plain bytes (8) | zeros (16)
+    data key = BLAKE3 keyed with the customer key, over: label | salt | data id
+    block    = XChaCha20-Poly1305(data key, nonce, plaintext, position)
+    nonce    = plaintext offset of the block (8) | zeros (16)
     position = data id | offset (8)
 
-A data id is never written twice, so a nonce serves once. The position is authenticated: a block
-moved or exchanged inside the metadata does not decrypt. The salt is the version's (the upload's
-for parts). The customer's key is never stored; the verifier tells a wrong one apart before any
-block is read.
+A data id is never written twice, so each nonce is used once. The position is authenticated, so a
+block that was moved or swapped in the metadata fails to decrypt. The salt belongs to the version,
+or to the upload for parts. The customer key is never stored. A stored verifier detects a wrong key
+before any block is read.
 
-    ETag = BLAKE3 keyed by the customer's key, of: label | MD5 of the plain bytes, its first 16
+    ETag = first 16 bytes of BLAKE3 keyed with the customer key, over: label | MD5 of the plaintext
 
-As in AWS it is not the MD5, which would tell who has no key what the bytes may be. It follows from
-the content and the key alone, so what is sent again keeps its ETag.
+As in AWS, the ETag is not the MD5, which would leak information about the content to someone
+without the key. It depends only on the content and the key, so uploading the same content again
+gives the same ETag.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from garage_lite.core.ports import Entropy
 KEY_BYTES: Final = 32
 SALT_BYTES: Final = 32
 OVERHEAD: Final = 16
-"""How much longer than its plain bytes an encrypted block is."""
+"""Bytes that encryption adds to each block."""
 
 _DATA_LABEL: Final = b"garage-lite sse-c data key 1"
 _VERIFIER_LABEL: Final = b"garage-lite sse-c verifier 1"
@@ -49,7 +50,7 @@ _ETAG_BYTES: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class CustomerKey:
-    """A key that came with a request. Kept for the length of the request only."""
+    """An SSE-C key from a request. It is kept only for the duration of the request."""
 
     key: bytes = field(repr=False)
     md5: str
@@ -57,7 +58,8 @@ class CustomerKey:
 
     @classmethod
     def checked(cls, key: bytes, md5: str) -> CustomerKey:
-        """Raises InvalidArgument for a key of the wrong length or one that is not `md5`'s."""
+        """Validate and return the key. Raises InvalidArgument if its length is wrong or it does not
+        match `md5`."""
         if len(key) != KEY_BYTES:
             raise InvalidArgument("The secret key was invalid for the specified algorithm.")
         digest = hashlib.md5(key, usedforsecurity=False).digest()
@@ -73,23 +75,23 @@ def _verifier(key: CustomerKey, salt: bytes) -> bytes:
 
 
 def new_encryption(key: CustomerKey, entropy: Entropy) -> Encryption:
-    """What is stored of how a new version is encrypted with `key`."""
+    """Return the encryption parameters to store for a new version that is encrypted with `key`."""
     salt = entropy.token(SALT_BYTES)
     return Encryption(salt, _verifier(key, salt), key.md5)
 
 
 def etag_of(md5: bytes, key: CustomerKey | None) -> bytes:
-    """The ETag, 16 bytes, of plain bytes with this MD5 that are encrypted with `key`, if any."""
+    """Return the 16-byte ETag for plaintext with this MD5, encrypted with `key` if one is given."""
     if key is None:
         return md5
     return blake3(_ETAG_LABEL + md5, key=key.key).digest(length=_ETAG_BYTES)
 
 
 def check_key(encryption: Encryption | None, key: CustomerKey | None) -> None:
-    """That a request brings a key if and only if the version needs one, and the right one.
+    """Check that the request has the correct key for an encrypted version, and no key otherwise.
 
-    Raises NotAllowedHere, also for a wrong key: who asks holds the right to the object, so the
-    request is a bad one, as in Garage.
+    Raises NotAllowedHere, also for a wrong key. The caller is authorized to access the object, so
+    this is a bad request, as in Garage.
     """
     if encryption is None:
         if key is not None:
@@ -107,7 +109,7 @@ def check_key(encryption: Encryption | None, key: CustomerKey | None) -> None:
 
 
 class Cipher:
-    """Encrypts and decrypts the blocks of one data id. Safe in threads."""
+    """Encrypts and decrypts the blocks of one data id. Thread-safe."""
 
     __slots__ = ("_data", "_key")
 
@@ -123,7 +125,8 @@ class Cipher:
         return sealed
 
     def decrypt(self, sealed: bytes, offset: int) -> bytes:
-        """Raises BlockCorrupt where these are not the bytes that were encrypted for this place."""
+        """Decrypt a block. Raises BlockCorrupt if it is not the ciphertext written for this
+        position."""
         place = offset.to_bytes(8, "big")
         try:
             plain: bytes = crypto_aead_xchacha20poly1305_ietf_decrypt(
@@ -137,6 +140,6 @@ class Cipher:
 def cipher_for(
     encryption: Encryption | None, key: CustomerKey | None, data: DataId
 ) -> Cipher | None:
-    """The cipher of a data id, None where its version is not encrypted. See `check_key`."""
+    """Return the cipher for a data id, or None if its version is not encrypted. See `check_key`."""
     check_key(encryption, key)
     return Cipher(encryption, key, data) if encryption and key else None

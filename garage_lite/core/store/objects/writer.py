@@ -1,19 +1,23 @@
-"""Writing a run of bytes as blocks: the attempt that becomes part of an object, or of nothing.
+"""Writes a byte stream as blocks, which are either committed as a whole or cleaned up.
 
-    pending row -> for each block: page and block_ref rows, then the file -> one last write,
-                                                              by which the pending row is done
+    pending row -> for each block: block-list page and block_ref rows, then the block file
+                -> final write, which marks the pending row as done
 
-A run of one block takes its pending row along with that block, a copy with its first references.
-Over a long link the last write is offered behind the last blocks (core/cluster/offers.py).
+A stream of one block sends its pending row with that block, and a copy sends it with its first
+block references. Over a high-latency link, the final write is pipelined behind the last blocks (see
+`core/cluster/block/pipelined_commit.py`).
 
-The block is hashed in a thread (all digests of the stream and the block's name in one job, one
-job of a stream after another); up to three blocks of a stream are on their way to the disk while
-the next is read. Whatever goes wrong before the last write (an error, a client that went away),
-the pending row is marked removed and its cascade takes back everything: nothing leaks, and what
-was visible before still is. A crash is the same, found by the worker that sees an earlier run's
-pending rows.
+Blocks are hashed in a thread. One job updates all digests of the stream and computes the block
+hash, and the jobs of a stream run in order. Up to three blocks per stream are in flight to disk
+while the next one is read.
 
-Knows nothing of objects or uploads: what the data becomes is in the rows of the last write.
+If anything fails before the final write, such as an error or a client disconnect, the pending row
+is marked as removed and its cascade deletes everything written. No data leaks, and the previously
+visible state is unchanged. After a crash, the same is done by the worker that finds pending rows of
+an earlier run.
+
+This module knows nothing of objects or uploads. The rows of the final write determine what the data
+becomes.
 """
 
 from __future__ import annotations
@@ -75,16 +79,16 @@ class StoreOptions:
 
 @dataclass(slots=True)
 class Storage:
-    """What every verb that touches data works with: one for the node."""
+    """The node-wide dependencies of every operation that reads or writes object data."""
 
     tables: Tables
     blocks: Blocks
     budget: Budget
     node: NodeId
     boot: bytes
-    """Random id of this run."""
+    """Random id of this run of the process."""
     pool: Executor | None = None
-    """Where hashing and encryption run; None: the loop's own threads."""
+    """Executor for hashing and encryption. None uses the event loop's default executor."""
     options: StoreOptions = StoreOptions()
     _cleanups: set[asyncio.Task[None]] = field(default_factory=set, init=False)
 
@@ -95,11 +99,11 @@ class Storage:
         digests: Iterable[str] = (),
         cipher: Cipher | None = None,
     ) -> Attempt:
-        """Begin to write `data`; MD5 and `digests` of the plain bytes are computed."""
+        """Return a writer for `data` that computes the MD5 and `digests` of the plaintext."""
         return Attempt(self, bucket, data, Digests({MD5, *digests}), cipher)
 
     async def settle(self) -> None:
-        """Until every failed attempt has been given to its cascade."""
+        """Wait until every failed write has been handed to its cascade."""
         while self._cleanups:
             await asyncio.wait(self._cleanups)
 
@@ -111,9 +115,10 @@ class Storage:
 
 
 class Attempt:
-    """One run of bytes being written: `add` chunks or `share` blocks, `end`, then `commit`.
+    """Writes one byte stream. Call `add` for chunks or `share` for blocks, then `end`, then
+    `commit`.
 
-    An async context: left without a commit, everything is taken back.
+    This is an async context manager. Leaving it without a commit rolls everything back.
     """
 
     def __init__(
@@ -135,7 +140,7 @@ class Attempt:
         self._hashing = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._travelling: dict[int, list[Change]] = {}
-        """By offset: the rows of the blocks that are sent and not yet acknowledged."""
+        """Rows of the blocks that were sent but not yet acknowledged, by offset."""
         self._unsent = 0
         self._moved = asyncio.Event()
         self._failure: BaseException | None = None
@@ -143,7 +148,8 @@ class Attempt:
         self._begun: asyncio.Task[None] | None = None
         self._last_write: asyncio.Task[None] | None = None
         self._only_offered = False
-        """The last write was offered to peers, and never sent: its blocks had no answer."""
+        """Whether the final write was only pipelined to peers and never sent, because its blocks
+        were not acknowledged."""
         self._committed = False
 
     async def __aenter__(self) -> Attempt:
@@ -158,11 +164,12 @@ class Attempt:
         if self._committed:
             self._hold.close()
         else:
-            # Shielded: who cancels the request does not cancel the tidying up.
+            # Shielded, so that cancelling the request does not cancel the cleanup.
             await asyncio.shield(self._storage.clean_up(self))
 
     async def begin(self) -> None:
-        """The pending row is durable on return. `add` does this by itself when it must."""
+        """Write the pending row and wait until it is durable. `add` does this itself when
+        needed."""
         self._begin_soon()
         assert self._begun is not None
         await asyncio.shield(self._begun)
@@ -172,7 +179,8 @@ class Attempt:
             self._begun = asyncio.create_task(self._storage.tables.write([self._lease()]))
 
     async def add(self, chunk: Buffer) -> None:
-        """Take the next bytes. Waits while too much is on its way. Raises what storing raised."""
+        """Append a chunk, waiting while too much data is in flight. Raises any error from storing a
+        block."""
         await self._hold.take(len(chunk), self._storage.options.block_bytes - self._chunker.held)
         for parts in self._chunker.feed(chunk):
             self._begin_soon()
@@ -180,8 +188,11 @@ class Attempt:
         await self._wait_below(self._storage.options.blocks_in_flight)
 
     async def share(self, page: Sequence[BlockEntry]) -> None:
-        """Take as the next bytes up to PAGE_BLOCKS blocks that are stored already, unencrypted. The
-        digests leave them out. Durable on return; raises BlockMissing, and as `add`."""
+        """Append up to PAGE_BLOCKS unencrypted blocks that are already stored.
+
+        The digests do not cover them. The references are durable on return. Raises BlockMissing and
+        the errors of `add`.
+        """
         if not page:
             return
         self._cut()
@@ -195,16 +206,21 @@ class Attempt:
             await self._refer(page, self._offset)
 
     async def _refer(self, page: Sequence[BlockEntry], end: int) -> None:
-        """The first of an attempt takes the pending row along, as a first block does."""
+        """Add references to existing blocks. Like a first block, the first call also writes the
+        pending row."""
         blocks = self._storage.blocks
         rows = self._rows_of(page, end)
         for block in await blocks.refer([block.hash for block in page], rows):
-            # Its file is on its way out, or elsewhere: get it before it can be gone.
+            # The block file is about to be deleted or is on other nodes. Fetch it while it still
+            # exists.
             await blocks.put(block, [await blocks.get(block)], [])
 
     async def end(self) -> dict[str, bytes]:
-        """Gives the digests of the whole. Every block is durable on return, or on its way to far
-        nodes: `commit` waits for those."""
+        """End the stream and return its digests.
+
+        On return, every block is durable or in flight to distant nodes. `commit` waits for the
+        latter.
+        """
         self._cut()
         self._hold.close()
         while self._unsent and self._failure is None:
@@ -216,7 +232,7 @@ class Attempt:
 
     @property
     def size(self) -> int:
-        """Plain bytes written."""
+        """Number of plaintext bytes written."""
         return self._offset
 
     async def commit(
@@ -228,10 +244,11 @@ class Attempt:
         by: Write | None = None,
         new: bool = True,
     ) -> None:
-        """Make the data part of something, which ends the pending state.
+        """Make the final write, which gives the data an owner and ends its pending state.
 
-        As `by`, else `Tables.write`. If it raises, it may be called again. Once begun it is not
-        cancelled with the request, for what is committed must not be taken back.
+        The write is made by `by` if given, otherwise by `TableCoordinator.write`, and raises their
+        errors. After an error, `commit` may be called again. Once started, the write is not
+        cancelled with the request, because committed data must not be rolled back.
         """
         if by is not None or guard is not None or not self._may_offer:
             await self._wait_below(1)
@@ -273,7 +290,7 @@ class Attempt:
             )
 
     async def abandon(self) -> None:
-        """Wait for what is under way, then let the cascade take it all back."""
+        """Wait for the writes in flight, then hand all written data to the cascade for deletion."""
         self._hold.close()
         while self._tasks:
             await asyncio.wait(self._tasks)
@@ -284,29 +301,31 @@ class Attempt:
                 return
             tables = self._storage.tables
             if await _failed(self._begun) and tables.alone and not tables.latest().get(self._row):
-                # Nothing was written: what refused writes take must not eat the room that a full
-                # disk keeps for deletions.
+                # Nothing was written. Tombstones of rejected writes must not use up the space that
+                # a full disk reserves for deletions.
                 return
             if self._only_offered:
-                # Peers may have taken what this node has not. A fence that stayed here alone, while
-                # it is cut off, would keep it from reading that with one of them.
+                # Peers may have applied the commit although this node has not. If this node is
+                # partitioned, a fence stored only here would later keep it from reading that
+                # version in a quorum with one of them.
                 row = await tables.get(self._row)
                 if row is not None and Pending.decode(row).state is PendingState.DONE:
                     return
             if self._last_write is not None and not tables.alone:
-                # It may have reached some replicas: is it done at too many, it stays.
+                # The commit may have reached some replicas. If too many have applied it, the fence
+                # fails and the data stays.
                 fence = Check(Rule.NOT_DONE, self._row)
                 fenced = self._pending(PendingState.FENCED)
                 await tables.write([fenced], checks=[fence], deletes_only=True)
             await tables.write([self._pending(PendingState.REMOVED)], deletes_only=True)
         except GarageLiteError as error:
-            # Its row stays: the worker that looks for an earlier run's data finds it.
+            # The pending row remains, so the worker for abandoned writes will find it.
             log.warning("data %s of a failed upload is left for later: %s", self.data.hex(), error)
 
     # --- blocks
 
     def _cut(self) -> None:
-        """End the block here (the end of the stream, or others need the memory)."""
+        """End the current block, because the stream has ended or other streams need the memory."""
         if parts := self._chunker.cut():
             self._launch(parts)
 
@@ -338,7 +357,7 @@ class Attempt:
     async def _store(
         self, parts: list[Buffer], offset: int, size: int, borrowed: int, first: bool
     ) -> None:
-        """`first`: the pending row is written with this block."""
+        """Hash and store one block. If `first` is true, the pending row is written with it."""
         try:
             loop = asyncio.get_running_loop()
             async with self._hashing:
@@ -368,7 +387,7 @@ class Attempt:
             rows.append(self._lease())
         return rows
 
-    # --- the pending row
+    # --- pending row
 
     @property
     def _row(self) -> bytes:
@@ -387,10 +406,10 @@ class Attempt:
 def hash_block(
     digests: Digests, parts: list[Buffer], cipher: Cipher | None, offset: int
 ) -> tuple[BlockHash, list[Buffer]]:
-    """Feed the digests, encrypt where asked, name the block. For a thread.
+    """Update the digests, encrypt the block if requested, and hash it. Runs in a thread.
 
-    Returns the name and the bytes to store. One BLAKE3 thread a block: blocks are hashed side by
-    side, and more threads are slower at this size.
+    Return the block hash and the bytes to store. BLAKE3 uses one thread per block, because blocks
+    are already hashed in parallel and more threads are slower at this size.
     """
     digests.update(parts)
     stored = parts
@@ -407,6 +426,6 @@ async def _awaited(write: Awaitable[None]) -> None:
 
 
 async def _failed(task: asyncio.Task[None]) -> bool:
-    """Wait for a task; whether it raised."""
+    """Wait for a task and return whether it raised or was cancelled."""
     await asyncio.wait([task])
     return task.cancelled() or task.exception() is not None

@@ -1,8 +1,7 @@
-"""How nodes find each other by Consul or Kubernetes, as Garage does: what to ask, what to tell.
+"""Requests and response parsers for peer discovery through Consul or Kubernetes. No I/O.
 
-Requests are described, answers taken apart; who sends them is garage_lite/discovery.py. Names,
-paths and members are those of Garage 2.5, so that its permissions and service definitions fit.
-Pure.
+server/discovery.py sends the requests. Names, paths and fields are those of Garage 2.5, so that its
+permissions and service definitions work unchanged.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _CRD: Final = f"garagenodes.{_GROUP}"
 
 @dataclass(frozen=True, slots=True)
 class HttpCall:
-    """One request; the path begins with a slash and may hold a query."""
+    """An HTTP request. The path starts with a slash and may include a query."""
 
     method: str
     path: str
@@ -36,7 +35,7 @@ class HttpCall:
 
 @dataclass(frozen=True, slots=True)
 class Advertisement:
-    """What a node tells of itself."""
+    """The data that a node publishes about itself."""
 
     node: NodeId
     hostname: str
@@ -45,7 +44,7 @@ class Advertisement:
 
 @dataclass(frozen=True, slots=True)
 class Consul:
-    """Garage's [consul_discovery], as far as it shapes requests."""
+    """The settings of Garage's [consul_discovery] that affect the requests."""
 
     service_name: str
     by_agent: bool = False
@@ -54,7 +53,7 @@ class Consul:
     datacenters: tuple[str, ...] = ()
 
     def queries(self) -> list[HttpCall]:
-        """One for each datacenter."""
+        """Return one catalog query per datacenter."""
         path = f"/v1/catalog/service/{quote(self.service_name, safe='')}"
         centers = [f"?{urlencode({'dc': name})}" for name in self.datacenters] or [""]
         return [HttpCall("GET", path + center) for center in centers]
@@ -91,7 +90,10 @@ def _consul_name(node: NodeId) -> str:
 
 
 def read_consul(answer: Any) -> list[Peer]:
-    """The nodes of a catalogue; entries of others are skipped. WireDamaged if it is none."""
+    """Return the nodes in a Consul catalog response, skipping unrelated entries.
+
+    Raises WireDamaged if the response is not a list.
+    """
     return _peers(answer, _read_consul_entry)
 
 
@@ -105,7 +107,7 @@ def _read_consul_entry(entry: Any) -> Peer | None:
 
 @dataclass(frozen=True, slots=True)
 class Kubernetes:
-    """Garage's [kubernetes_discovery]."""
+    """The settings of Garage's [kubernetes_discovery]."""
 
     namespace: str
     service_name: str
@@ -119,11 +121,11 @@ class Kubernetes:
         return HttpCall("GET", f"{self._path}?{urlencode(selector)}")
 
     def lookup(self, node: NodeId) -> HttpCall:
-        """This node's own object, which may not be there."""
+        """Return the request for this node's own resource, which may not exist."""
         return HttpCall("GET", f"{self._path}/{node.hex()}")
 
     def publish(self, own: Advertisement, found: Any) -> HttpCall:
-        """Replace the object that `lookup` found, or make it (`found` is None)."""
+        """Return the request that replaces the resource from `lookup`, or creates it if None."""
         metadata: dict[str, Any] = {
             "name": own.node.hex(),
             "namespace": self.namespace,
@@ -147,7 +149,7 @@ class Kubernetes:
 
 
 def make_crd() -> HttpCall:
-    """Let Kubernetes know what a GarageNode is."""
+    """Return the request that registers the GarageNode custom resource definition."""
     spec = {
         "type": "object",
         "properties": {
@@ -193,7 +195,10 @@ def make_crd() -> HttpCall:
 
 
 def read_kubernetes(answer: Any) -> list[Peer]:
-    """The nodes of a list of GarageNodes; what is none is skipped. WireDamaged if it is no list."""
+    """Return the nodes in a list of GarageNodes, skipping invalid entries.
+
+    Raises WireDamaged if the response is not such a list.
+    """
     return _peers(answer.get("items") if isinstance(answer, dict) else None, _read_object)
 
 

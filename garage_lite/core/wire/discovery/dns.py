@@ -1,8 +1,8 @@
-"""DNS messages as multicast DNS uses them (RFC 1035, 6762): bytes to records and back.
+"""Encoding and decoding of DNS messages as used by multicast DNS (RFC 1035, 6762). No I/O.
 
-Anybody on the network can send such bytes, so reading is strict and bounded: names only point
-backwards, a message holds a limited number of records, and anything odd raises BadMessage. Names
-are tuples of labels, for a label may hold dots. Pure.
+Any host on the network can send these messages, so decoding is strict and bounded. Compression
+pointers may only point backwards, the number of records is limited, and any malformed input raises
+BadMessage. Names are tuples of labels, because a label may contain dots.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MESSAGE_BYTES_MAX: Final = 9000
 RECORDS_MAX: Final = 64
 _CLASS_IN: Final = 1
 _TOP_BIT: Final = 0x8000
-"""Of a record's class: others are to be forgotten; of a question's: a unicast answer will do."""
+"""Top bit of the class field: cache-flush in a record, unicast-response in a question."""
 _IS_ANSWER: Final = 0x8000
 _AUTHORITATIVE: Final = 0x0400
 _NAME_BYTES_MAX: Final = 255
@@ -48,14 +48,14 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`data` is as on the wire, but for names in it, which are written whole."""
+    """A resource record. `data` is in wire format, with any names in it uncompressed."""
 
     name: Name
     type: int
     data: bytes
     ttl: int
     unique: bool = False
-    """Whether nobody else may have a record of this name and type."""
+    """Whether no other host may have a record of this name and type (the cache-flush bit)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +63,14 @@ class Message:
     questions: tuple[Question, ...] = ()
     answers: tuple[Record, ...] = ()
     proposed: tuple[Record, ...] = ()
-    """In a question (its authority section): what the asker is about to claim."""
+    """The authority section. In a probe, it holds the records that the sender intends to claim."""
     more: tuple[Record, ...] = ()
     is_answer: bool = False
     id: int = 0
 
 
 def same_name(one: Name, other: Name) -> bool:
-    """Case does not matter in ASCII letters."""
+    """Compare two names, ignoring the case of ASCII letters."""
     return _folded(one) == _folded(other)
 
 
@@ -78,11 +78,11 @@ def _folded(name: Name) -> tuple[bytes, ...]:
     return tuple(label.encode("utf-8", "replace").lower() for label in name)
 
 
-# --- writing
+# --- encoding
 
 
 def name_bytes(name: Name) -> bytes:
-    """Raises ValueError on a label that is empty or too long."""
+    """Encode a name. Raises ValueError if a label is empty or too long."""
     packed = bytearray()
     for label in name:
         encoded = label.encode()
@@ -124,11 +124,11 @@ def address_record(name: Name, host: str, ttl: int) -> Record:
     return Record(name, A, IPv4Address(host).packed, ttl, unique=True)
 
 
-# --- reading
+# --- decoding
 
 
 def decode(data: bytes) -> Message:
-    """Raises BadMessage."""
+    """Decode a message. Raises BadMessage."""
     try:
         return _decode(data)
     except (struct.error, IndexError, ValueError) as error:
@@ -181,8 +181,10 @@ def _read_record(data: bytes, at: int) -> tuple[Record, int]:
 
 
 def _read_name(data: bytes, at: int) -> tuple[Name, int]:
-    """A name, and where what follows it begins. Each pointer leads to before the last one, so that
-    none leads round in a circle."""
+    """Return the name at offset `at` and the offset that follows it.
+
+    Each compression pointer must point before the previous one, which rules out loops.
+    """
     labels: list[str] = []
     end = None
     before = at
@@ -204,7 +206,7 @@ def _read_name(data: bytes, at: int) -> tuple[Name, int]:
 
 
 def target_of(record: Record) -> tuple[int, Name]:
-    """Port and host of an SRV record, or (0, name) of a PTR one. Raises BadMessage."""
+    """Return (port, host) of an SRV record, or (0, name) of a PTR record. Raises BadMessage."""
     try:
         if record.type == PTR:
             return 0, _read_name(record.data, 0)[0]
@@ -214,7 +216,7 @@ def target_of(record: Record) -> tuple[int, Name]:
 
 
 def host_of(record: Record) -> str | None:
-    """The IP address in an A or AAAA record; None of what is none."""
+    """Return the IP address of an A or AAAA record, or None for any other record."""
     if record.type == A and len(record.data) == 4:
         return str(IPv4Address(record.data))
     if record.type == AAAA and len(record.data) == 16:
@@ -223,7 +225,7 @@ def host_of(record: Record) -> str | None:
 
 
 def txt_of(record: Record) -> dict[str, str]:
-    """The `key=value` strings of a TXT record; what is none is passed over."""
+    """Return the `key=value` strings of a TXT record, skipping strings of any other form."""
     values: dict[str, str] = {}
     at, data = 0, record.data
     while at < len(data):

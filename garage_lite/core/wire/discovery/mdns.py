@@ -1,13 +1,14 @@
-"""Being found on the local network, and finding others: multicast DNS (RFC 6762, 6763).
+"""Announcing this node and discovering others on the LAN by multicast DNS (RFC 6762, 6763).
 
-A node claims a host name, `garage.local`, or `garage-2.local` and so on if others have it, and
-offers `_garage-lite._tcp` with a few facts that anybody may know. Claiming is a small machine:
+A node claims the host name `garage.local`, or `garage-2.local` and so on if that is taken. It
+advertises the service `_garage-lite._tcp` with a few public attributes. Claiming a name is a state
+machine:
 
-    PROBING   three questions, 250 ms apart: does anybody have this name?    an answer: next name
-    TELLING   two announcements, a second apart
-    SETTLED   answers questions; somebody else uses the name: PROBING again
+    PROBING      sends three probes, 250 ms apart; on a conflict, tries the next name
+    ANNOUNCING   sends two announcements, one second apart
+    SETTLED      responds to queries; on a conflict, returns to PROBING
 
-Pure: messages and the time come in, messages go out.
+This module does no I/O. It receives messages and the time, and returns messages to send.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ SECOND_MS: Final = 1000
 HOST_TTL_S: Final = 120
 OTHER_TTL_S: Final = 4500
 LEGACY_TTL_S: Final = 10
-"""For who asks from a port of his own, and will hear of no change."""
+"""TTL for legacy queriers, which send from another port and are not notified of changes."""
 NAMES_MAX: Final = 99
 NEIGHBOURS_MAX: Final = 64
 
@@ -59,37 +60,37 @@ class Phase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """What a node tells everybody around. No secret, and no name of the cluster, is among it."""
+    """The service data that a node advertises. It includes no secret and no cluster name."""
 
     instance: str
-    """Different from that of any other node."""
+    """Service instance name, unique to this node."""
     port: int
-    """Of the console."""
+    """Port of the console."""
     facts: dict[str, str]
     hosts: tuple[str, ...]
     """IP addresses."""
 
 
 class Answer(NamedTuple):
-    """`unicast`: for who asked alone, else for all."""
+    """A response, sent only to the querier if `unicast` is set and multicast otherwise."""
 
     message: Message
     unicast: bool = False
 
 
 class Announcer:
-    """One for the node."""
+    """The mDNS state machine that claims a name and responds to queries. A node has one."""
 
     def __init__(self, wanted: str, offer: Offer, now_ms: int) -> None:
-        """`wanted`: the host name to have, without `.local`."""
+        """`wanted` is the preferred host name, without `.local`."""
         self.offer = offer
         self.phase = Phase.PROBING
         self.due_ms = now_ms
-        """When `tick` has something to send; not once it has settled."""
+        """Time at which `tick` next has a message to send. Unused in the SETTLED phase."""
         self._wanted = wanted
         self._number = 1
         self._sent = 0
-        """Messages of this phase."""
+        """Number of messages sent in the current phase."""
         self._answered_ms = now_ms - SECOND_MS
 
     @property
@@ -98,7 +99,7 @@ class Announcer:
         return (f"{self._wanted}{suffix}", "local")
 
     def tick(self, now_ms: int) -> list[Message]:
-        """What is to be sent to all now."""
+        """Return the messages to multicast now."""
         if self.phase is Phase.SETTLED or now_ms < self.due_ms:
             return []
         self._sent += 1
@@ -114,14 +115,14 @@ class Announcer:
         return [self._all()]
 
     def goodbye(self) -> list[Message]:
-        """So that nobody looks for this node any more."""
+        """Return the messages that withdraw this node's records from other hosts' caches."""
         if self.phase is Phase.PROBING:
             return []
         gone = tuple(replace(record, ttl=0) for record in self._records())
         return [Message(answers=gone, is_answer=True)]
 
     def changed(self, offer: Offer, now_ms: int) -> None:
-        """There is something else to tell; with other addresses the name is claimed anew."""
+        """Announce new service data. If the addresses have changed, probe for the name again."""
         moved = offer.hosts != self.offer.hosts
         self.offer = offer
         if moved:
@@ -130,7 +131,8 @@ class Announcer:
             self.phase, self._sent, self.due_ms = Phase.TELLING, 0, now_ms
 
     def received(self, message: Message, now_ms: int, *, legacy: bool = False) -> list[Answer]:
-        """What to answer. `legacy`: it came from another port than that of multicast DNS."""
+        """Return the responses to a message. `legacy` means that its source was not the mDNS
+        port."""
         if message.is_answer:
             if self.is_rival(message):
                 if self.phase is Phase.PROBING:
@@ -147,13 +149,13 @@ class Announcer:
             told = tuple(replace(each, unique=False, ttl=LEGACY_TTL_S) for each in wanted)
             return [Answer(Message(message.questions, told, (), (), True, message.id), True)]
         if not message.proposed and now_ms - self._answered_ms < SECOND_MS:
-            return []  # all have just heard it
+            return []  # all hosts have just received the response
         self._answered_ms = now_ms
         more = tuple(record for record in self._records() if record not in wanted)
         return [Answer(Message(answers=tuple(wanted), more=more, is_answer=True))]
 
     def is_rival(self, message: Message) -> bool:
-        """Whether somebody says that this host name is at an address that is none of ours."""
+        """Return whether the message maps this node's host name to a foreign address."""
         own = {record.data for record in self._addresses()}
         return any(
             record.ttl and host_of(record) and record.data not in own
@@ -165,8 +167,11 @@ class Announcer:
         self.phase, self._sent, self.due_ms = Phase.PROBING, 0, now_ms + PROBE_MS
 
     def _give_way(self, message: Message, now_ms: int) -> None:
-        """Two claim one name at the same moment: whose addresses are greater has it; the other
-        asks again a second later, and then gets an answer (RFC 6762, 8.2)."""
+        """Break the tie between simultaneous probes for one name (RFC 6762, 8.2).
+
+        The host with the greater addresses wins. The loser probes again after one second and then
+        receives a conflicting response.
+        """
         theirs = [record for record in message.proposed if same_name(record.name, self.host)]
         if theirs and _order(theirs) > _order(self._addresses()):
             self._sent, self.due_ms = 0, now_ms + SECOND_MS
@@ -188,7 +193,7 @@ class Announcer:
 
 
 def _is_wanted(record: Record, message: Message) -> bool:
-    """Whether a question asks for it that does not know it yet."""
+    """Return whether the message queries the record and does not list it as a known answer."""
     asked = any(
         question.type in (record.type, ANY) and same_name(question.name, record.name)
         for question in message.questions
@@ -208,11 +213,11 @@ def _order(records: Iterable[Record]) -> list[tuple[int, bytes]]:
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """A node that somebody heard on this network. Nothing of it is proved."""
+    """A node that was discovered on the local network. None of its data is authenticated."""
 
     instance: str
     name: str
-    """Its host name, without `.local`."""
+    """Host name, without `.local`."""
     port: int
     hosts: tuple[str, ...]
     facts: dict[str, str]
@@ -220,7 +225,7 @@ class Neighbour:
 
 
 class Neighbours:
-    """Who was heard. Bounded: who shouts under many names only drives out others."""
+    """A cache of discovered nodes. It is bounded, so a flood of names can only evict entries."""
 
     def __init__(self) -> None:
         self._heard: dict[str, Neighbour] = {}
@@ -230,7 +235,7 @@ class Neighbours:
         return Message(questions=(Question(SERVICE, PTR),))
 
     def received(self, message: Message, now_ms: int) -> None:
-        """Take in what an answer tells of nodes; raises nothing."""
+        """Update the cache from the service records of a response. Never raises."""
         if not message.is_answer:
             return
         records = (*message.answers, *message.more)
@@ -261,6 +266,6 @@ class Neighbours:
             del self._heard[next(iter(self._heard))]
 
     def now(self, now_ms: int) -> list[Neighbour]:
-        """Those that were heard lately, by their names."""
+        """Return the unexpired entries, sorted by name."""
         living = [each for each in self._heard.values() if each.until_ms > now_ms]
         return sorted(living, key=lambda each: (each.name, each.instance))

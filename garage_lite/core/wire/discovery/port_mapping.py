@@ -1,6 +1,7 @@
-"""Asking a router to let calls in: PCP (RFC 6887), and NAT-PMP (RFC 6886) where it is older.
+"""Messages that request a port mapping from a router: PCP (RFC 6887) and NAT-PMP (RFC 6886).
 
-Two small requests over UDP, to port 5351 of the gateway; both map one TCP port for a while. Pure.
+NAT-PMP is the fallback for older routers. Both protocols send a small UDP request to port 5351 of
+the gateway, and map one TCP port for a limited time. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -32,10 +33,10 @@ _REASONS: Final = {
 
 
 class Mapping(NamedTuple):
-    """What the router has granted."""
+    """A port mapping that the router has granted."""
 
     host: str | None
-    """Its address outside; None where it has not told yet."""
+    """The router's external address, or None if it has not reported one yet."""
     port: int
     seconds: int
 
@@ -49,13 +50,16 @@ class RouterRefused(Unavailable):
 
 
 def pcp_request(own_host: str, port: int, seconds: int, nonce: bytes) -> bytes:
-    """Map `port` to the same one outside; 0 seconds: end it."""
+    """Return a request to map `port` to the same external port. 0 seconds deletes the mapping."""
     head = _PCP_HEAD.pack(2, _PCP_MAP, 0, seconds, _v6(own_host))
     return head + _PCP_MAPPING.pack(nonce, _TCP, port, port, _v6("0.0.0.0"))
 
 
 def read_pcp(answer: bytes, port: int, nonce: bytes) -> Mapping:
-    """Raises OtherProtocol, RouterRefused, or BadContent on what answers something else."""
+    """Parse a PCP response.
+
+    Raises OtherProtocol or RouterRefused, or BadContent if it does not match the request.
+    """
     if len(answer) >= 4 and answer[0] == 0:
         raise OtherProtocol
     if len(answer) < _PCP_ANSWER.size + _PCP_MAPPING.size:
@@ -80,13 +84,16 @@ def pmp_request(port: int, seconds: int) -> bytes:
 
 
 def read_pmp_address(answer: bytes) -> str:
-    """The router's address outside. Raises as `read_pmp`."""
+    """Return the router's external address. Raises the same errors as `read_pmp`."""
     _check(_pmp_result(answer, _PMP_ADDRESS, 12))
     return str(IPv4Address(answer[8:12]))
 
 
 def read_pmp(answer: bytes, port: int) -> Mapping:
-    """Raises RouterRefused, or BadContent on what answers something else."""
+    """Parse a NAT-PMP mapping response.
+
+    Raises RouterRefused, or BadContent if it does not match the request.
+    """
     _check(_pmp_result(answer, _PMP_MAP_TCP, 16))
     inner, outer, seconds = struct.unpack_from("!HHI", answer, 8)
     if inner != port:
@@ -114,7 +121,7 @@ def _v6(host: str) -> bytes:
 
 
 def gateway_of(route_table: str) -> str | None:
-    """The IPv4 gateway in /proc/net/route: where destination and mask are 0, the least metric."""
+    """Return the IPv4 gateway of the default route with the lowest metric in /proc/net/route."""
     found = []
     for line in route_table.splitlines()[1:]:
         fields = line.split()

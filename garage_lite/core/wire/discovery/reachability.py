@@ -1,4 +1,4 @@
-"""What it means that peers could or could not reach a node: advice on ports and routers. Pure."""
+"""Turns the results of dial-back tests into advice on ports and routers. No I/O."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
 SHARED: Final = IPv4Network("100.64.0.0/10")
-"""Of providers that put many customers behind one address (RFC 6598)."""
+"""The address range for carrier-grade NAT (RFC 6598)."""
 
 
 class Tried(NamedTuple):
@@ -18,50 +18,53 @@ class Tried(NamedTuple):
 
 
 class DialledBack(NamedTuple):
-    """What one peer found."""
+    """The result of one peer's attempts to connect to this node."""
 
     peer: str
     tried: tuple[Tried, ...]
     seen: str | None
-    """Where this node's own calls come from, as the peer sees it."""
+    """Source address of this node's outgoing connections, as seen by the peer."""
 
 
 class Verdict(Enum):
     REACHABLE = "reachable"
-    """From outside."""
+    """Reachable from the Internet."""
     REACHABLE_AT_HOME = "reachable_at_home"
-    """By nodes on the same network; nobody could try from outside."""
+    """Reachable from the local network. No peer was available to test from outside."""
     NOT_REACHABLE = "not_reachable"
     ALONE = "alone"
-    """Nobody could be asked."""
+    """No peer was available for the test."""
 
 
 class Advice(Enum):
-    """In the order in which to try."""
+    """The possible remedies, in the order in which to try them."""
 
     ALLOW_IPV6 = "allow_ipv6"
-    """The machine has a public IPv6 address: no forwarding, the router must only let it in."""
+    """The machine has a public IPv6 address. It needs a firewall rule but no port forwarding."""
     FORWARD_PORT = "forward_port"
     SHARED_ADDRESS = "shared_address"
-    """The provider shares one IPv4 address among customers: forwarding can't work."""
+    """The provider shares one IPv4 address among customers, so port forwarding cannot work."""
     SET_PUBLIC_ADDRESS = "set_public_address"
-    """Calls come from an address that the node does not tell others."""
+    """Outgoing connections come from an address that the node does not advertise."""
     RELAY = "relay"
-    """It works all the same: the node calls, and others answer on the same connection."""
+    """The cluster works anyway, because peers use the connections that this node opens."""
 
 
 class Reachability(NamedTuple):
     verdict: Verdict
     advice: tuple[Advice, ...]
     public_host: str | None
-    """Where the network's calls come from."""
+    """Public source address of the network's outgoing connections."""
 
 
 def judge(
     own_hosts: Sequence[str], answers: Sequence[DialledBack], router_host: str | None = None
 ) -> Reachability:
-    """`own_hosts`: the machine's IP addresses; `router_host`: what the router says is its own
-    address outside, where it was asked."""
+    """Return the node's reachability and the applicable advice.
+
+    `own_hosts` are the machine's IP addresses. `router_host` is the external address that the
+    router reported, if it was queried.
+    """
     if not answers:
         return Reachability(Verdict.ALONE, (), None)
     outside = [answer for answer in answers if answer.seen and is_public(answer.seen)]
@@ -93,7 +96,7 @@ def _advice(
 
 
 def is_public(host: str) -> bool:
-    """Whether the whole Internet can call this IP address, routers permitting."""
+    """Return whether the IP address is globally routable."""
     address = _parsed(host)
     return address is not None and address.is_global
 

@@ -1,14 +1,16 @@
-"""Join strings: all that a new node needs to find and trust a cluster, in one line to paste.
+"""Join strings: one line of text with everything that a new node needs to find and trust a cluster.
 
     text = "GL1", then in Crockford's base32:
         msgpack [1, key of the inviting node (32 B), secret (16 B), [address, ...], expiry (s),
-                 name of the cluster, name of the inviting node]; the names may both be left out
-        BLAKE2b-32 of that, which catches typing errors before any network is used
+                 name of the cluster, name of the inviting node]; both names may be omitted
+        BLAKE2b-32 of the above, which catches typing errors before any network access
 
-Who holds the text can join: the secret becomes the network key of a handshake (`network_key`)
-that only the inviting node answers, and which proves that node's key, so that an attacker in the
-middle needs both. Letters may be typed in either case, O for 0, I and L for 1; spaces and dashes
-are dropped. The expiry is for people to see: the inviting node alone judges it. Pure.
+Anyone who has the text can join. The secret yields the network key (`network_key`) for a handshake
+that only the inviting node accepts. That handshake also authenticates the inviting node's key, so a
+man in the middle needs both the secret and that key.
+
+Parsing ignores case, spaces and dashes, and reads O as 0, and I and L as 1. The expiry is
+informational, and only the inviting node enforces it. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ _PREFIXES: Final = (PREFIX, "GLI", "GLL")
 SECRET_BYTES: Final = 16
 NAME_BYTES_MAX: Final = 64
 TEXT_CHARS_MAX: Final = 4096
-"""Eight addresses of the longest names fit."""
+"""Enough for eight addresses with host names of maximum length."""
 _VERSION: Final = 1
 _CHECK_BYTES: Final = 4
 _DIGITS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
@@ -45,25 +47,25 @@ _ID_BYTES: Final = 8
 
 @dataclass(frozen=True)
 class Invitation:
-    """What a join string says."""
+    """The contents of a join string."""
 
     inviter: NodeId
     secret: bytes = field(repr=False)
     addresses: tuple[TcpAddress, ...]
     expires_s: int
-    """By the inviter's clock, seconds since 1970."""
+    """The expiry in seconds since 1970, by the inviter's clock."""
     cluster: str = ""
-    """What people call the cluster; "" where nobody has named it."""
+    """The cluster's display name, or "" if it has none."""
     inviter_name: str = ""
-    """The inviting node's host name. Both are for people to see; they prove nothing."""
+    """The inviting node's host name. Both names are only for display and are not authenticated."""
 
     def named(self, cluster: str, inviter_name: str) -> Invitation:
-        """The same with names, which are cut to what a join string takes."""
+        """Return a copy with the given names, truncated to fit in a join string."""
         return replace(self, cluster=_short(cluster), inviter_name=_short(inviter_name))
 
 
 def _short(name: str) -> str:
-    """Its beginning, without what no screen shows."""
+    """Remove unprintable characters from a name and truncate it to NAME_BYTES_MAX."""
     shown = "".join(letter for letter in name if letter.isprintable())
     while len(shown.encode()) > NAME_BYTES_MAX:
         shown = shown[:-1]
@@ -71,18 +73,19 @@ def _short(name: str) -> str:
 
 
 def network_key(secret: bytes) -> bytes:
-    """The network key of the handshake in which an invitation's secret is used. All that the
-    inviting node keeps of the secret."""
+    """Derive the handshake's network key from an invitation's secret. The inviting node stores only
+    this key."""
     return hashlib.blake2b(secret, digest_size=32, person=_NETWORK_KEY_DOMAIN).digest()
 
 
 def invitation_id(key: bytes) -> str:
-    """What names an invitation to people, by its network key, of which it tells nothing."""
+    """Derive an invitation's user-visible id from its network key. The id reveals nothing about the
+    key."""
     return hashlib.blake2b(key, digest_size=_ID_BYTES, person=_ID_DOMAIN).hexdigest()
 
 
 def encode(invitation: Invitation) -> str:
-    """The join string."""
+    """Encode an invitation as a join string."""
     fields: list[Any] = [
         _VERSION,
         invitation.inviter,
@@ -97,7 +100,7 @@ def encode(invitation: Invitation) -> str:
 
 
 def decode(text: str) -> Invitation:
-    """The invitation. Raises InvalidArgument in plain words on anything that is none."""
+    """Parse a join string. Raises InvalidArgument with a user-facing message if it is invalid."""
     compact = "".join(text.split()).replace("-", "").upper()
     if not compact.startswith(_PREFIXES):
         raise InvalidArgument("This is no join string: it does not begin with GL1.")
@@ -150,7 +153,7 @@ def _to_base32(data: bytes) -> str:
 
 
 def _from_base32(text: str) -> bytes:
-    """InvalidArgument on a letter that is none, or a length or first digit that no encoding has."""
+    """Decode base32. Raises InvalidArgument for an invalid character, length or first digit."""
     number = 0
     for letter in text:
         if letter not in _READ:

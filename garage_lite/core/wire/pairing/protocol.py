@@ -1,17 +1,19 @@
-"""Taking a new box into a cluster by the code that it shows: what both sides say. Pure.
+"""The pairing protocol, which adds a new appliance to a cluster using the code that it shows. No
+I/O.
 
-    admin's node (A)                                        new box (B)
-    who are you?                                       ->
-                                                       <-   its id
-    A's id, SPAKE2 message                             ->
-                                                       <-   SPAKE2 message
-    confirmation                                       ->   wrong: the run is over
-                                                       <-   confirmation
-    sealed: {join: join string, zone}                  ->   joins by it
-                                                       <-   sealed: how it went
+    administrator's node (A)                      new appliance (B)
+    identity request                         ->
+                                             <-   B's id
+    A's id, SPAKE2 message                   ->
+                                             <-   SPAKE2 message
+    confirmation                             ->   ends the attempt if it is wrong
+                                             <-   confirmation
+    sealed: {join: join string, zone}        ->   joins the cluster
+                                             <-   sealed: result
 
-The code is short, so the box lets nobody guess fast: one run at a time, RUN_MS between two of them,
-and each begun run counts as a wrong guess until it turns out right.
+The code is short, so the appliance limits the rate of guesses. It allows one attempt at a time, and
+attempts start at least SPACING_MS apart. Every attempt counts as a wrong guess until it is
+confirmed.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ class NoRun(InvalidArgument):
 
 @dataclass(slots=True)
 class Run:
-    """One attempt, as the box sees it."""
+    """The appliance's state for one pairing attempt."""
 
     begun_ms: int
     agreed: Agreed
@@ -47,28 +49,34 @@ class Run:
 
 
 class Adoption:
-    """The box's side."""
+    """The new appliance's side of the protocol."""
 
     def __init__(self, random: Callable[[int], bytes]) -> None:
         self.id = random(ID_BYTES)
-        """Another one each time the box starts."""
+        """A random id that changes each time the appliance starts."""
         self._run: Run | None = None
         self._begun_ms = -SPACING_MS
 
     def may_begin(self, now_ms: int) -> None:
-        """Raises TooBusy while it is too early; else the next one is too early from now on."""
+        """Raise TooBusy if the last attempt started too recently. Otherwise start a new waiting
+        period."""
         if now_ms - self._begun_ms < SPACING_MS:
             raise TooBusy("Somebody is trying just now: wait two seconds.")
         self._begun_ms = now_ms
 
     def begin(self, exchange: Exchange, theirs: bytes, now_ms: int) -> bytes:
-        """The box's message. Ends what was begun before. Raises WrongCode."""
+        """Start an attempt, ending any previous one, and return the appliance's message. Raises
+        WrongCode."""
         self._run = None
         self._run = Run(now_ms, exchange.finish(theirs))
         return exchange.message
 
     def confirm(self, confirmation: bytes, now_ms: int) -> bytes:
-        """The box's own confirmation. A wrong one ends the run. Raises NoRun, WrongCode."""
+        """Verify A's confirmation and return the appliance's own. A wrong confirmation ends the
+        attempt.
+
+        Raises NoRun or WrongCode.
+        """
         run, self._run = self._run, None
         if run is None or run.confirmed or now_ms - run.begun_ms > RUN_MS:
             raise NoRun
@@ -78,8 +86,10 @@ class Adoption:
         return run.agreed.confirmation
 
     def opened(self, sealed: bytes, now_ms: int) -> tuple[Any, bytes]:
-        """What the admin's node has sealed, and the key to answer with. It can be done once. Raises
-        NoRun, WrongCode."""
+        """Decrypt A's sealed message and return it with the key for the response.
+
+        This works only once per attempt. Raises NoRun or WrongCode.
+        """
         run, self._run = self._run, None
         if run is None or not run.confirmed or now_ms - run.begun_ms > RUN_MS:
             raise NoRun
@@ -87,13 +97,14 @@ class Adoption:
 
 
 def seal(key: bytes, sender: bytes, value: Any, random: Callable[[int], bytes]) -> bytes:
-    """`sender`: b"A" or b"B"; nobody gets his own words back as the other's."""
+    """Encrypt a value. `sender` is b"A" or b"B", which prevents a message from being reflected to
+    its sender."""
     packed = msgpack.packb([sender, value], use_bin_type=True)
     return bytes(SecretBox(key).encrypt(packed, random(SecretBox.NONCE_SIZE)))
 
 
 def unseal(key: bytes, sender: bytes, sealed: bytes) -> Any:
-    """Raises WrongCode on what that sender has not sealed."""
+    """Decrypt a value. Raises WrongCode unless `sender` sealed it."""
     if len(sealed) > SEALED_BYTES_MAX:
         raise WrongCode
     try:

@@ -1,15 +1,15 @@
-"""The recovery kit: all that makes a node the node it is, in one small file, sealed by six words.
+"""The recovery kit: a node's identity in one small file, encrypted with a six-word phrase.
 
-With it a node whose metadata disk died comes back under its own name, and its peers give it its
-rows again. It holds no data and no object's name.
+With the kit, a node whose metadata disk has failed returns under the same id and gets its rows back
+from its peers. The kit contains no object data and no object names.
 
-    lines for people, then
+    human-readable title lines, then
     GLK1, then in base64, over several lines:
         msgpack [1, salt (16 B), passes, KiB, box]
-        box = SecretBox, key = Argon2id(phrase, salt), of msgpack of the kit's fields
+        box = SecretBox of the kit's fields as msgpack, with key = Argon2id(phrase, salt)
 
-The fields are a map, so that a newer version may add some. Pure, but slow by design: a tenth of a
-second and KDF_KIB of memory.
+The fields are a map, so that a newer version can add more. This module does no I/O, but it is
+deliberately slow: key derivation takes a tenth of a second and KDF_KIB of memory.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from garage_lite.core.wire.pairing.wordlist import normal_phrase
 MARK: Final = "GLK1"
 KIT_CHARS_MAX: Final = 256 * KIB
 CONFIG_CHARS_MAX: Final = 64 * KIB
-"""Of the configuration that a kit takes along."""
+"""Maximum length of the configuration text included in a kit."""
 KDF_PASSES: Final = 6
 KDF_KIB: Final = SLOW_HASH_BYTES // KIB
 _PASSES_MAX: Final = 32
@@ -46,25 +46,26 @@ class WrongPhrase(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryKit:
-    """What a kit holds."""
+    """The contents of a recovery kit."""
 
     made_s: int
-    """Seconds since 1970."""
+    """The creation time in seconds since 1970."""
     hostname: str
     cluster: str
-    """What people call the cluster, or ""."""
+    """The cluster's display name, or ""."""
     node_key: bytes = field(repr=False)
     """The node's 64-byte secret key."""
     rpc_secret: str = field(repr=False)
     rpc_admission: str
     peers: list[str]
-    """`<id>@<address>` of the other nodes."""
+    """The other nodes, each as `<id>@<address>`."""
     layout_version: int
     roles: list[list[Any]]
-    """[node, zone, bytes or None of a gateway, [tag, ...]] of each node of the layout."""
+    """[node, zone, capacity in bytes or None for a gateway, [tag, ...]] for each node in the
+    layout."""
     data_dirs: list[str]
     config: str = field(repr=False)
-    """Text of garage.toml; "" where there is none."""
+    """The text of garage.toml, or "" if there is none."""
 
 
 _TYPES: Final[dict[str, type]] = {
@@ -83,8 +84,10 @@ _TYPES: Final[dict[str, type]] = {
 
 
 def seal(kit: RecoveryKit, phrase: str, title: str, random: Callable[[int], bytes]) -> str:
-    """The kit's file. `title` is for people, and readable by anybody; `random(n)` gives n random
-    bytes."""
+    """Encrypt a kit and return the text of its file.
+
+    `title` is stored unencrypted for human readers. `random(n)` returns n random bytes.
+    """
     salt = random(argon2id.SALTBYTES)
     box = SecretBox(_key(phrase, salt, KDF_PASSES, KDF_KIB))
     inside = msgpack.packb({each.name: getattr(kit, each.name) for each in fields(kit)})
@@ -96,7 +99,8 @@ def seal(kit: RecoveryKit, phrase: str, title: str, random: Callable[[int], byte
 
 
 def unseal(text: str, phrase: str) -> RecoveryKit:
-    """What is in a kit's file. Raises WrongPhrase, or InvalidArgument on what is no kit."""
+    """Decrypt the text of a kit file. Raises WrongPhrase, or InvalidArgument if it is not a valid
+    kit."""
     salt, passes, kib, sealed = _outside(text)
     try:
         inside = SecretBox(_key(phrase, salt, passes, kib)).decrypt(sealed)
@@ -113,7 +117,7 @@ def unseal(text: str, phrase: str) -> RecoveryKit:
 
 
 def _outside(text: str) -> tuple[bytes, int, int, bytes]:
-    """Salt, passes, KiB, sealed box. Raises InvalidArgument."""
+    """Parse a kit file into salt, passes, KiB and the sealed box. Raises InvalidArgument."""
     _, mark, rest = text[: KIT_CHARS_MAX + 1].partition(f"\n{MARK}")
     if not mark or len(text) > KIT_CHARS_MAX:
         raise InvalidArgument("This is no recovery kit of Garage Lite.")

@@ -1,15 +1,16 @@
-"""SPAKE2 (RFC 9382) on edwards25519: two sides that know one short code get one strong key.
+"""SPAKE2 (RFC 9382) on edwards25519: derives a strong shared key from a short shared code.
 
-Who does not know the code learns from a run only whether one guess was right, so a code of a few
-characters is enough as long as runs are counted. A man in the middle is such a guesser.
+An attacker who does not know the code can test only one guess per run, even as a man in the middle.
+A code of a few characters is therefore enough, provided that runs are counted and limited.
 
     A: pA = x·G + w·M        B: pB = y·G + w·N        w = Argon2id(code, both names) mod L
     K  = 8·x·(pB - w·N)  =  8·y·(pA - w·M)
     TT = A, B, pA, pB, K, w, each after its length (8 bytes, little-endian)
     Ke, Ka = halves of SHA-512(TT);  KcA, KcB = HKDF(Ka, "ConfirmationKeys");  cA = HMAC(KcA, TT)
 
-Each side shows its confirmation and checks the other's before it uses Ke. libsodium's check of
-points refuses those of small order and all that are not canonical. Pure, but slow by design.
+Each side sends its confirmation and verifies the other side's before it uses Ke. libsodium's point
+validation rejects small-order and non-canonical points. This module does no I/O, but it is
+deliberately slow.
 """
 
 from __future__ import annotations
@@ -37,7 +38,8 @@ _SALT_DOMAIN: Final = b"garage-lite code"
 
 
 class Role(Enum):
-    """With its own mask of the message, as RFC 9382 names them (section 6)."""
+    """A side of the exchange. The value is the point that masks its message, M or N (RFC 9382,
+    section 6)."""
 
     A = bytes.fromhex("d048032c6ea0b6d697ddc2e86bda85a33adac920f1bf18e1b0c6d166a5cecdaf")
     B = bytes.fromhex("d3bfb518f44f3430f29d0c92af503865a1ed3281dc69b35dd868ba85f886c4ab")
@@ -53,28 +55,30 @@ class WrongCode(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class Agreed:
-    """What a side has after the exchange; worth nothing until `check` has passed."""
+    """One side's result of the exchange. It must not be used until `check` has passed."""
 
     key: bytes = field(repr=False)
-    """32 bytes that only the other side has, too."""
+    """The 32-byte shared key."""
     confirmation: bytes
-    """To show the other side."""
+    """The confirmation to send to the other side."""
     expected: bytes = field(repr=False)
 
     def check(self, confirmation: bytes) -> None:
-        """Raises WrongCode unless this is what the other side must show."""
+        """Verify the other side's confirmation. Raises WrongCode if it does not match."""
         if not hmac.compare_digest(confirmation, self.expected):
             raise WrongCode
 
 
 class Exchange:
-    """One side of one run. It must never be used again, whatever comes of it."""
+    """One side of one SPAKE2 run. It must never be reused, whatever the outcome."""
 
     def __init__(
         self, role: Role, code: str, names: tuple[bytes, bytes], random: Callable[[int], bytes]
     ) -> None:
-        """`names`: whatever tells side A and side B from all others; `random(n)`: n random bytes.
-        Takes some 20 ms and CODE_HASH_BYTES of memory."""
+        """Start a run. This takes about 20 ms and CODE_HASH_BYTES of memory.
+
+        `names` holds the unique identities of sides A and B. `random(n)` returns n random bytes.
+        """
         self._role = role
         self._names = names
         self._code = _scalar_of(code, names)
@@ -83,12 +87,13 @@ class Exchange:
             bindings.crypto_scalarmult_ed25519_base_noclamp(self._secret),
             bindings.crypto_scalarmult_ed25519_noclamp(self._code, role.value),
         )
-        """To send to the other side."""
+        """The message to send to the other side."""
 
     def finish(self, theirs: bytes) -> Agreed:
-        """Raises WrongCode on what no honest side sends."""
+        """Derive the keys from the other side's message. Raises WrongCode if the message is
+        invalid."""
         if theirs == self.message:
-            raise WrongCode  # our own, sent back
+            raise WrongCode  # our own message was reflected
         try:
             if not bindings.crypto_core_ed25519_is_valid_point(theirs):
                 raise WrongCode

@@ -1,10 +1,11 @@
-"""Secrets and fingerprints as words that people can read aloud, write down and type.
+"""Encodes secrets and fingerprints as words that are easy to read aloud, write down and type.
 
     tibo ramu kosa luni doga fimo
 
-A word is two syllables, each a consonant and a vowel that English and French speak alike: no list,
-no language, 3,136 words (11.6 bits). Words of two equal syllables are left out, for they are easily
-heard as one, and so are a few that mean something unpleasant. Pure.
+A word has two syllables, each a consonant and a vowel that are pronounced alike in English and
+French. This gives 3,136 words (11.6 bits each) without a stored list or a particular language.
+Words with two identical syllables are excluded because they are easily misheard, and so are a few
+offensive words. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ WORDS: Final = [
     if first != second and first + second not in _UNWANTED
 ]
 PHRASE_WORDS: Final = 6
-"""69 bits: beyond guessing even without the slow hash that is made of them."""
+"""69 bits, which is too many to guess even without the slow hash that is applied to the phrase."""
 FINGERPRINT_WORDS: Final = 4
 _FINGERPRINT_DOMAIN: Final = b"garage-lite name"
 
 
 def new_phrase(random: Callable[[int], bytes], words: int = PHRASE_WORDS) -> str:
-    """`random(n)` gives n random bytes. Every word is equally likely."""
+    """Generate a phrase of uniformly random words. `random(n)` returns n random bytes."""
     limit = (1 << 16) - (1 << 16) % len(WORDS)
     chosen: list[str] = []
     while len(chosen) < words:
@@ -42,13 +43,13 @@ def new_phrase(random: Callable[[int], bytes], words: int = PHRASE_WORDS) -> str
 
 
 def normal_phrase(text: str) -> str:
-    """As it was made, however it was typed: in any case, with dashes, several spaces or none."""
+    """Return a typed phrase in canonical form, ignoring case, dashes and spacing."""
     letters = re.sub(r"[\s\-_.,]+", "", text.lower())
     return " ".join(letters[at : at + 4] for at in range(0, len(letters), 4))
 
 
 def fingerprint(key: bytes) -> str:
-    """Four words that tell a public key from others at a glance (46 bits)."""
+    """Return a four-word fingerprint (46 bits) for comparing public keys at a glance."""
     digest = hashlib.blake2b(key, digest_size=32, person=_FINGERPRINT_DOMAIN).digest()
     number = int.from_bytes(digest, "big")
     words = []

@@ -1,0 +1,11 @@
+"""Background workers that keep this node's block files consistent with the block references and the
+layout.
+
+    resync           fetches missing blocks, and deletes or hands off surplus ones
+    scrub            periodically verifies every block file
+    rebalance        moves blocks between data directories; queues all blocks for resync
+    layout_change    queues the blocks of partitions that this node gained or lost
+    drain            checks whether a removed node still stores blocks
+    orphan_refs      deletes block references left by interrupted writes
+    repair           `repair block-rc` and `repair clear-resync-queue`
+"""

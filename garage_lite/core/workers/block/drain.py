@@ -1,7 +1,7 @@
-"""Watches a node that the layout has let go: whether any block is left on its disks.
+"""Checks whether a node that was removed from the layout still has blocks on its disks.
 
-Its rows have been given away when no active version of the layout names it; blocks are handed
-over one by one after that, by the resync workers. When none is left the node may be turned off.
+The node's rows have been handed off once no active layout version includes it. The resync workers
+then hand off its blocks one by one. When no block is left, the node can be shut down.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
 
 POLL_SECONDS: Final = 20.0
 EMPTY_POLLS: Final = 30
-"""A disk that was found empty is looked at again after so many polls: a walk over all folders
-is not for nothing."""
+"""Number of polls before an empty disk is checked again, since walking all directories is
+expensive."""
 
 
 class DrainWatch:
-    """One step looks for the first block that is left."""
+    """A worker whose step searches for the first remaining block."""
 
     name = "Drain watch worker"
 
@@ -28,10 +28,11 @@ class DrainWatch:
         self._store = store
         self._layout = layout
         self._at: dict[str, int] = {}
-        """By directory: the folder where a block was seen last; those before it are empty."""
+        """The leaf in which a block was last seen, by data directory. Earlier leaves are empty."""
         self._polls = 0
         self.empty: bool | None = None
-        """None: this node owns something, or it has not been looked at yet."""
+        """Whether no block is left. None if this node still owns a partition or has not been
+        checked yet."""
 
     async def work(self) -> Step:
         if self._owns_something():
@@ -58,7 +59,7 @@ class DrainWatch:
         return bool(lookup.partitions_of(here) or lookup.partitions_of(here, data=True))
 
     async def _any_block(self) -> bool:
-        """Raises StorageFailed."""
+        """Return whether any block remains. Raises StorageFailed."""
         for directory in self._store.files.directories:
             leaf = self._at.pop(directory.path, 0)
             while (found := await self._store.files.next_leaf(directory, leaf)) is not None:

@@ -1,12 +1,17 @@
-"""After a change of the layout: has every block looked at that came to this node or left it.
+"""After a layout change, queues for resync the blocks of the partitions that this node gained or
+lost.
 
-What this node holds by the layout is compared with what it held when it last walked its blocks,
-partition by partition; each that came or went is walked once and its blocks queued for resync,
-which fetches them or hands them over. Two bits a partition are all that a restart must not forget.
-Partitions that came are walked when the layout has settled, for only then are all references to
-their blocks here; references that arrive earlier may be queued by who brings them. Blocks are
-written here before that, so one that goes again by then is walked for those. It never goes far
-ahead of the resync workers, so that a big node's move does not become a big queue.
+The worker compares the partitions that the layout assigns to this node with those that it held at
+its last walk. Each gained or lost partition is walked once and its blocks are queued for resync,
+which fetches them or hands them off. The only persistent state is two bits per partition.
+
+A gained partition is walked once the layout has settled, because only then have all references to
+its blocks arrived. References that arrive earlier may be queued by the code that delivers them.
+Blocks are written to this node before the layout settles, so a partition that is lost again by then
+is walked for those blocks.
+
+The worker never runs far ahead of the resync workers, so that moving a large node does not create a
+large queue.
 """
 
 from __future__ import annotations
@@ -31,11 +36,11 @@ from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
 log = logging.getLogger("garage_lite.core.workers.block_moves")
 
 QUEUE_BLOCKS: Final = 512
-"""Blocks queued in one record."""
+"""Number of blocks queued in one record."""
 QUEUE_LENGTH_MAX: Final = 20_000
-"""While so many wait for the resync workers no more are queued here."""
+"""Length of the resync queue at which this worker stops adding to it."""
 WALKED_AT_ONCE: Final = 16
-"""Partitions without any before others get a turn of the event loop: as most are at first."""
+"""Number of empty partitions walked before yielding to the event loop. Most are empty at first."""
 POLL_SECONDS: Final = 30.0
 _ROW: Final = "blocks/partitions"
 _FILES_ROW: Final = "blocks/partitions-with-files"
@@ -44,7 +49,7 @@ _BLOCK_OF_REF: Final = slice(2, 34)
 
 
 class BlockMoveWorker:
-    """One step is one record of queued blocks, or a few partitions without any."""
+    """A worker whose step queues one record of blocks or skips a few empty partitions."""
 
     name = "Block move worker"
 
@@ -56,19 +61,21 @@ class BlockMoveWorker:
         self._state = state
         self._queue = queue
         self._held = self._read(_ROW)
-        """Bit p: partition p was this node's when it was walked last."""
+        """Bit p is set if this node owned partition p when it was last walked."""
         self._files_of = self._held | self._read(_FILES_ROW)
-        """Bit p: blocks of partition p may have come here since it was walked as one that went."""
+        """Bit p is set if blocks of partition p may have arrived since it was last walked as a lost
+        partition."""
         self._kept = (self._held, self._files_of)
         self._partition: int | None = None
         self._next = 0
-        """Each has its turn, so that one that can't be walked holds up no other."""
+        """Next partition in round-robin order, so that one that cannot be walked does not block the
+        others."""
         self._blocks: AsyncIterator[BlockHash] | None = None
         self._walks_files = False
-        """Whether the partition that is being walked went."""
+        """Whether the partition being walked is a lost one."""
         self._seen: Lookup | None = None
         self._wanted = 0
-        """As `_held`, by the layout `_seen`: asked for at every step, found out once."""
+        """Like `_held`, but for the layout `_seen`. It is cached because every step needs it."""
         self._wake = asyncio.Event()
         self.queued = 0
         layout.on_change(self._wake.set)
@@ -83,7 +90,7 @@ class BlockMoveWorker:
         return BUSY
 
     async def _walk_on(self) -> bool:
-        """Queue the next blocks of a partition; False when there is nothing to do now."""
+        """Queue the next blocks of a partition. Return False if there is nothing to do now."""
         if self._queue.left >= QUEUE_LENGTH_MAX:
             return False
         if self._blocks is None:
@@ -100,7 +107,7 @@ class BlockMoveWorker:
         try:
             more = await self._queue_some(self._blocks)
         except NodeError:
-            self._partition_walked()  # not to its end: the walk begins anew
+            self._partition_walked()  # incomplete, so the walk will start over
             raise
         if not more:
             self._has_walked(1 << self._partition_walked())
@@ -122,7 +129,7 @@ class BlockMoveWorker:
         return Progress(progress=f"{left} partitions left" if left else None, freeform=(line,))
 
     def _changed(self) -> int:
-        """The partitions to walk now, a bit each."""
+        """Return a bitmask of the partitions to walk now."""
         lookup = self._layout.lookup
         if not lookup.ready:
             return 0
@@ -148,7 +155,7 @@ class BlockMoveWorker:
         return partition
 
     async def _queue_some(self, blocks: AsyncIterator[BlockHash]) -> bool:
-        """Queue the next blocks; False when these were the last."""
+        """Queue the next batch of blocks. Return False if it was the last."""
         now_us = self._store.tables.clock.now_us()
         rows: list[Row] = []
         count = 0
@@ -166,8 +173,8 @@ class BlockMoveWorker:
         return count == QUEUE_BLOCKS
 
     async def _walk(self, partition: int) -> AsyncIterator[BlockHash]:
-        """The blocks that are referred to here and absent, if the partition came; those that are
-        here, if it went."""
+        """Yield the referenced but missing blocks of a gained partition, or the stored blocks of a
+        lost one."""
         if self._walks_files:
             async for block in self._files(partition):
                 yield block

@@ -1,25 +1,26 @@
-"""Finds references to blocks that nothing leads to: what a crash in the middle of a write left.
+"""Finds and deletes orphaned block references, which a crash during a write can leave.
 
-A write sends the pending row that owns the data, the page that names a block, and the block with
-its reference, all at once to different nodes, and only when all three are at their quorums the
-last write that makes the data part of something. So a crash of the writer may leave any subset:
+A write concurrently sends three things to different nodes: the pending row that owns the data, the
+block-list page that lists a block, and the block with its reference. The final write, which
+attaches the data to its owner, is sent only after all three have reached their quorums. A crash of
+the coordinator can therefore leave any subset:
 
-    pending row at a replica     the lost-data worker gives it up, its cascade eats the pages that
-                                 it finds and deletes the references they name
-    page at a replica            without a pending row nothing leads to it, and nothing reads it;
-                                 with its reference deleted here it is only a row
-    reference at an owner        if its page reached its replicas, the cascade finds it by that;
-                                 else it is found here
+    pending row at a replica     the lost-data worker aborts it; its cascade deletes the pages
+                                 that it finds and the references that they list
+    page at a replica            without a pending row it is unreachable and never read; once
+                                 its reference is deleted here, it is only a leftover row
+    reference at an owner        if its page reached its replicas, the cascade finds it through
+                                 the page; otherwise this worker finds it
 
-Each owner has noted such a reference, with the key of its page, in the record that brought it
-(block_service.py). A lease later, when no such write can still be under way, it asks the owners
-of the metadata: is there a page that names the block, or pending data whose writer may still be
-at work? If neither, the reference is deleted everywhere. A reference whose page is on this very
-node needs no question: the page's own cascade leads to it.
+Each owner of a block notes such a reference, with the key of its page, in the record that stores
+the reference (`core/cluster/block/service.py`). One lease period later, when the write can no
+longer be in flight, the owner queries the metadata replicas. If no page lists the block and there
+is no pending data whose writer may still be active, the reference is deleted on all nodes. A
+reference whose page is on the same node needs no query, because the page's own cascade reaches it.
 
-A read by quorum meets every acknowledged page, so a reference that anything depends on is never
-taken for a lost one. Where reads are not by quorum (consistency modes `degraded` and `dangerous`)
-nothing is deleted.
+A quorum read sees every acknowledged page, so a reference that is still needed is never mistaken
+for an orphan. Without quorum reads (consistency modes `degraded` and `dangerous`), nothing is
+deleted.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ _UNDER_WAY: Final = (PendingState.WRITING, PendingState.FENCED)
 
 
 class RefCheckWorker:
-    """One step is one batch."""
+    """A worker that checks one batch of references per step."""
 
     name = "Block reference check worker"
 
@@ -94,14 +95,16 @@ class RefCheckWorker:
         return found[:BATCH]
 
     async def _check(self, key: bytes, page_key: bytes) -> list[tuple[bytes, bytes]]:
-        """Deal with one reference; the row that notes it anew, if it must be asked after again."""
+        """Check one reference. If it must be checked again later, return the row that schedules
+        that."""
         tables = self._store.tables
         reference = checked_ref(key)
         block, data = BlockHash(reference[2:34]), DataId(reference[34:])
         bucket = BucketId(page_key[2:34])
         if _names(tables.durable().get(page_key), block):
             return []
-        # Its partition may have moved since, and the new owners have no note.
+        # The partition may have moved in the meantime, and its new owners have no note of the
+        # reference.
         row = tables.durable().get(reference) or await tables.get(reference)
         if row is None or BlockRef.decode(row).deleted or _names(await tables.get(page_key), block):
             return []
@@ -128,5 +131,6 @@ class RefCheckWorker:
 
 
 def _names(page: bytes | None, block: BlockHash) -> bool:
-    """Whether a page row (None: there is none; empty: removed) names the block."""
+    """Return whether a page row lists the block. None means no row, and an empty value a deleted
+    page."""
     return bool(page) and any(entry.hash == block for entry in decode_page(page or b""))

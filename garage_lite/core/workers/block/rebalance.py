@@ -1,7 +1,7 @@
-"""One-shot walks over the blocks: bring each to its directory, or look at each again.
+"""One-shot walks over all blocks, which move each to its home directory or queue each for resync.
 
-Both are asked for by an operator (`repair rebalance`, `repair blocks`), run to their end in the
-background, and may be asked for again; a restart forgets them.
+An operator starts them (`repair rebalance`, `repair blocks`). They run to completion in the
+background and may be started again. They do not survive a restart.
 """
 
 from __future__ import annotations
@@ -22,12 +22,15 @@ from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVa
 log = logging.getLogger("garage_lite.core.workers.rebalance")
 
 QUEUE_BLOCKS: Final = 512
-"""Blocks queued in one record: two rows of about 100 bytes each."""
+"""Number of blocks queued in one record. Each needs two rows of about 100 bytes."""
 
 
 async def walk(store: BlockStore) -> AsyncIterator[Copy]:
-    """Every block file of this node, also those set aside. Raises StorageFailed; where a folder
-    can't be read, after all others."""
+    """Yield every block file of this node, including quarantined ones.
+
+    Raises StorageFailed. The error for an unreadable subdirectory is raised only after all others
+    have been walked.
+    """
     failed: UnreadableFolder | None = None
     for directory in store.files.directories:
         found: tuple[int, list[Copy]] | None = (-1, [])
@@ -44,7 +47,7 @@ async def walk(store: BlockStore) -> AsyncIterator[Copy]:
 
 
 class RebalanceWorker:
-    """Moves blocks to the directories where they belong. One step is one file."""
+    """A worker that moves blocks to their home directories, one file per step."""
 
     name = "Block rebalance worker"
 
@@ -55,13 +58,13 @@ class RebalanceWorker:
         self._pace = Pace()
         self.moved = 0
         self.stayed = 0
-        """Files away from home that could not be moved."""
+        """Number of misplaced files that could not be moved."""
 
     async def work(self) -> Step:
         try:
             copy = await anext(self._walk, None)
         except NodeError:
-            self.stayed += 1  # the walk ends here, and with it what is known of the rest
+            self.stayed += 1  # the walk ends here, so the remaining files are unchecked
             raise
         if copy is None:
             if not self.stayed:
@@ -94,10 +97,10 @@ class RebalanceWorker:
 
 
 class BlockRepairWorker:
-    """Queues every block that has a reference, then every block that has a file.
+    """A worker that queues every referenced block for resync, and then every block that has a file.
 
-    An entry that waits its turn is left alone; one that failed is tried again now. One step is
-    one record.
+    A waiting entry is left unchanged, and a failed entry is retried now. Each step writes one
+    record.
     """
 
     name = "Block repair worker"
@@ -105,13 +108,14 @@ class BlockRepairWorker:
     def __init__(
         self, store: BlockStore, done: Callable[[], Awaitable[None]] | None = None
     ) -> None:
-        """`done()`: called at the end, if every block with a reference is durably queued."""
+        """Create the worker. `done()` is called at the end if every referenced block is durably
+        queued."""
         self._store = store
         self._done = done
         self._met_all_references = False
         self._blocks = self._all_blocks()
         self._rows: dict[BlockHash, list[Row]] = {}
-        """Not written yet: a write that failed is tried again."""
+        """Rows that are not yet written. They are kept so that a failed write can be retried."""
         self.queued = 0
 
     async def work(self) -> Step:

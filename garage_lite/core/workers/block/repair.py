@@ -1,8 +1,9 @@
-"""`repair block-rc` and `repair clear-resync-queue`: what this node knows of its blocks.
+"""The `repair block-rc` and `repair clear-resync-queue` commands.
 
-Blocks are counted from their references whenever that matters; there is no counter that could
-be wrong. What block-rc does here instead is to look at each block by its count: one that is
-referred to and absent, or there and not referred to, is queued for resync if it is not yet.
+A block's reference count is computed from its references whenever it is needed, so there is no
+stored counter to repair. Instead, `block-rc` compares each block's count with its presence on disk.
+A block that is referenced but missing, or present but unreferenced, is queued for resync unless it
+is already queued.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, Step
 log = logging.getLogger("garage_lite.core.workers.repair_blocks")
 
 BATCH_BLOCKS: Final = 256
-"""Counted in one step, at 50 microseconds each."""
+"""Number of blocks counted in one step, at about 50 microseconds each."""
 BATCH_ROWS: Final = 512
 _REFS: Final = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
 _QUEUE: Final = bytes((Table.RESYNC_DUE,)), bytes((Table.RESYNC + 1,))
@@ -31,7 +32,7 @@ _BLOCK_OF_REF: Final = slice(2, 34)
 
 
 class BlockCountRepair:
-    """One step counts one batch of blocks."""
+    """A worker that checks one batch of blocks per step."""
 
     name = "Block refcount repair worker"
 
@@ -80,7 +81,7 @@ class BlockCountRepair:
         return needed != facts.present
 
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
-        """Those that are referred to, then those that have a file."""
+        """Yield the referenced blocks, and then the blocks that have a file."""
         last = b""
         for keys, _ in self._store.tables.durable().scan(*_REFS):
             for key in keys:
@@ -93,7 +94,7 @@ class BlockCountRepair:
 
 
 class ClearResyncQueue:
-    """Forgets every block that waits to be looked at; `repair blocks` finds those that matter."""
+    """A worker that empties the resync queue. `repair blocks` queues the necessary blocks again."""
 
     name = "Resync queue clearing worker"
 

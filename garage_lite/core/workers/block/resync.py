@@ -1,9 +1,9 @@
-"""Eats the resync queue: fetches blocks that are missing, deletes those nobody refers to, hands
-over those that belong to other nodes now.
+"""Processes the resync queue: fetches missing blocks, deletes unreferenced ones, and hands off
+those that now belong to other nodes.
 
-The verdicts are `core/block/resync.py`'s; here facts are gathered under the block's lock, files
-touched, and the entry replaced in a write whose guard makes sure that nobody queued the block
-again meanwhile, and that what made it settled is still so.
+`core/block/resync.py` decides what to do with a block. This module gathers the facts under the
+block's lock, changes the files, and replaces the queue entry. A guard on that write checks that the
+block was not queued again in the meantime and that it is still settled.
 """
 
 from __future__ import annotations
@@ -50,22 +50,22 @@ from garage_lite.core.workers.runtime.variables import (
 log = logging.getLogger("garage_lite.core.workers.resync")
 
 Fetch = Callable[[BlockHash], Awaitable[StoredBlock]]
-"""Get a block, verified, from a peer. Raises BlockMissing if none has it."""
+"""Function that fetches a verified block from a peer. It raises BlockMissing if no peer has it."""
 Offer = Callable[[BlockHash], Awaitable[Owners]]
-"""Send a block to those of its owners that need it; what they have then."""
+"""Function that sends a block to the owners that need it, and returns what the owners then have."""
 Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[Cost]]]
-"""What each of some blocks is expected to take."""
+"""Function that returns the expected cost of each of some blocks."""
 
 AHEAD_BLOCKS: Final = 128
-"""Read from the queue and estimated at once."""
+"""Number of blocks read from the queue and estimated at once."""
 POLL_SECONDS: Final = 5.0
 RESCAN_US: Final = 60_000_000
-"""How often the head of the queue is read from its very start."""
+"""Interval at which the queue is scanned again from its beginning."""
 MEASURE_US_MIN: Final = 60_000_000
 MEASURE_SHARE: Final = 500
-"""Counting the queue may take one part in so many of the time."""
+"""Counting the queue may take 1/MEASURE_SHARE of the time."""
 LISTED_MAX: Final = 10_000
-"""Failed blocks shown at once: a lost disk may leave millions."""
+"""Maximum number of failed blocks to list. A lost disk can leave millions."""
 _QUEUE_START: Final = local_row(Table.RESYNC_DUE, b"")
 _ENTRIES_START: Final = local_row(Table.RESYNC, b"")
 _ENTRIES_END: Final = after_prefix(_ENTRIES_START)
@@ -78,24 +78,24 @@ class _Due(NamedTuple):
 
 
 class Overtaken(Exception):
-    """The block was queued again, or is no longer settled: its entry stays."""
+    """The block was queued again or is no longer settled, so its entry must be kept."""
 
 
 class ResyncQueue:
-    """What several resync workers eat from, without meeting."""
+    """The resync queue, shared by several workers so that no two process the same block."""
 
     def __init__(self, store: BlockStore, fetch: Fetch, offer: Offer, estimate: Estimate) -> None:
         self.store = store
         self.length = 0
         self.persistent_errors = 0
         self.looks = Histogram()
-        """How long each look at a block took, since the start."""
+        """Duration of each resync attempt since startup."""
         self.failed = 0
-        """Looks that failed, since the start."""
+        """Number of failed attempts since startup."""
         self.received = 0
-        """Blocks fetched from peers, since the start."""
+        """Number of blocks fetched from peers since startup."""
         self.is_fetching = False
-        """From the first block that was fetched until nothing is due any more."""
+        """True from the first fetched block until no block is due."""
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
@@ -103,9 +103,9 @@ class ResyncQueue:
         self._ahead: deque[_Due] = deque()
         self._reading = asyncio.Lock()
         self._done = 0
-        """Blocks dealt with since the queue was measured."""
+        """Number of blocks processed since the queue was last counted."""
         self._due = 0
-        """Blocks that could be dealt with when the queue was measured."""
+        """Number of blocks that were due when the queue was last counted."""
         self._per_second = 0.0
         self._busy: set[BlockHash] = set()
         self._from = _QUEUE_START
@@ -115,11 +115,11 @@ class ResyncQueue:
         self._wake = asyncio.Event()
 
     def notify(self) -> None:
-        """Something was queued that is due now."""
+        """Wake the workers, because a block that is due now was queued."""
         self._wake.set()
 
     async def until_due(self) -> None:
-        """Until somebody notifies, or a little while."""
+        """Wait for `notify`, or for at most POLL_SECONDS."""
         try:
             async with asyncio.timeout(POLL_SECONDS):
                 await self._wake.wait()
@@ -128,8 +128,11 @@ class ResyncQueue:
         self._wake.clear()
 
     async def step(self) -> int:
-        """Deal with the first due blocks that nobody is at, side by side. Returns for how many
-        microseconds that kept line or disk busy; 0 only if none is due."""
+        """Concurrently process the first due blocks that no other worker has taken.
+
+        Return how many microseconds this kept the network or the disk busy. The result is 0 only if
+        no block is due.
+        """
         await self._measure()
         taken = await self._take()
         if not taken:
@@ -150,23 +153,23 @@ class ResyncQueue:
         return max(busy_us(costs, took_us), 1)
 
     def queued(self, count: int) -> None:
-        """So many blocks were queued at once."""
+        """Record that `count` blocks were queued at once."""
         self.length += count
         self._due += count
 
     @property
     def left(self) -> int:
-        """About how many blocks are in the queue."""
+        """The approximate number of blocks in the queue."""
         return max(0, self.length - self._done)
 
     @property
     def seconds_left(self) -> int | None:
-        """How long what is due will take at the present pace; None where that can't be said."""
+        """The time needed for the due blocks at the current rate, or None if unknown."""
         left = self._due - self._done
         return math.ceil(left / self._per_second) if self._per_second and left > 0 else None
 
     async def _take(self) -> list[_Due]:
-        """Make the blocks of the next step busy."""
+        """Select the blocks for the next step and mark them as busy."""
         async with self._reading:
             if not self._ahead:
                 found = await self._next_due()
@@ -180,10 +183,11 @@ class ResyncQueue:
         return taken
 
     async def _next_due(self) -> dict[BlockHash, int]:
-        """Blocks that nobody is at, with when they fell due.
+        """Return due blocks that no worker has taken, with their due times.
 
-        The scan goes on where the last one was, so as not to meet again all that was removed;
-        now and then, and before it gives up, it begins at the start.
+        The scan resumes where the previous one stopped, to skip the entries deleted before that
+        point. It restarts from the beginning periodically, and before it reports that nothing is
+        due.
         """
         clock = self.store.tables.clock
         if clock.monotonic_us() >= self._rescan_us:
@@ -211,7 +215,7 @@ class ResyncQueue:
         return found
 
     async def _look_at(self, block: BlockHash, due_us: int) -> None:
-        """One block whose turn has come, from facts to the replaced entry."""
+        """Resync one due block, from gathering its facts to replacing its entry."""
         store = self.store
         try:
             async with store.locks.hold(block):
@@ -236,7 +240,7 @@ class ResyncQueue:
             await self._failed(block, due_us)
 
     async def _found(self, block: BlockHash) -> StoredBlock:
-        """From this node's disk, if that reads it again; else from a peer."""
+        """Return the block from the local disk if it is readable again, or else from a peer."""
         try:
             return await self.store.files.get_stored(block)
         except StorageFailed:
@@ -246,7 +250,7 @@ class ResyncQueue:
         return stored
 
     async def _hand_over(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:
-        """A block that others own: see that they have it, then let it go."""
+        """Ensure that the block's owners have it, then release the local copy."""
         store = self.store
         owners = await self._offer(block)
         async with store.locks.hold(block):
@@ -263,13 +267,14 @@ class ResyncQueue:
     async def _carry_out(
         self, block: BlockHash, due_us: int, entry: ResyncEntry, verdict: Verdict
     ) -> None:
-        """Delete the file if that is the verdict, and replace the entry. Under the lock."""
+        """Delete the file if the decision says so, and replace the entry. The caller holds the
+        block's lock."""
         if verdict.action is Action.DELETE:
             await self.store.files.delete(block)
         await self._replace(block, due_us, entry, verdict.entry)
 
     async def _forget(self, block: BlockHash, due_us: int, seen: ResyncEntry | None) -> None:
-        """Drop an index row that stands for nothing, unless it does by now."""
+        """Delete a stale index row, unless the block's entry has changed in the meantime."""
 
         def guard() -> None:
             if self.store.entry(block) != seen:
@@ -280,7 +285,8 @@ class ResyncQueue:
     async def _replace(
         self, block: BlockHash, due_us: int, seen: ResyncEntry, entry: ResyncEntry | None
     ) -> None:
-        """Put another entry in place of the one seen, or none where the block is settled."""
+        """Replace the entry `seen` with `entry`, or remove it if `entry` is None (the block is
+        settled)."""
         later = seen.due_us > due_us
 
         def guard() -> None:
@@ -294,7 +300,7 @@ class ResyncQueue:
         if entry is not None:
             rows = requeued_rows(block, due_us, entry)
         else:
-            # A later look was asked for too: it stays.
+            # If a later check was requested too, its entry is kept.
             rows = stale_rows(block, due_us) if later else settled_rows(block, due_us)
         await self._write(rows, guard)
 
@@ -315,7 +321,7 @@ class ResyncQueue:
             self._from = _QUEUE_START
 
     async def _measure(self) -> None:
-        """Count the entries, at most once a minute and gently."""
+        """Count the entries, at most once a minute and yielding to other tasks."""
         clock = self.store.tables.clock
         start = clock.monotonic_us()
         if start < self._measure_us:
@@ -339,7 +345,7 @@ class ResyncQueue:
 async def failed_entries(
     store: BlockStore, most: int = LISTED_MAX
 ) -> list[tuple[BlockHash, ResyncEntry]]:
-    """The first `most` blocks whose last look failed (`block list-errors`)."""
+    """Return the first `most` blocks whose last resync attempt failed (`block list-errors`)."""
     found = []
     for keys, values in store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
         for key, value in zip(keys, values, strict=True):
@@ -353,7 +359,7 @@ async def failed_entries(
 
 
 class ResyncWorker:
-    """One of up to eight; those above `resync-worker-count` stay idle."""
+    """One of up to eight resync workers. Those numbered above `resync-worker-count` stay idle."""
 
     def __init__(self, queue: ResyncQueue, number: int, variables: LiveVariables) -> None:
         self.name = f"Block resync worker #{number}"

@@ -1,10 +1,12 @@
-"""Reads and verifies every block file, slowly, about once a month; asks after orphans on the way.
+"""Slowly reads and verifies every block file, about once a month, and detects orphaned files.
 
-The plan (when, where, what an operator may say) is `core/block/scrub.py`'s. What a bad file means
-is the block store's: it is set aside there, and the block queued for healing. A file without a
-live reference, or that other nodes own, and without a resync entry is queued too: a crash between
-a deletion's steps leaves it, or a layout that changed twice in a row, and nothing else would ever
-find it. Last, each block that is referred to is looked for: no walk meets a file that has vanished.
+The schedule, the position and the operator commands are defined in `core/block/scrub.py`. The block
+store handles a corrupt file by quarantining it and queueing the block for resync.
+
+A file without a resync entry is also queued if it has no live reference or belongs to other nodes.
+Such a file is left by a crash during a deletion or by two layout changes in a row, and nothing else
+would find it. Finally, the scrub checks that every referenced block exists, because a walk over the
+files cannot find a file that has vanished.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ _ROW: Final = "scrub"
 
 
 class ScrubWorker:
-    """One step is one file, or a look whether some are there."""
+    """The scrub worker. Each step verifies one file or checks that a batch of blocks exists."""
 
     name = "Block scrub worker"
 
@@ -55,10 +57,10 @@ class ScrubWorker:
         self._pace = Pace()
         self._wake = asyncio.Event()
         self._batch: list[Copy] = []
-        """What is left of the folder it is in."""
+        """Remaining files of the current leaf directory."""
         self._unreadable = 0
         self._sought: BlockHash | None = None
-        """The last block that was looked for, once all files are read."""
+        """The last block whose existence was checked, in the phase after all files are verified."""
         self._checkpoint_us = 0
         stored = state.get(_ROW)
         self._kept = stored is not None
@@ -72,7 +74,10 @@ class ScrubWorker:
         }
 
     async def command(self, command: str) -> None:
-        """start, pause, resume or cancel. Raises NotAllowedHere where it makes no sense."""
+        """Run the command start, pause, resume or cancel.
+
+        Raises NotAllowedHere if it does not apply to the current phase.
+        """
         state = self.state.after(command, *self._now_random())
         if state is None:
             raise NotAllowedHere(
@@ -88,14 +93,14 @@ class ScrubWorker:
         self._wake.set()
 
     async def count_damage(self) -> None:
-        """A damaged file was found, by this worker or by somebody's read."""
+        """Count a damaged file that this worker or any read has found."""
         await self._keep(replace(self.state, corruptions=self.state.corruptions + 1))
 
     async def work(self) -> Step:
         clock = self._store.tables.clock
         due = self.state.on_time(clock.now_us())
         if not self._enabled and self.state.phase is Phase.WAITING:
-            return IDLE  # an operator may still start it
+            return IDLE  # an operator can still start it manually
         if due != self.state or not self._kept:
             await self._keep(due)
         if due.phase is not Phase.RUNNING:
@@ -134,7 +139,7 @@ class ScrubWorker:
         )
 
     async def _next_folder(self) -> Step:
-        """Go on to the next folder; or to what comes after the last."""
+        """Advance to the next leaf directory, or to the existence check after the last one."""
         state = self.state
         for directory in self._store.files.directories:
             if directory.id < state.directory:
@@ -150,10 +155,10 @@ class ScrubWorker:
                 await self.count_damage()
                 return BUSY
             if self.state is not state:
-                return BUSY  # a command came meanwhile
+                return BUSY  # a command changed the state in the meantime
             if found is not None:
                 number, batch = found
-                # A restart reads a folder that is not done again from its start.
+                # After a restart, an unfinished leaf directory is read again from its beginning.
                 reached = number if batch else number + 1
                 self.state = replace(state, directory=directory.id, leaf=reached)
                 self._batch = batch
@@ -161,7 +166,8 @@ class ScrubWorker:
         return await self._seek_next()
 
     async def _seek_next(self) -> Step:
-        """Queue those of the next blocks that should be here and are not; or end the run."""
+        """Queue the missing blocks among the next referenced ones, or finish the run if none are
+        left."""
         state, clock = self.state, self._store.tables.clock
         start, count = clock.monotonic_us(), 0
         try:
@@ -175,10 +181,10 @@ class ScrubWorker:
                         took = clock.monotonic_us() - start
                         rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
                         return Step(State.THROTTLED, rest)
-        except DamagedRow as error:  # it may stay so, and must not keep later runs from starting
+        except DamagedRow as error:  # may be permanent, and must not block later runs
             log.warning("scrub: not all blocks were looked for: %s", error.message)
         if self.state is not state:
-            return BUSY  # a command came meanwhile
+            return BUSY  # a command changed the state in the meantime
         self._sought = None
         await self._keep(state.completed(*self._now_random()))
         log.info(
@@ -188,7 +194,7 @@ class ScrubWorker:
         return IDLE
 
     async def _seek(self, block: BlockHash) -> None:
-        await asyncio.sleep(0)  # each may move a disk's head
+        await asyncio.sleep(0)  # each lookup may cause a disk seek
         try:
             if not self._store.files.has(block):
                 async with self._store.locks.hold(block):
@@ -211,7 +217,7 @@ class ScrubWorker:
             self.state = replace(self.state, leaf=self.state.leaf + 1)
 
     async def _ask_after_orphan(self, block: BlockHash, checked: Checked) -> None:
-        """Queue a file that nothing refers to; drop a bad one that nobody misses."""
+        """Queue an orphaned file for resync, or delete it if it is quarantined and not needed."""
         async with self._store.locks.hold(block):
             facts = self._store.facts(block)
             kept = facts.owner and facts.live
@@ -234,7 +240,7 @@ class ScrubWorker:
 
 
 def _moment(at_us: int) -> str:
-    """A time as the Admin API writes it; "" for 0."""
+    """Format a time as the Admin API does, or return "" for 0."""
     if not at_us:
         return ""
     when = datetime.fromtimestamp(at_us // 1000 / 1000, UTC).replace(tzinfo=None)

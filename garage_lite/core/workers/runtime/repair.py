@@ -1,9 +1,11 @@
-"""Repairs that an operator asks for: walk what this node holds, suspect, wait, ask a quorum, mend.
+"""Runs operator-initiated repairs: scan local rows, wait, confirm with a quorum, then fix.
 
-What looks wrong on one node may only be a write under way, of which one row has come before the
-others; so a suspect is looked at again a while later, by reading from a quorum, and only what is
-wrong then is mended. A repair is forgotten by a restart, and may be asked for again: it does no
-harm twice. Must not know what the rows mean: that is the `Repair`'s.
+An apparent inconsistency on one node may be a write in flight, of which one row arrived before the
+others. Each suspect is therefore checked again later with a quorum read, and is fixed only if it is
+still inconsistent.
+
+A repair does not survive a restart. It is idempotent, so it can simply be started again. This
+module must not know what the rows mean; that is up to the `Repair`.
 """
 
 from __future__ import annotations
@@ -22,41 +24,45 @@ from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, State,
 log = logging.getLogger("garage_lite.core.workers.repair")
 
 SETTLE_US: Final = 600_000_000
-"""Ten minutes: every phase of a write has a deadline of seconds, so by then all its rows are at
-their quorums, or its writer has given up."""
+"""Ten minutes. Every phase of a write has a deadline of seconds, so by then all its rows have
+reached their quorums or the writer has given up."""
 SUSPECTS_MAX: Final = 20_000
-"""About 150 bytes each; with so many waiting the walk waits, too."""
+"""Each suspect takes about 150 bytes. The scan pauses while this many are waiting."""
 REST_US_MAX: Final = 30_000_000
-"""So that a suspect is not looked at much later than it could be."""
+"""Maximum sleep, so that a suspect is rechecked soon after it becomes due."""
 TRANQUILITY: Final = 1
 
 
 class Repair(Protocol):
-    """What one repair looks for."""
+    """One kind of repair: how to find inconsistencies and how to fix them."""
 
     @property
     def name(self) -> str:
-        """Of its worker."""
+        """Name of the repair's worker."""
         ...
 
     @property
     def looked_at(self) -> int:
-        """How many things it has walked past."""
+        """Number of items scanned so far."""
         ...
 
     def find(self) -> AsyncIterator[Collection[bytes]]:
-        """All that looks wrong, by names of the repair's own; an empty batch now and then where
-        nothing does. Raises StorageFailed."""
+        """Yield batches of suspects, identified by keys that the repair defines.
+
+        An empty batch is yielded periodically when nothing is found. Raises StorageFailed.
+        """
         ...
 
     async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
-        """For those that are wrong by what a quorum says: the rows that mend them. Raises
-        Unavailable, StorageFailed."""
+        """Return the corrective rows for each suspect that a quorum confirms as inconsistent.
+
+        Raises Unavailable or StorageFailed.
+        """
         ...
 
 
 class RepairWorker:
-    """One step is one batch found, or all suspects that are due."""
+    """Runs one repair. Each step scans one batch or rechecks all suspects that are due."""
 
     def __init__(self, repair: Repair, tables: Tables) -> None:
         self._repair = repair
@@ -64,7 +70,7 @@ class RepairWorker:
         self._found = repair.find()
         self._walking = True
         self._suspects: dict[bytes, int] = {}
-        """When each may be judged, by the monotonic clock; ascending, as they were found."""
+        """Monotonic time at which each suspect is due, in order of discovery and so ascending."""
         self._pace = Pace()
         self.mended = 0
 
@@ -120,8 +126,11 @@ class RepairWorker:
 
 
 def reads_meet_writes(lookup: Lookup) -> bool:
-    """Whether a read finds whatever was acknowledged. Not so in the consistency modes `degraded`
-    and `dangerous`: there a repair would take away what somebody needs."""
+    """Return whether read and write quorums intersect, so that reads see every acknowledged write.
+
+    This is false in the consistency modes `degraded` and `dangerous`, where a repair could delete
+    data that is still needed.
+    """
     read = lookup.read_set(0)
     return read is not None and all(
         read.needed + write.needed > len(read.nodes)
@@ -131,5 +140,5 @@ def reads_meet_writes(lookup: Lookup) -> bool:
 
 
 async def breathe() -> None:
-    """Let requests have their turn."""
+    """Yield to the event loop so that requests can run."""
     await asyncio.sleep(0)

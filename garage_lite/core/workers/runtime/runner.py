@@ -1,8 +1,11 @@
-"""Runs the background workers: starts, watches, slows after errors, stops in time.
+"""Runs the background workers: starts them, tracks their status, backs off after errors, and stops
+them.
 
-A worker does one bounded step at a time and says whether there is more. The runner knows nothing
-of what the steps are. An error is counted, shown and followed by a growing pause (Garage's: 1.5
-to the power of the errors in a row, up to about a minute); it never ends a worker.
+A worker performs one bounded step at a time and reports whether there is more to do. The runner
+does not know what the steps are.
+
+An error never ends a worker. It is counted, reported, and followed by Garage's exponential backoff:
+1.5 to the power of the number of consecutive errors, in seconds, up to about a minute.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ BACKOFF_BASE: Final = 1.5
 BACKOFF_POWER_MAX: Final = 10
 STOP_SECONDS: Final = 5.0
 DONE_MAX: Final = 64
-"""Workers that have ended and are still shown; an operator may ask for any number of repairs."""
+"""Maximum finished workers that are still listed. An operator may start any number of repairs."""
 
 
 class State(Enum):
@@ -35,11 +38,11 @@ class State(Enum):
 
 
 class Step(NamedTuple):
-    """What a worker says after one step."""
+    """The result of one step of a worker."""
 
     state: State
     rest_us: int = 0
-    """THROTTLED: how long to rest before the next step."""
+    """For THROTTLED, the delay before the next step."""
 
 
 BUSY: Final = Step(State.BUSY)
@@ -49,7 +52,7 @@ DONE: Final = Step(State.DONE)
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What a worker shows of itself."""
+    """The progress that a worker reports."""
 
     tranquility: int | None = None
     progress: str | None = None
@@ -59,17 +62,17 @@ class Progress:
 
 
 class Worker(Protocol):
-    """One background task. `work` and `wait` are never called at the same time."""
+    """A background task. `work` and `wait` are never called concurrently."""
 
     @property
     def name(self) -> str: ...
 
     async def work(self) -> Step:
-        """One bounded step."""
+        """Perform one bounded step."""
         ...
 
     async def wait(self) -> None:
-        """Return when there may be work again; called after IDLE, and cancelled on stop."""
+        """Return when there may be more work. Called after an IDLE step, and cancelled on stop."""
         ...
 
     def progress(self) -> Progress: ...
@@ -77,7 +80,7 @@ class Worker(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class WorkerStatus:
-    """A line of `worker list`."""
+    """One line of `worker list`."""
 
     id: int
     name: str
@@ -87,7 +90,7 @@ class WorkerStatus:
     consecutive_errors: int
     last_error: str | None
     last_error_us: int | None
-    """Wall clock, microseconds."""
+    """Wall clock time in microseconds."""
     progress: Progress
 
 
@@ -105,7 +108,8 @@ class _Entry:
 
 
 class WorkerRunner:
-    """The workers of one node. `start`, `add` at any time, `stop` once."""
+    """Runs the workers of one node. `start` and `add` may be called at any time, and `stop`
+    once."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -116,8 +120,10 @@ class WorkerRunner:
         self._started = False
 
     def add(self, worker: Worker, *, at_once: bool = False) -> int:
-        """Take a worker in, and start it if the others run, or `at_once`; returns its id (from 1
-        on)."""
+        """Register a worker and return its id. Ids start at 1.
+
+        The worker starts immediately if the runner has been started or `at_once` is true.
+        """
         self._added += 1
         entry = _Entry(self._added, worker)
         ended = [one for one in self._entries if one.state is State.DONE]
@@ -129,7 +135,7 @@ class WorkerRunner:
         return entry.id
 
     def start(self) -> None:
-        """Those that don't run yet; nobody after the stop."""
+        """Start the workers that are not running yet. No worker is started after `stop`."""
         self._started = True
         for entry in self._entries:
             if entry.task is None and not self._stopping.is_set():
@@ -152,7 +158,8 @@ class WorkerRunner:
         ]
 
     async def stop(self, seconds: float = STOP_SECONDS) -> None:
-        """Let each worker end the step it is in; cut off those that take longer than `seconds`."""
+        """Let each worker finish its current step, and cancel those that take longer than
+        `seconds`."""
         self._stopping.set()
         tasks = [entry.task for entry in self._entries if entry.task is not None]
         if not tasks:
@@ -165,7 +172,8 @@ class WorkerRunner:
             await asyncio.wait(late)
 
     def _launch(self, entry: _Entry) -> None:
-        # Not in the context of the request that happens to cause it, or its trace would never end.
+        # Do not inherit the context of the request that started the worker, or its trace would
+        # never end.
         context = self._context.copy()
         entry.task = asyncio.create_task(self._run(entry), name=entry.worker.name, context=context)
 
@@ -211,7 +219,7 @@ class WorkerRunner:
             return
 
     async def _until_work(self, entry: _Entry) -> None:
-        """Wait for the worker's own sign, or for the stop."""
+        """Wait until the worker signals new work or the runner stops."""
         waits = [
             asyncio.create_task(entry.worker.wait()),
             asyncio.create_task(self._stopping.wait()),

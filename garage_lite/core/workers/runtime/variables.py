@@ -1,7 +1,9 @@
-"""Settings of workers that change while they run (`worker get`, `worker set`), kept over restarts.
+"""Worker settings that can be changed at run time (`worker get`, `worker set`) and persist across
+restarts.
 
-Garage's names and bounds, and how much of the network this node may take. Knows no worker: they
-read the value when they need it, and say themselves what else is shown beside the settings.
+The variables have Garage's names and bounds, with added limits for this node's network bandwidth.
+This module knows no workers. Workers read a value when they need it, and register their own
+read-only variables.
 """
 
 from __future__ import annotations
@@ -24,12 +26,12 @@ RESYNC_WORKERS_MAX: Final = 8
 RESYNC_TRANQUILITY: Final = "resync-tranquility"
 RESYNC_WORKER_COUNT: Final = "resync-worker-count"
 RESYNC_BANDWIDTH: Final = "resync-bandwidth"
-"""Bytes per second of blocks that travel in the background, with hours of the day: see
-`Bandwidth.parse`."""
+"""Bandwidth limit for background block transfers, in bytes per second, optionally by time of day.
+See `Bandwidth.parse`."""
 PEER_BANDWIDTH: Final = "peer-bandwidth"
-"""The same of all that is sent to other nodes."""
+"""Bandwidth limit, in the same format, for all traffic sent to other nodes."""
 PEER_BANDWIDTH_MIN: Final = 125_000
-"""With less, blocks that a client sends don't reach two other nodes in the time that they have."""
+"""Below this rate, a client's blocks cannot reach two other nodes before their deadline."""
 SCRUB_TRANQUILITY: Final = "scrub-tranquility"
 
 NUMBERS: Final[Mapping[str, Bounds]] = {
@@ -43,7 +45,7 @@ _NAMES: Final = (*NUMBERS, *BANDWIDTHS)
 
 
 class LiveVariables:
-    """The present value of each variable."""
+    """The current value of each variable."""
 
     def __init__(self, state: SmallState) -> None:
         self._state = state
@@ -52,14 +54,18 @@ class LiveVariables:
         self._texts = {name: (text or NO_LIMIT.encode()).decode() for name, text in kept.items()}
         self._limits = {name: Bandwidth.parse(text) for name, text in self._texts.items()}
         self.facts: dict[str, Callable[[], str]] = {}
-        """Shown like variables and set by nobody, as in Garage: what monitoring asks for."""
+        """Read-only variables for monitoring. As in Garage, they are listed with the other
+        variables."""
 
     def __getitem__(self, name: str) -> int:
         return self._numbers[name]
 
     def rate(self, name: str, minute_of_day: Callable[[], int]) -> Callable[[], int]:
-        """Tells the bytes per second that a bandwidth allows now; 0: no limit. Asked for every
-        frame, so it is quick where none is set."""
+        """Return a function that gives the current bandwidth limit in bytes per second, or 0 for no
+        limit.
+
+        The function is called for every frame, so it is fast when no limit is set.
+        """
         texts, limits = self._texts, self._limits
 
         def rate() -> int:
@@ -71,14 +77,15 @@ class LiveVariables:
         return {name: self.get(name) for name in sorted((*_NAMES, *self.facts))}
 
     def get(self, name: str) -> str:
-        """Raises InvalidArgument if there is no such variable."""
+        """Return the value as text. Raises InvalidArgument if there is no such variable."""
         if name in self.facts:
             return self.facts[name]()
         _check_known(name)
         return self._texts[name] if name in BANDWIDTHS else str(self._numbers[name])
 
     async def set(self, name: str, text: str) -> None:
-        """In force and durable on return. Raises InvalidArgument on a bad name or value."""
+        """Set a variable. It is in effect and durable on return. Raises InvalidArgument for a bad
+        name or value."""
         if name in self.facts:
             raise InvalidArgument(f"{name} can only be read")
         _check_known(name)

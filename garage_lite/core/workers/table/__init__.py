@@ -1,0 +1,9 @@
+"""Background workers that keep the metadata tables consistent and collect their garbage.
+
+anti_entropy       reconciles rows with the other replicas
+tombstone_gc       drops tombstones that are no longer needed
+cascade            deletes the data of deleted versions, parts and uploads
+abandoned_writes   cleans up after crashed writers
+paxos_recovery     finishes undecided Paxos rounds and drops old Paxos state
+repair             finds orphaned rows and inconsistent aliases
+"""

@@ -1,9 +1,11 @@
-"""Lets go of data whose writer died: pending rows of an earlier run, or with a lapsed lease.
+"""Cleans up the data of crashed writers: pending rows from an earlier run or with an expired lease.
 
-In a cluster it is fenced first, at a quorum: where it became part of something meanwhile a replica
-refuses, and then it stays. A node looks after what its own earlier runs left, the first holder of
-a row after what others left, once its lease has run out. An upload that was fenced (the first step
-of its abort) and not removed is removed here.
+In a cluster the data is first fenced on a quorum. If it was committed in the meantime, a replica
+rejects the fence and the data is kept.
+
+A node cleans up after its own earlier runs. Data left by other nodes is cleaned up by the first
+replica of the row, once the lease has expired. This worker also removes uploads that were fenced
+(the first step of an abort) but never removed.
 """
 
 from __future__ import annotations
@@ -30,7 +32,8 @@ CHECK_SECONDS: Final = 3600.0
 
 
 class LostDataWorker:
-    """For node `node` in its run `boot`: looks at the start, and every hour."""
+    """Scans for abandoned writes at startup and every hour. `boot` identifies the current run of
+    `node`."""
 
     name = "Lost upload worker"
 
@@ -63,7 +66,7 @@ class LostDataWorker:
         return IDLE
 
     async def _rows(self, table: Table) -> AsyncIterator[tuple[bytes, bytes]]:
-        """Those that this node holds."""
+        """Yield this node's rows of the table."""
         for keys, values in self._tables.durable().scan(bytes((table,)), bytes((table + 1,))):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
@@ -82,8 +85,11 @@ class LostDataWorker:
             self._lost += await self._write(key, removed.encode())
 
     async def _fence(self, key: bytes, row: bytes, rule: Rule) -> bool:
-        """Whether a quorum holds the fence. Where so many refuse that none can, what it was
-        against has won, and this node's promise is void."""
+        """Write the fence and return whether a quorum has it.
+
+        If so many replicas reject it that no quorum is possible, the commit has won and this node
+        drops its fence.
+        """
         try:
             return await self._write(key, row, Check(rule, key))
         except CallerError:
@@ -91,7 +97,8 @@ class LostDataWorker:
             return False
 
     async def _write(self, key: bytes, row: bytes, *checks: Check) -> bool:
-        """False: not now; looked at again in the next round."""
+        """Write the row. Return False if that is not possible now, so that the next scan retries
+        it."""
         try:
             await self._tables.write([Update(key, row)], checks=checks, deletes_only=True)
         except Unavailable as error:

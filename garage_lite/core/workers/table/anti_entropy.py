@@ -1,12 +1,12 @@
-"""Anti-entropy: makes this node's rows and those of the other holders the same, again and again.
+"""Anti-entropy: repeatedly reconciles this node's rows with those of the other replicas.
 
-A round asks every connected peer for the digests of all places that both hold, and joins those
-that differ. Rounds come every ROUND_SECONDS, at once when the layout changes or a peer comes back,
-and soon again while the layout waits for this node's rows or it recovers. When a write quorum of
-the newest holders has every place, the layout is told; places of which this node holds nothing
-any more are dropped and never pushed again.
+Each round requests the digests of all shared shards from every connected peer, and exchanges rows
+for the shards that differ. A round runs every ROUND_SECONDS, and immediately when the layout
+changes or a peer reconnects. Rounds repeat sooner while a layout transition waits for this node's
+rows or this node is recovering.
 
-All rows of one place on this node at once: are there any, and drop them.
+When every shard is on a write quorum of its newest replicas, the worker reports that to the layout.
+The rows of shards that this node no longer owns are dropped and never pushed again.
 """
 
 from __future__ import annotations
@@ -54,11 +54,12 @@ _ALONG: Final = {
     ),
     Realm.DATA: (),
 }
-"""Tables whose rows are partitioned alike and mean nothing without the others."""
+"""Auxiliary tables of each table group. They are partitioned like the group's tables and are
+meaningless without them."""
 
 
 def any_rows(store: MetadataStore, place: Place) -> bool:
-    """Whether anything is left of the place. Raises StorageFailed."""
+    """Return whether this node has any row of the shard. Raises StorageFailed."""
     for table in _tables(place):
         start = bytes((table, place.partition))
         end = ((table << 8) + place.partition + 1).to_bytes(2, "big")
@@ -69,8 +70,10 @@ def any_rows(store: MetadataStore, place: Place) -> bool:
 
 
 async def drop_rows(store: MetadataStore, place: Place) -> None:
-    """Drop the rows that are there now: at once for writers, durably on return. Raises DiskFull,
-    StorageFailed."""
+    """Drop all current rows of the shard.
+
+    Writers see the drop immediately, and it is durable on return. Raises DiskFull or StorageFailed.
+    """
     await asyncio.gather(*(store.drop_partition(t, place.partition) for t in _tables(place)))
 
 
@@ -79,25 +82,31 @@ def _tables(place: Place) -> tuple[Table, ...]:
 
 
 ROUND_SECONDS: Final = 600.0
-"""A fifth more or less, so that nodes don't meet at the same time for ever."""
+"""Interval between rounds. It is jittered by up to 20% either way, so that nodes do not stay in
+lockstep."""
 RETRY_SECONDS: Final = 10.0
-"""While something waits for this node's rows, or a peer failed in the middle."""
+"""Interval between rounds while this node's rows are awaited, or after a peer failed in
+mid-round."""
 BATCH_PLACES: Final = 32
 PASSES: Final = 3
-"""Clients write meanwhile, so that two busy nodes may never be found equal."""
+"""Maximum comparisons per batch. Clients keep writing, so two busy nodes may never compare
+equal."""
 _RECALLED_AT_ONCE: Final = 16
 JOINED_AT_ONCE: Final = 4
-"""Places; each takes about a megabyte while it is joined."""
+"""Shards reconciled concurrently. Each needs about a megabyte of memory."""
 
 
 class SyncWorker:
-    """One step is some places with one peer."""
+    """The anti-entropy worker. Each step reconciles a batch of shards with one peer."""
 
     name = "Table sync worker"
 
     def __init__(self, sync: TableSync, *, consistent: bool) -> None:
-        """`consistent`: whether reads and writes have quorums; else what was written may be here
-        alone, and is given to others before it is dropped."""
+        """`consistent` says whether reads and writes use quorums.
+
+        If they do not, a write may exist only on this node, so rows are pushed to other nodes
+        before they are dropped.
+        """
         self._exchange = sync.exchange
         self._digests = sync.digests
         self._store = sync.store
@@ -113,29 +122,32 @@ class SyncWorker:
         self._pushes = Pushes()
         self._queue: deque[tuple[NodeId, list[Place]]] = deque()
         self._wanted: set[NodeId] = set()
-        """Peers to sync with as soon as may be."""
+        """Peers to sync with as soon as possible."""
         self._retry_us = 0
         self._round_us = 0
-        """When the next round is due (monotonic); 0: at once."""
+        """Monotonic time at which the next round is due. 0 means immediately."""
         self._layout_known: tuple[Any, ...] = ()
         self._tidied: object = None
-        """Since when no stray rows can have come: the round, and the layout's versions."""
+        """The layout versions and round of the last check for stray rows. None can have arrived
+        while these are unchanged."""
         self._wake = asyncio.Event()
         self._synced = -1
-        """The version for which this node has handed over what it had, as far as it remembers:
-        not where an operator has said so for it."""
+        """The layout version for which this node remembers having handed over its rows. This does
+        not include versions that an operator marked as synced on its behalf."""
         self._asked: dict[Place, tuple[set[NodeId], set[NodeId]]] = {}
-        """Of stale places: the peers that answered, whole ones and others."""
+        """For each stale shard, the peers that responded: those with a complete copy, and the
+        others."""
         self._compared: set[Place] = set()
-        """Places that were synced with a peer since the start, and since they came here."""
+        """Shards that were synced with a peer since startup and since they were assigned to this
+        node."""
         self._behind_until_us = 0.0
         sync.layout.on_change(self._look_at_layout)
         sync.peers.on_met(self._met)
 
-    # --- what others want
+    # --- triggers and status
 
     def everything_now(self) -> None:
-        """Sync all places with all peers, beginning now."""
+        """Start syncing all shards with all peers now."""
         self._round_us = 0
         self._wake.set()
 
@@ -153,8 +165,11 @@ class SyncWorker:
 
     @property
     def is_behind(self) -> bool:
-        """Whether a place differed when it was first compared, and its rows are still coming, or
-        the blocks that they name are about to."""
+        """Whether this node is still catching up on a shard that differed at its first comparison.
+
+        This is true while the shard's rows are arriving, or the blocks that they refer to are about
+        to.
+        """
         return self._now_us() < self._behind_until_us
 
     def _caught_up(self) -> None:
@@ -162,7 +177,7 @@ class SyncWorker:
 
     @property
     def places_left(self) -> int:
-        """Of all peers together."""
+        """Number of queued shards, summed over all peers."""
         return sum(len(places) for _, places in self._queue)
 
     def progress(self) -> Progress:
@@ -210,7 +225,7 @@ class SyncWorker:
         return BUSY
 
     async def wait(self) -> None:
-        """Until the next round, or a reason for one."""
+        """Wait until the next round is due or is triggered."""
         due_us = self._round_us
         if self._wanted or self._is_needed():
             due_us = min(due_us, self._retry_us)
@@ -224,13 +239,14 @@ class SyncWorker:
         self._retry_us = 0
 
     def _is_needed(self) -> bool:
-        """Whether something waits for this node's rows, or it for others'."""
+        """Return whether a layout transition waits for this node's rows, or this node is
+        recovering."""
         lookup = self._layout.lookup
         pushing = len(lookup.versions) > 1 and self._pushes.any_left(lookup, self._here)
         return pushing or self._recovering.why is not None
 
     def _plan(self) -> None:
-        """Queue what is due, unless a round is under way."""
+        """Queue the work that is due, unless a round is in progress."""
         lookup, now_us = self._layout.lookup, self._now_us()
         self._pushes.begin(lookup.ack_floor)
         connected = self._peers.met & set(self._cluster.peers.connected())
@@ -281,8 +297,12 @@ class SyncWorker:
             self._wanted.add(peer)
 
     async def _recall(self, peer: NodeId, places: Iterable[Place]) -> bool:
-        """Where ballots may have been forgotten here, settle what the peer knows of; whether
-        there was such a place. Before rows are joined: those that are chosen now are among them."""
+        """Settle the Paxos registers that the peer knows of, in shards where this node may have
+        lost its Paxos state.
+
+        Return whether there was such a shard. This must run before rows are exchanged, so that the
+        exchange includes the values chosen here.
+        """
         lost = {
             place.partition
             for place in places
@@ -297,7 +317,7 @@ class SyncWorker:
     async def _reveal(
         self, peer: NodeId, found: Comparison, places: Iterable[Place], begun: int
     ) -> None:
-        """Empty what is stale here, once enough others have all that was acknowledged."""
+        """Drop the local rows of stale shards, once enough peers have all acknowledged writes."""
         fresh = []
         for place in filter(self._recovering.is_stale, places):
             whole, partial = self._asked.setdefault(place, (set(), set()))
@@ -314,7 +334,7 @@ class SyncWorker:
             self.everything_now()
 
     async def _conclude(self) -> None:
-        """Tell the layout, and the recovery, of what is reached."""
+        """Report the progress made to the layout and to the recovery state."""
         await self._recovering.end_if_done()
         history, lookup = self._layout.history, self._layout.lookup
         number = self._pushes.number
@@ -322,14 +342,16 @@ class SyncWorker:
             return
         reached = history.trackers.get(Tracker.SYNC, self._here, history.floor)
         if reached < number and not self._pushes.any_left(lookup, self._here):
-            # What was accepted here may be chosen, and the new owners have not heard of it.
+            # A value accepted here may have been chosen without the new replicas knowing of it.
             await self._registers.settle_left_behind()
             await self._layout.synced(number)
             self._synced = number
 
     async def _drop_strays(self) -> None:
-        """Drop the rows of places that this node holds in no active version: looked for after
-        each change of the versions, and once a round."""
+        """Drop the rows of shards that this node owns in no active layout version.
+
+        This check runs after each change of the layout versions, and once per round.
+        """
         lookup = self._layout.lookup
         tidied = (lookup.versions, self._round_us)
         if self._tidied == tidied:
@@ -338,7 +360,8 @@ class SyncWorker:
         for place in _all_places():
             if place in held:
                 continue
-            if not self._holds(place) and any_rows(self._store, place):  # it may have come since
+            # the shard may have been assigned here in the meantime
+            if not self._holds(place) and any_rows(self._store, place):
                 if not (self._may_drop(lookup) or await self._given_up(place)):
                     self._wanted.update(nodes_of(lookup, place))
                     return
@@ -349,13 +372,18 @@ class SyncWorker:
         self._tidied = tidied
 
     def _may_drop(self, lookup: Lookup) -> bool:
-        """Whether nobody needs to be asked for what is no longer held here: this node has handed
-        it over, or was away for so long that nobody may take it any more."""
+        """Return whether rows that this node no longer owns can be dropped without consulting
+        peers.
+
+        That is the case if it has handed them over, or was offline for so long that no peer may
+        accept them.
+        """
         handed_over = self._consistent and self._synced >= lookup.versions[0]
         return handed_over or self._recovering.why is not None
 
     async def _given_up(self, place: Place) -> bool:
-        """Whether enough holders have the rows of a place that is no longer held here."""
+        """Push a shard that this node no longer owns to its replicas. Return whether enough of them
+        have it."""
         peers = holders(self._layout.lookup, place)[-1].nodes
         have = 0
         for peer in set(peers) & set(self._cluster.peers.connected()):

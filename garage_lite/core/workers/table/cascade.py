@@ -1,17 +1,15 @@
-"""Eats cascades: what a removed version, part or upload owned goes, a bounded bite at a time.
+"""Garbage-collects the data of deleted versions, parts and uploads, in bounded batches.
 
-The rows of the CASCADE table are put there in the record of the removal itself, so nothing is
-forgotten by a crash; every bite is idempotent, so a bite done twice does no harm.
+A row of the CASCADE table is written in the same WAL record as the deletion that causes it, so a
+crash loses no work. Every batch is idempotent.
 
-In a cluster each holder of the removed row has the cascade. It is eaten once the cause is at a
-quorum (reading it brings it there), for all holders by the first of them; the others look a while
-later whether that has been done.
+In a cluster, each replica of the deleted row has the cascade. The first replica runs it for all of
+them, and the others check later that it was done.
 
-Whether what a cascade is about really goes: its cause is at a quorum, and nothing speaks for it.
-
-A replica that alone knows of a removal could be the one that is wrong: the removal may have failed
-for want of a quorum. Reading rows from a quorum brings what one replica knows to the others; only
-what still holds then is acted upon.
+A cascade runs only once its cause is on a quorum and nothing else needs the data. A replica that is
+the only one to know of a deletion may be wrong, because the deletion may have failed to reach a
+quorum. A quorum read spreads the replica's rows to the others by read repair, and the worker acts
+only on what still holds after that.
 """
 
 from __future__ import annotations
@@ -46,19 +44,21 @@ from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
 log = logging.getLogger("garage_lite.core.workers.cascade")
 
 SURE: Final = b"\x01"
-"""The value of a cascade that came of one whose cause was at a quorum; others name a row."""
+"""Value of a cascade row that was created by a cascade whose cause was already on a quorum. Any
+other value is the row key of the cause."""
 
 
 class Verdict(Enum):
     EAT = "eat"
     DROP = "drop"
-    """It does not go after all."""
+    """Discard the cascade, because the data must not be deleted after all."""
     WAIT = "wait"
-    """It can't be told now."""
+    """The cascade cannot be decided yet."""
 
 
 async def confirmed(tables: Tables, key: bytes) -> Verdict:
-    """For a cascade row of this node. Raises Unavailable, StorageFailed."""
+    """Check the cause of a local cascade row and return what to do. Raises Unavailable or
+    StorageFailed."""
     cause = tables.durable().get(key)
     if cause is None:
         return Verdict.DROP
@@ -77,9 +77,11 @@ async def confirmed(tables: Tables, key: bytes) -> Verdict:
 
 
 async def decide_fence(tables: Tables, key: bytes) -> Verdict:
-    """End the state of data or an upload that is fenced here: where a quorum holds the fence, it
-    is removed; where so many refuse that none can, what the fence was against has won, and this
-    node's promise is void. Raises StorageFailed."""
+    """Resolve pending data or an upload that is fenced on this node.
+
+    If a quorum accepts the fence, the data or upload is removed. If so many replicas reject it that
+    no quorum is possible, the commit has won and this node drops its fence. Raises StorageFailed.
+    """
     cause = tables.durable().get(key)
     row = tables.durable().get(cause) if cause is not None else None
     if cause is None or row is None:
@@ -105,14 +107,14 @@ async def decide_fence(tables: Tables, key: bytes) -> Verdict:
 
 
 async def settle(tables: Tables, key: bytes) -> None:
-    """Say of the versions that have removed the one which a cascade names that they stay: reading
-    them has brought them to a quorum, so they can't turn out void any more.
+    """Mark the versions that supersede the cascade's version as confirmed by a quorum.
 
-    By that each holder drops what they remove. Raises Unavailable, StorageFailed.
+    Reading them has brought them to a quorum, so they can no longer be aborted. The mark lets each
+    replica drop the versions that they supersede. Raises Unavailable or StorageFailed.
     """
     cause = tables.durable().get(key)
     if cause is None or tables.durable().get(cause) is None:
-        return  # another holder has settled it
+        return  # another replica has already done this
     rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
     sure: list[Update] = []
     for row, value in rows:
@@ -124,7 +126,7 @@ async def settle(tables: Tables, key: bytes) -> None:
 
 
 async def _version(tables: Tables, cause: bytes, removed: bytes) -> Verdict:
-    """The version is no survivor, nor is another that stands on the same data."""
+    """Allow the deletion if neither the version nor another version with the same data is live."""
     rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
     versions = [ObjectVersion.decode(rowkeys.stamp_of(key), value) for key, value in rows]
     alive = any(version.id == removed for version in survivors(versions))
@@ -139,7 +141,7 @@ async def _upload(tables: Tables, bucket: BucketId, cause: bytes, kind: bytes) -
         return Verdict.EAT if gone else Verdict.DROP
     if upload is None or upload.completed is None:
         return Verdict.EAT
-    # What the version names is kept, so all that it names must be known first.
+    # Parts that the version refers to are kept, so its complete part list must be known first.
     named = await _named(tables, bucket, rowkeys.upload_id_of(cause))
     if len(named) >= upload.completed.parts:
         return Verdict.EAT
@@ -153,9 +155,11 @@ async def _upload(tables: Tables, bucket: BucketId, cause: bytes, kind: bytes) -
 
 
 async def _part(tables: Tables, bucket: BucketId, cause: bytes, data: DataId) -> Verdict:
-    """Data of a part that a newer one (`cause`) replaced. A completion that names the replaced one
-    and the newer part exclude each other, once that is at a quorum. A part that turned out void
-    replaced nothing."""
+    """Decide whether to delete the data of a part that was replaced by a newer part, `cause`.
+
+    Once the newer part is on a quorum, it and a completion that names the replaced part are
+    mutually exclusive. A part that turned out to be aborted replaced nothing.
+    """
     prefix = cause[: -2 - rowkeys.STAMP_BYTES]
     upload = VersionId(prefix[-16:])
     lists = rowkeys.part_lists_prefix(bucket, upload)
@@ -178,19 +182,19 @@ async def _part(tables: Tables, bucket: BucketId, cause: bytes, data: DataId) ->
 
 
 def live_parts(tables: Tables, row: bytes) -> list[tuple[bytes, bytes]]:
-    """The rows here of the part number of a part's row, newest first."""
+    """Return the local rows with the same part number as `row`, newest first."""
     number = row[: -rowkeys.STAMP_BYTES]
     batches = tables.durable().scan(number, rowkeys.after_prefix(number))
     return [each for batch in batches for each in zip(*batch, strict=True) if each[1]]
 
 
 def rows_of_data(tables: Tables, row: bytes, data: DataId) -> list[bytes]:
-    """Of those the keys of which the part is this data."""
+    """Return the keys of those `live_parts` whose data id is `data`."""
     return [key for key, value in live_parts(tables, row) if Part.decode(value).data == data]
 
 
 async def _named(tables: Tables, bucket: BucketId, version: VersionId) -> set[DataId]:
-    """The data that the part lists of a version name."""
+    """Return the data ids that the part lists of a version refer to."""
     prefix = rowkeys.part_lists_prefix(bucket, version)
     named: set[DataId] = set()
     async for _, values in tables.scan(prefix, rowkeys.after_prefix(prefix)):
@@ -200,40 +204,44 @@ async def _named(tables: Tables, bucket: BucketId, version: VersionId) -> set[Da
 
 
 BITE_CHANGES: Final = 96
-"""Rows changed per record: what each brings along is worked out in one go, so this bounds how
-long the event loop stands still."""
+"""Rows changed per WAL record. Their derived changes are computed without yielding, so this bounds
+how long the event loop is blocked."""
 AT_ONCE: Final = 8
 AT_ONCE_MAX: Final = 32
-"""In a cluster, where each waits for some round trips: so that over slow links it keeps up with
-clients that overwrite and delete many at once. Bites are some 20 KB."""
+"""Bounds on the number of concurrent cascades in a cluster, where each waits for several round
+trips. Concurrency lets the worker keep up over slow links with clients that overwrite and delete
+many objects at once. A batch is about 20 KB."""
 EACH_SECONDS: Final = 0.005
-"""One for so much of a round trip: over short links more would only take clients' processor."""
+"""One concurrent cascade is allowed per this much round-trip time. On fast links, more would only
+take CPU time from clients."""
 LEASE_SECONDS: Final = 5.0
-"""How long to wait before asking again for data that is being read."""
+"""Delay before retrying data that a reader has leased."""
 FOLLOW_US: Final = 30_000_000
-"""How long the first holder has before the others do its work."""
+"""Time that the first replica has to run a cascade before the other replicas do."""
 AGAIN_US: Final = 10_000_000
-"""When to look again at what can't be told now."""
+"""Delay before retrying a cascade that cannot be decided yet."""
 _START: Final = bytes((Table.CASCADE,))
 _END: Final = bytes((Table.CASCADE + 1,))
 
 
 class CascadeWorker:
-    """One step is one batch of cascades."""
+    """Runs one batch of cascades per step."""
 
     name = "Cascade worker"
 
     def __init__(
         self, tables: Tables, leases: BlockLeases, round_trip: Callable[[], float] = lambda: 0.0
     ) -> None:
-        """`leases`: data that readers still hold is not eaten before they let go.
-        `round_trip()`: seconds to the nearest peer."""
+        """Data under one of the read `leases` is not deleted until the lease is released.
+
+        `round_trip()` returns the round-trip time to the nearest peer, in seconds.
+        """
         self._round_trip = round_trip
         self._tables = tables
         self._leases = leases
         self._eaten = 0
         self._waiting = False
-        """Something is left: it is being read, or it is not due."""
+        """Whether some cascade is left, because its data is being read or it is not due yet."""
 
     async def work(self) -> Step:
         self._waiting = False
@@ -261,7 +269,7 @@ class CascadeWorker:
         return Progress(freeform=(f"{self._eaten} since the start",))
 
     async def _some(self) -> list[bytes]:
-        """Cascades that are due here, earliest first."""
+        """Return the cascades that are due on this node, earliest first."""
         now_us = self._tables.clock.now_us()
         async for keys, _ in self._tables.scan(_START, _END):
             free = [key for key in keys if self._is_due(key, now_us)]
@@ -302,10 +310,10 @@ class CascadeWorker:
         await self._tables.write(changes, deletes_only=True)
 
     def _left(self, key: bytes) -> bool:
-        """Whether something of what goes may still be there, for all that this node holds.
+        """Return whether, judging by local rows, some of the cascade's data may still exist.
 
-        Only tombstones show that the work is done. Without any row it may have handed the bucket
-        over to nodes that never saw the cause, and so have no cascade.
+        Only tombstones prove that the work is done. If there are no rows at all, this node may have
+        handed the bucket over to nodes that never saw the cause and so have no cascade.
         """
         bucket, removed, kind = rowkeys.cascade_of(key)
         start, here = _OWNED[kind](bucket, removed), self._tables.durable()
@@ -315,7 +323,8 @@ class CascadeWorker:
                 return True
             buried = buried or bool(values)
         if (here.get(key) or SURE)[0] == Table.PART:
-            # Whether a part is replaced only its rows tell; the end of its upload finds it anyway.
+            # Only a part's rows show whether it was replaced. Its data is collected anyway when the
+            # upload ends.
             return bool(self._replaced(key))
         return not buried
 
@@ -336,7 +345,8 @@ class CascadeWorker:
         await self._write(bite, [Update(key, b"")])
 
     def _replaced(self, key: bytes) -> list[Change]:
-        """The rows of a part whose data goes because a newer part has its number."""
+        """Return tombstones for the rows of a part that was replaced by a newer part with the same
+        number."""
         _, removed, kind = rowkeys.cascade_of(key)
         cause = self._tables.durable().get(key) or SURE
         if kind != CascadeKind.DATA or cause[0] != Table.PART:
@@ -344,8 +354,11 @@ class CascadeWorker:
         return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
 
     async def _write(self, bite: list[Change], last: Sequence[Change] = ()) -> None:
-        """One record on a node alone. In a cluster what a row names goes before the row, and the
-        cascade last."""
+        """Write a batch of changes, followed by `last`.
+
+        On a single node this is one WAL record. In a cluster, whatever a row refers to is deleted
+        before the row itself, and the cascade row is deleted last.
+        """
         if self._tables.alone:
             await self._tables.write([*bite, *last], deletes_only=True)
             return
@@ -392,7 +405,7 @@ def _cascade_data(bucket: BucketId, data: DataId) -> Update:
 
 
 def _row_of(key: bytes) -> bytes:
-    """Some row of the bucket that a cascade is about."""
+    """Return an arbitrary row key in the cascade's bucket."""
     return rowkeys.in_bucket(Table.OBJECT, rowkeys.cascade_of(key)[0])
 
 

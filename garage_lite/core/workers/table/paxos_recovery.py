@@ -1,8 +1,10 @@
-"""Settles what proposers left undecided, and forgets ballots that nobody will ask about.
+"""Finishes Paxos rounds that proposers left undecided, and garbage-collects old Paxos state.
 
-What a look finds undecided that the look before found too has been left behind: its proposer died,
-or can't reach us. A register's memory is dropped a day after its last ballot, when no message of
-then can be on its way any more; the first owner of the partition sees to it.
+A register that is undecided in two consecutive scans counts as abandoned: its proposer has crashed
+or cannot reach this node.
+
+The first replica of a partition drops a register's state a day after its last ballot, when no
+message from that round can still be in flight.
 """
 
 from __future__ import annotations
@@ -17,12 +19,12 @@ from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
 
 LOOK_SECONDS: Final = 5.0
 FORGET_AFTER_US: Final = 25 * 3_600_000_000
-"""A day, and longer than any message may live."""
+"""More than a day, and longer than any message may stay in flight."""
 FORGET_EVERY_LOOKS: Final = 720
 
 
 class BallotWorker:
-    """For the registers that this node holds."""
+    """Recovers and garbage-collects the Paxos registers that this node stores."""
 
     name = "Ballot worker"
 
@@ -46,7 +48,8 @@ class BallotWorker:
         return IDLE if self._next is None else BUSY
 
     async def _forget(self, start: bytes) -> bytes | None:
-        """Forget what is old among some rows; where to go on."""
+        """Drop the old Paxos state in one batch of rows. Return the key to resume from, or None at
+        the end."""
         registers = self._tables.registers
         before_us = self._tables.clock.now_us() - FORGET_AFTER_US
         rows = registers.remembered(start)
@@ -58,7 +61,7 @@ class BallotWorker:
             try:
                 self._forgot += await registers.forget(register, before_us)
             except NodeError:
-                continue  # the next round tries again
+                continue  # retried in the next pass
         return rows[-1][0] + b"\x00" if rows else None
 
     async def wait(self) -> None:

@@ -1,16 +1,17 @@
-"""What `repair versions`, `mpu` and `block-refs` look for: rows whose owner is gone.
+"""The metadata repairs: `repair versions`, `mpu`, `block-refs` and `aliases`.
 
-    versions      pages of data, and part lists, that no version, part or upload stands on
-    mpu           parts of an upload that is no more
-    block-refs    references to blocks that no page of their data names
+    versions      block-list pages and part lists that no version, part or upload uses
+    mpu           parts of an upload that no longer exists
+    block-refs    block references that no block-list page of their data contains
+    aliases       inconsistent bucket aliases (see core/store/catalog/alias_check.py)
 
-Their removal is the cascade's work as ever: a repair only finds what a cascade has missed, and
-sets one going. A walk here is over this node's own rows, in slices that fit in memory; whether
-a suspect's owner is really gone is asked of a quorum, for all suspects of a bucket in one pass.
+The first three find orphaned rows. Deleting them is still the job of the cascade: a repair only
+finds what a cascade missed and starts a new one. The scan covers this node's own rows, in slices
+that fit in memory. A quorum read then confirms that the owner is gone, in one pass for all suspects
+of a bucket.
 
-`repair aliases`: makes the names of buckets agree, by the rules of core/store/alias_faults.py.
-
-These rows are on every node, and a change of them comes as several: a fault must last.
+Alias rows are stored on every node. One change consists of several rows, so an inconsistency is
+repaired only if it persists.
 """
 
 from __future__ import annotations
@@ -38,9 +39,10 @@ from garage_lite.core.workers.runtime.repair import breathe
 from garage_lite.core.workers.table.cascade import SURE
 
 SLICE_IDS: Final = 50_000
-"""Ids in memory at once, about 100 bytes each; each slice costs one walk over its bucket."""
+"""Maximum ids in memory, at about 100 bytes each. Each slice costs one scan of its bucket."""
 BATCH_REFS: Final = 4_096
-"""References looked at together, so that the pages of one object are read once for many."""
+"""References checked together, so that an object's block-list pages are read once for many
+references."""
 _ALIVE: Final = (UploadState.OPEN, UploadState.FENCED)
 _UNDER_WAY: Final = (PendingState.WRITING, PendingState.FENCED)
 _BUCKET: Final = slice(2, 34)
@@ -51,14 +53,14 @@ Scan = Callable[[bytes, bytes], Rows]
 
 
 class _Bucketwise:
-    """Walks the ids that rows of one table begin with, bucket by bucket."""
+    """Scans the ids that the row keys of a table start with, bucket by bucket."""
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
         self.looked_at = 0
 
     async def _slices(self, table: Table) -> AsyncIterator[tuple[BucketId, set[bytes]]]:
-        """Ids of which this node holds a row that is not removed, SLICE_IDS at most."""
+        """Yield, per bucket, up to SLICE_IDS ids at a time for which this node has a live row."""
         bucket, ids = BucketId(b""), set[bytes]()
         async for key, value in self._here(bytes((table,)), bytes((table + 1,))):
             if key[_BUCKET] != bucket or len(ids) >= SLICE_IDS:
@@ -72,18 +74,18 @@ class _Bucketwise:
             yield bucket, ids
 
     def _queued(self, suspect: bytes) -> bool:
-        """Whether a cascade for it is here already."""
+        """Return whether this node already has a cascade for the suspect."""
         return self._tables.durable().get(suspect) is not None
 
     async def _here(self, start: bytes, end: bytes) -> Rows:
-        """This node's own rows."""
+        """Yield this node's own rows in the range."""
         for keys, values in self._tables.durable().scan(start, end):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
             await breathe()
 
     async def _everywhere(self, start: bytes, end: bytes) -> Rows:
-        """What a quorum says."""
+        """Yield the rows in the range from a quorum read."""
         async for keys, values in self._tables.scan(start, end):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
@@ -109,8 +111,11 @@ class VersionRepair(_Bucketwise):
         return found
 
     async def _under_way(self, bucket: BucketId, kind: bytes, removed: bytes) -> bool:
-        """Whether its writer may be at work: asked before its owner is looked for, as it ends in
-        the record that brings the owner."""
+        """Return whether the data may still be being written.
+
+        This must be checked before looking for the owner, because the pending state ends in the
+        same record that creates the owner.
+        """
         if kind != CascadeKind.DATA:
             return False
         return await _is_pending(self._tables, bucket, DataId(removed))
@@ -126,8 +131,11 @@ class UploadRepair(_Bucketwise):
             yield [suspect for suspect in found if not self._queued(suspect)]
 
     async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
-        """An upload that ended is named as the cause: the cascade then makes sure that it knows
-        all that the upload's version stands on."""
+        """Return a cascade for each suspect whose upload is no longer open.
+
+        An upload that has ended is given as the cause. The cascade then makes sure that it knows
+        all parts that the upload's version uses.
+        """
         found: dict[bytes, list[Change]] = {}
         for (bucket, _), ids in _by_bucket_and_kind(suspects):
             alive = await _uploads(self._everywhere, bucket, ids, alive=True)
@@ -176,7 +184,8 @@ class BlockRefRepair:
         }
 
     async def _without_page(self, references: list[tuple[bytes, BucketId]]) -> list[bytes]:
-        """Those that no page names, neither here nor by a quorum."""
+        """Return the references that appear in no block-list page, either locally or on a
+        quorum."""
         self.looked_at += len(references)
         lost: list[bytes] = []
 
@@ -211,7 +220,7 @@ def _parts_of(bucket: BucketId, upload: bytes) -> bytes:
 def _by_bucket_and_kind(
     cascades: Sequence[bytes],
 ) -> list[tuple[tuple[BucketId, bytes], set[bytes]]]:
-    """Cascades by what they are about: for each bucket and kind the ids that go."""
+    """Group the ids that the cascades would delete by bucket and cascade kind."""
     found: dict[tuple[BucketId, bytes], set[bytes]] = {}
     for cascade in cascades:
         bucket, removed, kind = rowkeys.cascade_of(cascade)
@@ -225,7 +234,8 @@ async def _is_pending(tables: Tables, bucket: BucketId, data: DataId) -> bool:
 
 
 async def _without_owner(scan: Scan, bucket: BucketId, kind: bytes, ids: set[bytes]) -> set[bytes]:
-    """Of `ids` (data, or with PARTS versions) those that nothing in the bucket stands on."""
+    """Return the `ids` that nothing in the bucket uses. They are data ids, or version ids for
+    PARTS."""
     left = set(ids)
     if not left:
         return left
@@ -247,7 +257,8 @@ async def _without_owner(scan: Scan, bucket: BucketId, kind: bytes, ids: set[byt
 async def _uploads(
     scan: Scan, bucket: BucketId, ids: set[bytes], *, alive: bool
 ) -> dict[bytes, bytes]:
-    """Those of `ids` that are uploads, still alive or ended, with the key of each one's row."""
+    """Return the row keys, by id, of the uploads in `ids` that are alive or, if `alive` is false,
+    have ended."""
     found: dict[bytes, bytes] = {}
     async for key, value in _of(scan, Table.UPLOAD, bucket):
         upload = rowkeys.upload_id_of(key)

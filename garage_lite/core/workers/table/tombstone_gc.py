@@ -1,7 +1,8 @@
-"""Forgets rows that only say "removed", once no older row can come back.
+"""Garbage-collects tombstones once no older row can reappear.
 
-They were queued in the record that made them (TOMBSTONE rows, in order of due time). What must
-hold before one is forgotten core/table/tombstones.py says; a node alone has nobody to ask.
+Each tombstone is queued in the WAL record that creates it, as a TOMBSTONE row ordered by due time.
+`core/table/tombstones.py` defines the conditions for dropping one. A single node has no peers to
+consult.
 """
 
 from __future__ import annotations
@@ -33,14 +34,15 @@ from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
 log = logging.getLogger("garage_lite.core.workers.tombstones")
 
 BATCH: Final = 96
-"""Rows dropped in one record: what each brings along is worked out in one go."""
+"""Rows dropped per WAL record. Their derived changes are computed without yielding to the event
+loop."""
 POLL_SECONDS: Final = 60.0
 
 Todo = tuple[bytes, bytes]
 
 
 class TombstoneWorker:
-    """One step is one batch of tombstones that are due."""
+    """Drops one batch of due tombstones per step."""
 
     name = "Tombstone worker"
 
@@ -78,7 +80,8 @@ class TombstoneWorker:
         return BUSY
 
     async def _forget(self, owners: Sequence[NodeId], todos: Sequence[bytes]) -> list[Change]:
-        """What becomes of the queue rows."""
+        """Try to drop the tombstones on all replicas, and return the resulting changes to their
+        queue rows."""
         rows = []
         for todo in todos:
             value = self._value(todo)
@@ -102,7 +105,7 @@ class TombstoneWorker:
         return () if place is None else tuple(nodes_of(self._layout.lookup, place))
 
     def _value(self, todo: bytes) -> bytes | None:
-        """The tombstone as it is; None where there is nothing left to forget."""
+        """Return the tombstone's current value, or None if there is nothing left to collect."""
         key = row_of(todo)
         value = self._tables.durable().get(key)
         if value is None or not says_only_removed(key, value) or self._is_shown(key, value):
@@ -110,14 +113,17 @@ class TombstoneWorker:
         return value
 
     def _is_shown(self, key: bytes, value: bytes) -> bool:
-        """Whether it is a delete marker above or below which there are versions by now: those who
-        list versions see it."""
+        """Return whether the row is a delete marker whose key now has other versions.
+
+        Such a marker is visible in version listings.
+        """
         if key[0] != Table.OBJECT or ObjectVersion.decode(stamp_of(key), value).removed:
             return False
         return len(self._tables.durable().with_prefix(key[:-STAMP_BYTES], 2)) > 1
 
     def _is_open(self, key: bytes) -> bool:
-        """Whether older rows may still come to be, or acknowledged ones be missing here."""
+        """Return whether older rows may still be created, or acknowledged rows may be missing on
+        this node."""
         place = place_of(key)
         if place is None or not self._recovering.sure or self._recovering.is_recovering(place):
             return True

@@ -1,0 +1,16 @@
+"""The implementations of the Admin API operations. They receive and return JSON values and must not
+know how a request arrived.
+
+    cluster         cluster status and health
+    statistics      stored totals and free space
+    layout          staging, previewing and applying layouts
+    peers           connecting, inviting, admitting and removing nodes
+    node            node information, snapshots and repairs
+    workers         background workers and their variables
+    blocks          resync errors, block references and purging
+    objects         inspection of one object
+    buckets         buckets, aliases and permissions
+    bucket_config   CORS, lifecycle and website configuration as JSON
+    access_keys     S3 access keys
+    tokens          admin tokens
+"""

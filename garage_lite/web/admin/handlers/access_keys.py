@@ -13,12 +13,12 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import Fields, date_ms, date_text, optional_date_text
 
 LIST_MAX: Final = 10_000
-"""Rows of a list where no limit is given."""
+"""Default limit of a list request."""
 INFO_LIST_MAX: Final = 1000
 
 
 class _Changes(NamedTuple):
-    """What CreateKey and UpdateKey may set."""
+    """The fields that CreateKey and UpdateKey can set."""
 
     name: str | None
     expires: bool
@@ -101,7 +101,7 @@ async def delete_key(context: AdminContext, fields: Fields) -> Any:
 
 
 def existing_key(context: AdminContext, key_id: str) -> AccessKey:
-    """Raises AdminError (NoSuchAccessKey)."""
+    """Return the access key with this id. Raises AdminError (NoSuchAccessKey)."""
     key = context.directory.key(key_id)
     if key is None:
         raise _no_such_key(key_id)

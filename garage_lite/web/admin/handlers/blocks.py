@@ -1,4 +1,4 @@
-"""Operations on single blocks: those that can't be synced, who uses one, and the end of one."""
+"""Operations on individual blocks: list resync errors, retry, show references, and purge."""
 
 from __future__ import annotations
 
@@ -19,13 +19,14 @@ from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_req
 from garage_lite.web.admin.protocol.fields import Fields
 
 _RETRIES_MAX: Final = 10_000
-"""Blocks of one RetryBlockResync."""
+"""Maximum number of blocks in one RetryBlockResync request."""
 _ERRORS_MAX: Final = 10_000
-"""Blocks of one ListBlockErrors: a lost disk may have a million."""
+"""Maximum number of blocks in one ListBlockErrors response. A lost disk can cause a million
+errors."""
 _PREFIX_DIGITS_MIN: Final = 4
 _PURGED_MAX: Final = 1000
 _REFERENCES_MAX: Final = 10_000
-"""Of one block, looked up at once."""
+"""Maximum number of references to one block that are resolved at once."""
 
 
 async def list_block_errors(context: AdminContext, fields: Fields) -> Any:
@@ -47,7 +48,7 @@ async def list_block_errors(context: AdminContext, fields: Fields) -> Any:
 
 
 async def retry_block_resync(context: AdminContext, fields: Fields) -> Any:
-    """Look at blocks again now, as if they had never failed."""
+    """Resync blocks now, as if they had never failed."""
     every, named = fields.flag("all"), fields.texts("blockHashes")
     fields.end()
     if every == bool(named):
@@ -77,7 +78,7 @@ async def get_block_info(context: AdminContext, fields: Fields) -> Any:
 
 
 async def purge_blocks(context: AdminContext, fields: Fields) -> Any:
-    """Delete every version and upload that needs one of these blocks, which are lost."""
+    """Delete every version and upload that references one of the given lost blocks."""
     named = fields.texts("blockHashes")
     fields.end()
     if len(named) > _PURGED_MAX:
@@ -157,7 +158,7 @@ def _text(key: bytes) -> str:
 
 
 async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
-    """The only block with a reference on this node whose hash begins so."""
+    """Return the only block that has a reference on this node and whose hash starts with `text`."""
     prefix = text.lower()
     if len(prefix) < _PREFIX_DIGITS_MIN or not all(digit in "0123456789abcdef" for digit in prefix):
         raise bad_request(f"Invalid block hash: {text[:100]}")
@@ -176,7 +177,8 @@ async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
 
 
 async def _block(context: AdminContext, text: str) -> BlockHash:
-    """A block that there is, here or in the references of its owners, by its whole hash."""
+    """Parse the full hash of a block that is stored on this node or has references on its
+    replicas."""
     try:
         name = bytes.fromhex(text)
     except ValueError:

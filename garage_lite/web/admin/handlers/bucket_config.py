@@ -1,11 +1,11 @@
-"""`corsRules` and `lifecycleRules`: lists of rules in the JSON of operators.
+"""Converts a bucket's CORS, lifecycle and website configuration to and from Admin API JSON.
 
-As in Garage their members are the elements of S3's XML, so both are read and told by one set of
-functions. An empty list means that nothing is set. All raise AdminError.
+As in Garage, the members of `corsRules` and `lifecycleRules` are the elements of S3's XML, so the
+same functions parse and serialize both formats. An empty list means that nothing is configured.
+Invalid rules raise AdminError.
 
-The website document in the Admin API: Garage's JSON, whose routing rules are AWS's elements.
-
-`redirectAllRequestsTo` is ours: Garage has no such thing.
+The website configuration uses Garage's JSON, with AWS's element names in the routing rules.
+`redirectAllRequestsTo` is a Garage Lite extension.
 """
 
 from __future__ import annotations
@@ -48,7 +48,8 @@ def read_lifecycle(rules: list[Any]) -> LifecycleDocument | None:
 
 
 def lifecycle_json(document: LifecycleDocument) -> list[dict[str, Any]]:
-    """A prefix in S3's old form, too, is told as a filter: Garage's clients know no other."""
+    """Serialize lifecycle rules. A prefix in S3's deprecated form becomes a filter, the only form
+    that Garage's clients understand."""
     rules: list[LifecycleRule] = [{**rule, "old_form": False} for rule in document["rules"]]
     return lifecycle.rule_trees({**document, "rules": rules})
 
@@ -67,8 +68,11 @@ def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -
 
 
 def read_website(fields: Fields, before: WebsiteDocument | None) -> WebsiteDocument | None:
-    """What `websiteAccess` asks for, None for no website. Rules that are not given stay as they
-    were `before`, as in Garage. Raises AdminError, InvalidSetting."""
+    """Parse `websiteAccess`; return None if it disables the website.
+
+    As in Garage, the routing rules of `before` are kept if none are given. Raises AdminError or
+    InvalidSetting.
+    """
     enabled = fields.flag("enabled")
     index, error = fields.optional_text("indexDocument"), fields.optional_text("errorDocument")
     rules = fields.optional_list("routingRules")
@@ -142,7 +146,7 @@ def _read_redirect(fields: Fields) -> RedirectTo:
 
 
 def website_json(document: WebsiteDocument) -> dict[str, Any]:
-    """`websiteConfig` of a bucket."""
+    """Return the `websiteConfig` of a bucket."""
     shown: dict[str, Any] = {
         "indexDocument": document["index_document"],
         "errorDocument": document["error_document"],

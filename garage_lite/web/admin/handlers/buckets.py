@@ -1,4 +1,4 @@
-"""Operations on buckets, their names, rights and settings."""
+"""Operations on buckets and their aliases, permissions and settings."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import Fields, date_text
 
 MATCHES_SHOWN: Final = 10
-"""Of the buckets that a prefix may mean."""
+"""Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
 async def list_buckets(context: AdminContext, fields: Fields) -> Any:
@@ -184,7 +184,8 @@ async def remove_alias(context: AdminContext, fields: Fields) -> Any:
 
 
 def _alias(context: AdminContext, fields: Fields) -> tuple[BucketId, str, str | None]:
-    """The bucket, the name, and for a local name its key."""
+    """Parse an alias request into the bucket id, the alias and, for a local alias, the access key
+    id."""
     bucket = existing_bucket(context, fields.text("bucketId"))
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.optional_text("localAlias")
@@ -198,7 +199,7 @@ def _alias(context: AdminContext, fields: Fields) -> tuple[BucketId, str, str | 
 
 
 def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
-    """What policy and ACL allow to everybody."""
+    """Return the access that the bucket's policy and ACL grant to everyone."""
     policy: PolicyDocument | None = bucket.policy.value
     listed = [EVERYTHING] if bucket.acl.value == PUBLIC_READ else []
     if policy is None:
@@ -240,7 +241,7 @@ async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]
 
 
 def _keys_json(context: AdminContext, bucket: Bucket) -> list[dict[str, Any]]:
-    """The keys with a right on the bucket or a name of their own for it."""
+    """Return the access keys that have a permission on the bucket or a local alias for it."""
     names: dict[str, list[str]] = {key_id: [] for key_id, rights in bucket.keys.items() if rights}
     for key_id, name in local_aliases_of(bucket):
         names.setdefault(key_id, []).append(name)
@@ -264,7 +265,7 @@ def _aliases(bucket: Bucket) -> list[str]:
 
 
 def bucket_id(text: str) -> BucketId:
-    """A bucket id in full. Raises AdminError."""
+    """Parse a full bucket id. Raises AdminError."""
     try:
         found = bytes.fromhex(text)
     except ValueError:
@@ -275,7 +276,7 @@ def bucket_id(text: str) -> BucketId:
 
 
 def existing_bucket(context: AdminContext, text: str) -> Bucket:
-    """The bucket of an id. Raises AdminError."""
+    """Return the bucket with this id. Raises AdminError."""
     found = bucket_id(text)
     try:
         return context.directory.bucket_by_id(found)
@@ -291,7 +292,7 @@ def _by_alias(context: AdminContext, alias: str) -> Bucket:
 
 
 def _by_search(context: AdminContext, search: str) -> Bucket:
-    """A global alias, or the only bucket whose id begins so."""
+    """Find a bucket by global alias, or by a unique id prefix."""
     try:
         return context.directory.resolve(search)
     except NoSuchBucket:

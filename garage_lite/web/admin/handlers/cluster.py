@@ -1,4 +1,4 @@
-"""Operations on the cluster as a whole: who is there, and whether all is well."""
+"""Operations that report the cluster's membership and health."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ _DETAILS: Final = frozenset(
         "roundTripMsec",
     ]
 )
-"""What Garage does not tell of a node."""
+"""Node fields that Garage does not report."""
 FACT: Final = "status"
-"""The name under which a node tells peers what `told_to_peers` says."""
+"""The key under which a node sends the result of `status_for_peers` to its peers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """Whether reads and writes succeed."""
+    """Whether the cluster can serve reads and writes."""
 
     status: str
-    """healthy, degraded or unavailable."""
+    """ "healthy", "degraded" or "unavailable"."""
     known_nodes: int
     connected_nodes: int
     storage_nodes: int
@@ -46,7 +46,8 @@ class Health:
 
 
 def health(context: AdminContext) -> Health:
-    """By Garage's rule: a partition needs a write quorum in each active version."""
+    """Compute the health by Garage's rule: each partition needs a write quorum in every active
+    layout version."""
     up, whole = context.up, whole_nodes(context)
     lookup, history = context.layout.lookup, context.layout.history
     known = len(context.known)
@@ -68,8 +69,10 @@ def health(context: AdminContext) -> Health:
 
 
 def whole_nodes(context: AdminContext) -> set[NodeId]:
-    """Those that are up and count in a quorum. One that is recovering does not: it takes writes,
-    but answers no reads."""
+    """Return the nodes that are up and count toward a quorum.
+
+    A recovering node does not count, because it accepts writes but serves no reads.
+    """
     return {node for node in context.up if not _is_recovering(context, node)}
 
 
@@ -83,7 +86,7 @@ def _is_recovering(context: AdminContext, node: NodeId) -> bool:
 
 
 def is_catching_up(context: AdminContext, node: NodeId) -> bool:
-    """Whether a node is up and says that it is still getting its copies."""
+    """Return whether a node is up and reports that it is still receiving its data."""
     if node == context.facts.node:
         return context.is_catching_up()
     match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
@@ -108,8 +111,11 @@ async def get_health(context: AdminContext, fields: Fields) -> Any:
 
 
 async def get_status(context: AdminContext, fields: Fields) -> Any:
-    """Garage's members alone unless `details` are asked for: clients that are generated from its
-    document may refuse others."""
+    """Return the status of all nodes.
+
+    The response has only Garage's fields unless `details` is set, because clients generated from
+    Garage's OpenAPI document may reject other fields.
+    """
     left_out = frozenset() if fields.query_flag("details") else _DETAILS
     fields.end()
     return {
@@ -122,14 +128,14 @@ async def get_status(context: AdminContext, fields: Fields) -> Any:
 
 
 def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
-    """What is known of each known node."""
+    """Return the status of each known node."""
     current = context.layout.history.current
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     return {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
 
 
 def _alarms(context: AdminContext) -> list[str]:
-    """What is wrong with this node among its peers."""
+    """Return the current alarms about this node's relations with its peers."""
     told = context.mesh.complaints.alarms.values() if context.mesh else ()
     return sorted({*told, *context.layout.rivals.values()})
 
@@ -170,7 +176,7 @@ def _node_json(
 
 
 async def told_to_peers(context: AdminContext) -> dict[str, Any]:
-    """What this node tells the others of itself: their `peer_json` reads it."""
+    """Return the status that this node sends to its peers, which read it in `peer_json`."""
     partitions = await asyncio.to_thread(partitions_json, context)
     return {
         "hostname": context.facts.hostname,
@@ -185,8 +191,12 @@ async def told_to_peers(context: AdminContext) -> dict[str, Any]:
 
 
 def peer_json(peer: PeerView) -> dict[str, Any]:
-    """Garage's members, and ours: the round trip, the clock's difference, whether a third node
-    relays. What the peer tells of itself is shown only in the form it should have."""
+    """Return the status of a peer.
+
+    In addition to Garage's fields, it has the round-trip time, the clock skew and whether the
+    connection is relayed. Values that the peer reports about itself are included only if they have
+    the expected types.
+    """
     shown: dict[str, Any] = {}
     if peer.address is not None:
         shown["addr"] = str(peer.address)
@@ -222,14 +232,14 @@ def _numbers_told(told: dict[Any, Any]) -> dict[str, Any]:
 
 
 def draining(context: AdminContext, node: NodeId) -> bool:
-    """Whether a node only holds data of older versions of the layout."""
+    """Return whether a node only stores data for older layout versions."""
     older = context.layout.history.active[:-1]
     has_role = node in context.layout.history.current.roles
     return not has_role and any(node in version.storage_nodes for version in older)
 
 
 def was_retired(context: AdminContext, node: NodeId) -> bool:
-    """Whether a node held data by versions of the layout that are past, and has no role since."""
+    """Return whether a node stored data in a retired layout version and has had no role since."""
     history = context.layout.history
     return node not in history.nodes() and any(
         node in version.storage_nodes for version in history.retired
@@ -237,7 +247,7 @@ def was_retired(context: AdminContext, node: NodeId) -> bool:
 
 
 def partitions_json(context: AdminContext) -> dict[str, Any]:
-    """Room on this node's disks; a disk that does not answer is left out."""
+    """Return the space on this node's disks. A disk that does not respond is omitted."""
     spaces = {
         "dataPartition": context.data_space(),
         "metadataPartition": context.metadata_room(),

@@ -1,6 +1,5 @@
-"""Operations on the cluster's layout.
-
-The computation of a layout told in lines of text, as Garage prints it.
+"""Operations on the cluster layout, and the text report of a layout computation in Garage's
+format.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from garage_lite.web.admin.protocol.fields import Fields
 
 
 def message_lines(found: Statistics, metadata_copies: int) -> list[str]:
-    """The `message` of PreviewClusterLayoutChanges and ApplyClusterLayout."""
+    """Return the `message` of PreviewClusterLayoutChanges and ApplyClusterLayout."""
     size = _size(found.partition_size)
     if found.previous_partition_size is not None:
         size += f" ({_size(found.previous_partition_size)} in previous layout)"
@@ -92,7 +91,7 @@ def _zone_rows(zone: ZoneStatistics) -> list[list[str]]:
 
 
 def aligned(rows: list[list[str]]) -> list[str]:
-    """Rows as lines whose columns stand under each other, two spaces between."""
+    """Format rows as lines with aligned columns, separated by two spaces."""
     widths = [0] * max(map(len, rows), default=0)
     for row in rows:
         for column, cell in enumerate(row):
@@ -200,7 +199,7 @@ async def revert_layout(context: AdminContext, fields: Fields) -> Any:
 
 
 def layout_json(history: LayoutHistory) -> dict[str, Any]:
-    """The current layout and what is staged."""
+    """Return the current layout and the staged changes."""
     current = history.current
     size = current.data.partition_size if current.data else 0
     roles = []
@@ -271,7 +270,8 @@ def statistics_json(found: Statistics) -> dict[str, Any]:
 
 
 def _parameters_json(parameters: Parameters) -> dict[str, Any]:
-    """Garage's, and where blocks have a replication factor of their own, that."""
+    """Return Garage's layout parameters, plus the replication factor of blocks if it is set
+    separately."""
     at_least = parameters.zone_redundancy
     shown: dict[str, Any] = {
         "zoneRedundancy": "maximum" if at_least is None else {"atLeast": at_least}
@@ -310,7 +310,7 @@ def _role_change(change: Any) -> tuple[NodeId, Role | None]:
 
 
 def node_id(text: str) -> NodeId:
-    """A node id in full. Raises AdminError."""
+    """Parse a full node id. Raises AdminError."""
     try:
         node = bytes.fromhex(text)
     except ValueError:

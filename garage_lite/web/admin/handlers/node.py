@@ -1,4 +1,4 @@
-"""Operations on one node: what it is, how it is doing, snapshots and repairs."""
+"""Operations on one node: information, statistics, snapshots and repairs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,6 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import Fields
 
-"""As Garage: older ones go when a new one is made."""
 DB_ENGINE: Final = "metalog (Garage Lite's own log-structured store)"
 
 
@@ -59,7 +58,8 @@ async def get_node_info(context: AdminContext, fields: Fields) -> Any:
 
 
 async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
-    """Garage's members; of what is not here (Merkle trees, insert queues) there is none."""
+    """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
+    exist here, are zero."""
     fields.end()
     status = context.metadata.status()
     counts = context.blocks.files.counts
@@ -108,7 +108,7 @@ async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
 
 
 def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
-    """By table, estimated; what waits to be forgotten is of all tables."""
+    """Return the estimated row count of each table. The tombstone queue is shared by all tables."""
     counted = [(name, rows.get(table, 0), 0) for table, name in NAMES.items()]
     forgotten = rows.get(Table.TOMBSTONE, 0)
     return [
@@ -155,7 +155,7 @@ async def launch_repair(context: AdminContext, fields: Fields) -> Any:
 
 
 def _by_quorum(make: Callable[[Tables], Repair]) -> Callable[[AdminContext], None]:
-    """A repair that takes rows away by what a quorum says."""
+    """Return a launcher for a repair that deletes rows based on quorum reads."""
 
     def launch(context: AdminContext) -> None:
         if not reads_meet_writes(context.layout.lookup):
@@ -171,7 +171,7 @@ def _by_quorum(make: Callable[[Tables], Repair]) -> Callable[[AdminContext], Non
 
 
 def _launch(context: AdminContext, worker: Worker) -> None:
-    """Raises AdminError while one of the same kind runs."""
+    """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.workers.status():
         if status.name == worker.name and status.state is not State.DONE:
             raise bad_request(f"{worker.name} runs already.")

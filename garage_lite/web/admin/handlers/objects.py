@@ -1,4 +1,4 @@
-"""Looking inside one object: its versions, open uploads and blocks."""
+"""The InspectObject operation: an object's versions, open uploads and blocks."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import Fields, date_text
 
 BLOCKS_MAX: Final = 10_000
-"""Shown in one answer, all versions together."""
+"""Maximum number of blocks in one response, summed over all versions."""
 ONLY_PART: Final = 1
-"""Of an object that has no parts, as in Garage."""
+"""The part number reported for an object without parts, as in Garage."""
 VERSIONS_MAX: Final = 1000
-"""The newest versions, and as many uploads."""
+"""Maximum number of versions shown (the newest ones), and of uploads."""
 
 
 async def inspect_object(context: AdminContext, fields: Fields) -> Any:
@@ -50,7 +50,8 @@ async def inspect_object(context: AdminContext, fields: Fields) -> Any:
 
 
 async def _first_rows(context: AdminContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
-    """The first VERSIONS_MAX rows that begin so: of an object the newest versions."""
+    """Return the first VERSIONS_MAX rows with this prefix. For an object, these are its newest
+    versions."""
     found: list[tuple[bytes, bytes]] = []
     async for keys, values in context.storage.tables.scan(prefix, after_prefix(prefix)):
         found += zip(keys, values, strict=True)
@@ -94,7 +95,7 @@ def _state_json(version: VersionId, ms: int, encryption: Encryption | None) -> d
 def _with_lists(
     shown: dict[str, Any], headers: tuple[tuple[str, str], ...], blocks: list[dict[str, Any]]
 ) -> dict[str, Any]:
-    """Empty lists are left out, as in Garage."""
+    """Add the headers and blocks. Empty lists are omitted, as in Garage."""
     if headers:
         shown["headers"] = [list(pair) for pair in headers]
     if blocks:

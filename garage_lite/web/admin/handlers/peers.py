@@ -1,6 +1,6 @@
-"""Operations on the nodes around this one: connect, invite and take it back, let in, shut out.
+"""Operations on peers: connect, invite, revoke an invitation, admit and remove.
 
-ConnectClusterNodes is Garage's; the others are ours.
+ConnectClusterNodes comes from Garage; the others are specific to Garage Lite.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import Fields, date_text
 
 PEERS_MAX: Final = 64
-"""Connected by one request."""
+"""Maximum number of nodes in one ConnectClusterNodes request."""
 INVITATION_SECONDS: Final = 24 * 3600
 
 
 async def connect_nodes(context: AdminContext, fields: Fields) -> Any:
-    """Each of `<id>@<address>` in turn, with its success or what went wrong."""
+    """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
     texts = fields.texts("nodes")
     fields.end()
     if len(texts) > PEERS_MAX:
@@ -36,7 +36,7 @@ async def connect_nodes(context: AdminContext, fields: Fields) -> Any:
 async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
     try:
         peer = parse_peer(text)
-        if peer.node != mesh.key.node:  # scripts tell every node of all, also of itself
+        if peer.node != mesh.key.node:  # scripts send the same list of nodes to every node
             await mesh.connect_to(peer)
     except ValueError as error:
         return {"success": False, "error": str(error)}
@@ -46,7 +46,7 @@ async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
 
 
 async def invite_node(context: AdminContext, fields: Fields) -> Any:
-    """A join string for one new node."""
+    """Create a join string for one new node."""
     seconds = fields.optional_number("expiresInSecs")
     fields.end()
     made = await _mesh(context).invite(INVITATION_SECONDS if seconds is None else seconds)
@@ -60,7 +60,7 @@ async def invite_node(context: AdminContext, fields: Fields) -> Any:
 
 
 def cluster_name(context: AdminContext) -> str:
-    """What people call the cluster; "" where nobody has named it."""
+    """Return the cluster's display name, or "" if it has none."""
     match context.directory.setting(CLUSTER):
         case {"name": str() as name}:
             return name
@@ -68,14 +68,14 @@ def cluster_name(context: AdminContext) -> str:
 
 
 async def list_invitations(context: AdminContext, fields: Fields) -> Any:
-    """Those of this node that are good now, the next to expire first."""
+    """List this node's valid invitations, ordered by expiration."""
     fields.end()
     found = sorted(_mesh(context).admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
 async def revoke_invitation(context: AdminContext, fields: Fields) -> Any:
-    """Take back the invitation whose id begins so; what it was."""
+    """Revoke the invitation with the given id prefix, and return it."""
     beginning = fields.text("id")
     fields.end()
     return _invitation_json(await _mesh(context).admission.revoke(beginning.lower()))
@@ -90,21 +90,21 @@ def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
 
 
 async def admit_node(context: AdminContext, fields: Fields) -> Any:
-    """Admit a key by name; also one that was removed."""
+    """Admit a node by its public key, even if it was removed earlier."""
     node = _node(fields.text("id"))
     fields.end()
     await _mesh(context).admission.admit(node)
 
 
 async def remove_node(context: AdminContext, fields: Fields) -> Any:
-    """Shut a key out of the cluster, until it is admitted again."""
+    """Ban a node's key from the cluster until it is admitted again."""
     node = _node(fields.text("id"))
     fields.end()
     await _mesh(context).admission.remove(node)
 
 
 def _node(text: str) -> NodeId:
-    """A whole id: a beginning could be anybody's."""
+    """Parse a full node id. A prefix is not accepted, because it could match any key."""
     try:
         node = bytes.fromhex(text)
     except ValueError:

@@ -1,4 +1,4 @@
-"""How much the cluster stores, and how much more it can take."""
+"""Reports how much the cluster stores and how much space is left."""
 
 from __future__ import annotations
 
@@ -17,22 +17,24 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import Fields
 
 _COUNTED_BUCKETS_MAX: Final = 1000
-"""With more buckets the totals are left out, as in Garage: each costs a look-up."""
+"""From this many buckets on, the totals are omitted as in Garage, because each bucket costs a
+lookup."""
 _BUCKETS_A_TURN: Final = 16
-"""Looked up between two turns of the event loop: about a millisecond."""
+"""Number of buckets looked up before yielding to the event loop; about one millisecond of work."""
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"
 
 Nodes = Mapping[NodeId, dict[str, Any]]
-"""What is known of each node, as GetClusterStatus shows it."""
+"""The status of each node, as GetClusterStatus reports it."""
 
 
 class _Room(NamedTuple):
-    """What the cluster can still take, bytes."""
+    """The space left in the cluster, in bytes."""
 
     available: int
     known: bool
-    """Whether the room of all storage nodes is known; else it may be less."""
+    """Whether the free space of every storage node is known. If not, the real value may be
+    lower."""
 
 
 async def get_statistics(context: AdminContext, fields: Fields) -> Any:
@@ -54,7 +56,7 @@ async def get_statistics(context: AdminContext, fields: Fields) -> Any:
 
 
 async def stored_totals(context: AdminContext) -> Counters | None:
-    """What all buckets hold; None where there are too many to ask."""
+    """Return the summed counters of all buckets, or None if there are too many buckets."""
     buckets = context.directory.buckets()
     if len(buckets) >= _COUNTED_BUCKETS_MAX:
         return None
@@ -67,7 +69,8 @@ async def stored_totals(context: AdminContext) -> Counters | None:
 
 
 def _room(current: LayoutVersion, held: Assignment | None, nodes: Nodes, which: str) -> _Room:
-    """By the node with the least room for each of its partitions, as all have one size."""
+    """Estimate the free space from the node with the least free space per partition, since all
+    partitions have the same size."""
     if held is None:
         return _Room(0, True)
     names = current.storage_nodes

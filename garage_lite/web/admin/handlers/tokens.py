@@ -15,7 +15,8 @@ from garage_lite.web.admin.protocol.fields import Fields, date_ms, date_text, op
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256
 SCOPE_CHARS_MAX: Final = 128
-"""Of one name. Names that mean nothing here are kept: a newer node may know them."""
+"""Maximum length of one name in a scope. Unknown names are kept, because a newer node may know
+them."""
 
 
 async def list_tokens(context: AdminContext, fields: Fields) -> Any:
@@ -35,7 +36,7 @@ async def get_token(context: AdminContext, fields: Fields) -> Any:
 
 
 async def get_current_token(context: AdminContext, fields: Fields) -> Any:
-    """Of the token that the request itself was made with."""
+    """Describe the token that the request was made with."""
     text = fields.text("admin_token")
     fields.end()
     name = context.access.configured_name(text)

@@ -1,1 +1,14 @@
-"""What is wrong with the cluster, shown and sent to people, and what they can do about it."""
+"""Health monitoring of a running node, and the Admin API operations for events, alerts and
+recovery. The rules that decide what counts as a problem are in core/health.
+
+    monitor         periodic check that records events and sends alerts
+    probes          collects the node's current state
+    event_log       stores events in the cluster settings
+    events          operations that list events and current problems
+    alerts          alert settings and their operations
+    messages        events as translated text
+    webhook         alert channels, and delivery to a webhook
+    mail            delivery by email
+    recovery_kits   creation and status of recovery kits
+    network         reachability test and router port mapping
+"""

@@ -1,8 +1,8 @@
-"""Where alerts go: the cluster's settings for that, the operations on them, and the way out.
+"""The alert settings, the operations on them, and the sending of alerts.
 
-The setting `alerts` is {language, awaySeconds, webhook: {url, plain}, mail: {host, port, security,
-user, password, sender, to}}. Every node knows it, for any may be the one that is left to tell. The
-password and the webhook's address are never shown again.
+The cluster setting `alerts` is {language, awaySeconds, webhook: {url, plain}, mail: {host, port,
+security, user, password, sender, to}}. Every node stores it, because any node may be the only one
+left to send an alert. The password and the webhook URL are never returned.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LANGUAGES: Final = ("en", "fr")
 RECEIVERS_MAX: Final = 10
 AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
 _SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
-"""With the usual port."""
+"""The security modes, each with its default port."""
 _ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
 _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
@@ -41,7 +41,8 @@ async def get_alert_settings(context: AdminContext, fields: Fields) -> Any:
 
 
 async def update_alert_settings(context: AdminContext, fields: Fields) -> Any:
-    """What is left out stays as it is; {"remove": true} instead of a way removes it."""
+    """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
+    channel removes it."""
     language = fields.optional_text("language")
     if language not in (None, *LANGUAGES):
         raise bad_request(f"language must be one of {', '.join(LANGUAGES)}")
@@ -63,7 +64,7 @@ async def update_alert_settings(context: AdminContext, fields: Fields) -> Any:
 
 
 async def send_test_alert(context: AdminContext, fields: Fields) -> Any:
-    """By every way that there is, with what came of each."""
+    """Send a test alert on every configured channel, and return the result of each."""
     fields.end()
     message = trial_message(language(context), cluster_name(context), context.facts.hostname)
     failures = await send(context, message)
@@ -76,7 +77,11 @@ def language(context: AdminContext) -> str:
 
 
 async def send(context: AdminContext, message: Message) -> dict[str, str | None]:
-    """Why each way that is set failed, None where it did not; raises nothing of the world's."""
+    """Send a message on every configured channel.
+
+    Return each channel's error message, or None if it succeeded. Delivery failures are never
+    raised.
+    """
     results: dict[str, str | None] = {}
     stored = context.directory.setting(ALERTS) or {}
     if stored.get("webhook"):
@@ -143,7 +148,7 @@ def _mail(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
     if not all(_ADDRESS.fullmatch(address) for address in (sender, *to)):
         raise bad_request("mail.sender and mail.to must be e-mail addresses")
     if password is None and (host, user) == (before.get("host"), before.get("user")):
-        password = before["password"]  # it is not shown, so a page can't send it back
+        password = before["password"]  # the API hides it, so a form cannot resubmit it
     if password and security == "none":
         raise bad_request("a password is sent over an encrypted connection only")
     return {

@@ -1,7 +1,7 @@
-"""The logs of events: one of each node among the cluster's settings, read by all.
+"""The event logs. Each node stores its own log in a cluster setting, which all nodes can read.
 
-What can't be written now (most nodes are off: just then there is something to tell) is kept in
-memory and written once it can be.
+Events that cannot be written are kept in memory and written later. This happens when most nodes are
+down, which is exactly when there are events to record.
 """
 
 from __future__ import annotations
@@ -20,23 +20,24 @@ PREFIX: Final = "events:"
 
 
 class EventLog:
-    """This node's, and what the others have written."""
+    """Appends to this node's event log and reads the logs of all nodes."""
 
     def __init__(self, settings: SharedSettings, me: str) -> None:
-        """`me`: this node's id in hex."""
+        """`me` is this node's id in hex."""
         self._settings = settings
         self._name = PREFIX + me[:16]
         self._waiting: list[Event] = []
 
     def events(self) -> list[Event]:
-        """Of all nodes, in no order."""
+        """Return the events of all nodes, in no particular order."""
         found = list(self._waiting)
         for stored in self._settings.named(PREFIX).values():
             found += read_events(stored)
         return found
 
     async def add(self, events: Sequence[Event]) -> None:
-        """Known here on return, and to all nodes as soon as most of them answer."""
+        """Record events. They are visible on this node on return, and on all nodes once a majority
+        is reachable."""
         self._waiting = kept([*self._waiting, *events])
         if not self._waiting:
             return

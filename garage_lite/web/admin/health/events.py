@@ -1,4 +1,4 @@
-"""Operations on what has happened, and on what can be done about what lasts."""
+"""Operations that list past events, and current problems with their remedies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ EVENTS_SHOWN_MAX: Final = 500
 
 
 async def list_events(context: AdminContext, fields: Fields) -> Any:
-    """Of all nodes, the last first."""
+    """List the events of all nodes, newest first."""
     fields.end()
     found = EventLog(shared(context), context.facts.node.hex()).events()
     found.sort(key=lambda event: event.at_ms, reverse=True)
@@ -27,14 +27,16 @@ async def list_events(context: AdminContext, fields: Fields) -> Any:
 
 
 async def list_troubles(context: AdminContext, fields: Fields) -> Any:
-    """What lasts now, with advice: what this node sees itself, and what others have noted."""
+    """List the current problems with their remedies, as observed by this node or recorded by
+    others."""
     fields.end()
     opened = still_open(EventLog(shared(context), context.facts.node.hex()).events())
     seen = await observed(context)
     found = conditions(seen, set(opened), to_show=True)
     present = {condition.key: condition for condition in found}
     for key, event in opened.items():
-        # Of their disks and clocks the others know more; all else this node sees itself.
+        # Other nodes know more about their own disks and clocks. This node observes everything else
+        # itself.
         if event.about.node != seen.me and event.about.kind not in OF_OTHERS:
             present.setdefault(key, event.about)
     since = {key: event.at_ms for key, event in opened.items()}
@@ -82,7 +84,7 @@ def _action_json(action: Action) -> dict[str, Any]:
 
 
 def _call_json(call: Call) -> dict[str, Any]:
-    """As an HTTP request to the Admin API takes it."""
+    """Convert a call to the form of an HTTP request to the Admin API."""
     parameters = dict(call.parameters)
     query = {name: parameters.pop(name) for name in ("node",) if name in parameters}
     body = parameters.pop("body", parameters)

@@ -1,4 +1,6 @@
-"""Sending a message by e-mail. Loaded when the first one is sent: the libraries need memory."""
+"""Sends alerts by email. It is imported on first use, to save the memory that the email libraries
+take.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from garage_lite.web.http.tls import client_context
 
 
 async def mail(settings: Mail, message: Message) -> None:
-    """Raises NotSent."""
+    """Send a message by email. Raises NotSent."""
     letter = EmailMessage()
     letter["Subject"] = message.title
     letter["From"] = settings.sender

@@ -1,4 +1,4 @@
-"""An event as people are told of it: by mail, by a webhook, on a page. Texts are in locales/."""
+"""Formats events as text for email, webhooks and the console. The texts are in web/locales/."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def event_json(event: Event) -> dict[str, Any]:
 
 
 def message_of(event: Event, language: str, cluster: str) -> Message:
-    """`cluster`: what people call it, or ""."""
+    """Return the alert for an event. `cluster` is the cluster's display name, or ""."""
     sentence = sentence_of(event, language)
     lines = [sentence]
     if event.turn is not Turn.ENDED:
@@ -38,7 +38,7 @@ def message_of(event: Event, language: str, cluster: str) -> Message:
 
 
 def sentence_of(event: Event, language: str) -> str:
-    """What has happened, in one sentence."""
+    """Describe an event in one sentence."""
     what = "ended" if event.turn is Turn.ENDED else "text"
     return say(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
 
@@ -49,12 +49,13 @@ def trial_message(language: str, cluster: str, node: str) -> Message:
 
 
 def _values(event: Event) -> dict[str, Any]:
-    """Of all that texts may name; a detail of an older version may lack some."""
+    """Return a value for every placeholder that the texts use. An event written by an older version
+    may lack some."""
     blank = dict.fromkeys(("name", "path", "reason", "percent", "seconds", "count", "version"), "?")
     return {**blank, **event.about.detail}
 
 
 def _title(sentence: str, cluster: str) -> str:
-    """One line, whatever names are in it."""
+    """Return a single-line title, even if the names in it contain control characters."""
     first = f"[{cluster or 'Garage Lite'}] {sentence}"
     return "".join(letter if letter.isprintable() else " " for letter in first)[:200]

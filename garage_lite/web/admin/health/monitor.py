@@ -1,4 +1,4 @@
-"""Looks now and then whether something is wrong, notes what has changed, and tells people."""
+"""Checks the cluster's health periodically, records changes as events, and sends alerts."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ log = logging.getLogger("garage_lite.web.watch.watcher")
 
 LOOK_SECONDS: Final = 30.0
 UNSENT_MAX: Final = 50
-"""Messages that are tried again; beyond it the oldest are given up, but stay in the log."""
+"""Maximum number of alerts queued for retry. Beyond it the oldest are dropped, but their events
+stay in the event log."""
 
 
 class Watcher:
-    """One for the node."""
+    """The periodic health check. Each node runs one."""
 
     def __init__(self, context: AdminContext, look_seconds: float = LOOK_SECONDS) -> None:
         self._context = context
@@ -53,8 +54,11 @@ class Watcher:
                 log.exception("Looking whether something is wrong failed")
 
     async def look(self) -> list[Event]:
-        """What is new. First it is written down, then people are told: if the node dies in between,
-        it is on the page all the same."""
+        """Run one check and return the new events.
+
+        Events are recorded before alerts are sent, so the console shows them even if the node
+        crashes in between.
+        """
         context = self._context
         events = self._log.events()
         seen = await observed(context)
@@ -68,7 +72,8 @@ class Watcher:
         return new
 
     async def _tell(self) -> None:
-        """Send what is not sent yet, in its order. One way that works is enough."""
+        """Send the queued alerts in order. An alert counts as sent if at least one channel
+        succeeds."""
         while self._unsent:
             message = message_of(
                 self._unsent[0], language(self._context), cluster_name(self._context)

@@ -1,6 +1,5 @@
-"""The operation that finds out whether others can call this node.
-
-The operation that has the router let other nodes in, or stop that.
+"""Operations that test whether other nodes can connect to this one, and that open or close its port
+on the router.
 """
 
 from __future__ import annotations
@@ -17,11 +16,14 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.fields import Fields
 
 PORTS: Final = "router-ports"
-"""The cluster's setting: ids of the nodes whose routers are to let calls in."""
+"""The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""
 
 
 async def set_router_port(context: AdminContext, fields: Fields) -> Any:
-    """Ask the router now, and keep asking, also after a restart; off unless somebody wants it."""
+    """Enable or disable port mapping, which is off by default.
+
+    When enabled, the mapping is requested now and then renewed, also after a restart.
+    """
     is_open = fields.flag("open")
     fields.end()
     keeper, me = context.port_keeper, context.facts.node.hex()
@@ -45,7 +47,7 @@ def is_wanted(context: AdminContext) -> bool:
 
 
 def router_json(keeper: PortKeeper | None) -> dict[str, Any] | None:
-    """What the router grants now; None: nothing."""
+    """Return the router's current port mapping, or None if there is none."""
     mapping = None if keeper is None else keeper.mapping
     if mapping is None:
         return None
@@ -53,7 +55,7 @@ def router_json(keeper: PortKeeper | None) -> dict[str, Any] | None:
 
 
 async def check_reachability(context: AdminContext, fields: Fields) -> Any:
-    """Have peers dial back; takes some seconds."""
+    """Request that peers dial this node back. This takes several seconds."""
     fields.end()
     mesh = context.mesh
     if mesh is None:

@@ -1,4 +1,4 @@
-"""The facts of a running node, as core/watch judges them."""
+"""Collects the state of a running node for core/health to evaluate."""
 
 from __future__ import annotations
 
@@ -17,12 +17,16 @@ from garage_lite.web.admin.handlers.cluster import FACT, is_catching_up, whole_n
 from garage_lite.web.admin.protocol.context import AdminContext
 
 ALERTS: Final = "alerts"
-"""The cluster's setting that says where alerts go, and when."""
+"""The name of the cluster setting that configures where and when alerts are sent."""
 NOT_THERE: Final = "its disk is not there"
 
 
 async def observed(context: AdminContext) -> Observed:
-    """Only the disks, which may hang, are asked in a thread: all else belongs to the event loop."""
+    """Collect the node's current state.
+
+    Only the disks are queried in a thread, because they may hang. All other state belongs to the
+    event loop.
+    """
     disks = await asyncio.to_thread(_disks, context)
     history = context.layout.history
     up = context.up
@@ -38,7 +42,8 @@ async def observed(context: AdminContext) -> Observed:
         for node in sorted({*history.nodes(), context.facts.node})
     )
     moving = len(history.active) > 1
-    # With its own among them: of three clocks the one that differs from two is wrong.
+    # The median includes this node's own clock: of three clocks, the one that differs from the
+    # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
     return Observed(
@@ -72,8 +77,11 @@ def _patience(context: AdminContext) -> float:
 
 
 def name_of(context: AdminContext, node: NodeId) -> str:
-    """What its owner calls it, by a tag that no other node has; else its host name, which many
-    boxes share; "" as long as it has told none."""
+    """Return a node's display name.
+
+    The name is a tag that no other node has, or else the hostname, which many machines may share.
+    It is "" if the node has not reported a hostname yet.
+    """
     active = context.layout.history.active
     roles = {each: role for version in active for each, role in version.roles.items()}
     for tag in roles[node].tags if node in roles else ():
@@ -128,7 +136,7 @@ def situation(context: AdminContext) -> Situation:
 
 
 def safety(context: AdminContext) -> Safety:
-    """Of the partition that is worst off, rows and blocks alike."""
+    """Return the redundancy of the worst partition, considering both rows and blocks."""
     lookup, up = context.layout.lookup, whole_nodes(context)
     copies = context.layout.history.current.copies
     if not lookup.ready:
@@ -141,7 +149,8 @@ def safety(context: AdminContext) -> Safety:
             readers.append(lookup.read_set(partition, data=data))
     behind = {node for node in up if is_catching_up(context, node)}
     holders = [up.intersection(asked.nodes) for asked in writers]
-    # Where all of them catch up, each gets from another what it lacks.
+    # If all replicas are catching up, each gets its missing data from another, so together they
+    # count as one copy.
     living = [len(nodes - behind) or min(len(nodes), 1) for nodes in holders]
     able = up - {context.facts.node} if context.metadata.status().failed else up
     writable = all(sum(node in able for node in asked.nodes) >= asked.needed for asked in writers)

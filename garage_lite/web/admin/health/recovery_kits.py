@@ -1,7 +1,7 @@
-"""Making recovery kits, and knowing for which nodes there is a fresh one.
+"""Creates recovery kits and tracks which nodes have an up-to-date one.
 
-A kit is made by its own node alone: it holds the node's key. The cluster's setting `recovery-kits`
-remembers for each node at which version of the layout its last one was made.
+Only a node itself can create its kit, because the kit contains the node's key. The cluster setting
+`recovery-kits` records the layout version at which each node's last kit was created.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ KITS: Final = "recovery-kits"
 
 
 async def create_kit(context: AdminContext, fields: Fields) -> Any:
-    """The file, and the words that open it: both are shown this once and kept nowhere."""
+    """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
     fields.end()
     if context.mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
@@ -50,7 +50,8 @@ async def create_kit(context: AdminContext, fields: Fields) -> Any:
 
 
 async def get_kits(context: AdminContext, fields: Fields) -> Any:
-    """Of each node of the layout, whether its last kit is younger than the layout."""
+    """Report for each node in the layout whether its last kit was created under the current layout
+    version."""
     fields.end()
     made = context.directory.setting(KITS) or {}
     version = context.layout.history.current.number
@@ -90,5 +91,5 @@ def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
 
 
 def _plain(name: str) -> str:
-    """What any file system takes."""
+    """Return a form of `name` that is valid on any file system."""
     return "".join(each if each.isascii() and each.isalnum() else "-" for each in name)[:40]

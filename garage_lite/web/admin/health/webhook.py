@@ -1,4 +1,4 @@
-"""Where a message can go, and how it gets to a webhook; e-mail is mailing.py's."""
+"""The settings of the alert channels, and delivery to a webhook. See mail.py for email."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class NotSent(Unavailable):
 @dataclass(frozen=True, slots=True)
 class Webhook:
     url: str = field(repr=False)
-    """Often a secret itself."""
+    """The URL often contains a secret."""
     plain: bool = False
-    """The text alone, as ntfy takes it; else JSON, as chat services do."""
+    """Send plain text, as ntfy expects, instead of the JSON that chat services expect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Mail:
     host: str
     port: int
     security: str
-    """tls, starttls or none."""
+    """ "tls", "starttls" or "none"."""
     sender: str
     to: tuple[str, ...]
     user: str = ""
@@ -40,7 +40,7 @@ class Mail:
 
 
 async def post(webhook: Webhook, message: Message) -> None:
-    """Raises NotSent, which does not repeat the address."""
+    """Send a message to a webhook. Raises NotSent, whose message does not contain the URL."""
     timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
     body = _body(webhook, message)
     headers = {"Content-Type": "text/plain; charset=utf-8" if webhook.plain else "application/json"}
@@ -61,13 +61,13 @@ async def post(webhook: Webhook, message: Message) -> None:
 def _body(webhook: Webhook, message: Message) -> bytes:
     if webhook.plain:
         return f"{message.title}\n\n{message.text}".encode()
-    # Chat services read one of these and pass over the rest.
+    # Each chat service reads one of these fields and ignores the others.
     text = f"{message.title}\n{message.text}".strip()
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 
 def _why(error: Exception) -> str:
-    """In words for the owner of the node."""
+    """Describe a connection error for the node's owner."""
     match error:
         case aiohttp.ClientConnectorDNSError():
             return "there is no such name"

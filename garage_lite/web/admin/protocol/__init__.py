@@ -1,0 +1,8 @@
+"""The parts that all Admin API operations share. This package must not depend on an HTTP library.
+
+context      the node's services, as the operations see them
+fields       parsing of JSON request fields, and timestamps
+errors       error codes and HTTP statuses
+auth         bearer token authorization
+rate_limit   limit on requests with a wrong token
+"""

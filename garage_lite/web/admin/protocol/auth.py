@@ -1,8 +1,9 @@
-"""Who may call an operation of the Admin API over HTTP: by a bearer token.
+"""Bearer token authorization for Admin API requests over HTTP.
 
-The tokens of the configuration: `admin_token` opens everything, `metrics_token` the metrics. Those
-made by CreateAdminToken open what their scope names, until they expire. A wrong one takes as long
-as a right one, and who shows many is told to come back later. Must not know HTTP libraries.
+Of the tokens in the configuration, `admin_token` grants all operations and `metrics_token` grants
+the metrics. A token created by CreateAdminToken grants the operations in its scope until it
+expires. Checking a wrong token takes as long as checking a correct one, and a client that sends
+many wrong tokens is rate limited. This module must not depend on an HTTP library.
 """
 
 from __future__ import annotations
@@ -19,12 +20,13 @@ from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, ba
 from garage_lite.web.admin.protocol.rate_limit import Guesses
 
 METRICS: Final = "Metrics"
-"""The scope that opens /metrics."""
+"""The scope that grants access to /metrics."""
 OWN_TOKEN: Final = "GetCurrentAdminTokenInfo"
-"""Open to every valid token, whatever its scope."""
+"""The operation that every valid token may call, regardless of its scope."""
 WHEN_CUT_OFF: Final = frozenset({METRICS, OWN_TOKEN, "GetClusterHealth", "GetClusterStatus"})
-"""What tells no secret and is needed most when the cluster is in trouble: a token is then taken
-as far as this node knows it. For all else it must be sure that the token was not deleted."""
+"""Operations that reveal no secrets and are needed most during an outage. For these, the node falls
+back to its local copy of the token. All others require confirmation that the token has not been
+deleted."""
 
 _BEARER: Final = "Bearer "
 _ADMIN_TOKEN: Final = "admin_token"
@@ -33,7 +35,7 @@ _SCOPES: Final = {_ADMIN_TOKEN: "*", _METRICS_TOKEN: METRICS}
 
 
 class Access:
-    """The check of bearer tokens at one node."""
+    """Checks bearer tokens on one node."""
 
     def __init__(
         self,
@@ -55,11 +57,12 @@ class Access:
 
     @property
     def configured(self) -> dict[str, str]:
-        """The tokens that the configuration has: name -> scope."""
+        """The scope of each token in the configuration, by name."""
         return {name: _SCOPES[name] for name in self._configured}
 
     def configured_name(self, text: str) -> str | None:
-        """Which token of the configuration `text` is. Takes equally long for any."""
+        """Return the name of the configured token that equals `text`, or None. Runs in constant
+        time."""
         given, found = _digest(text), None
         for name in reversed(self._configured):
             if hmac.compare_digest(given, self._configured[name]):
@@ -67,8 +70,10 @@ class Access:
         return found
 
     async def check(self, headers: Sequence[str], operation: str, address: str | None) -> str:
-        """The token in the Authorization `headers` of a request from `address`, if it opens
-        `operation`. Raises AdminError."""
+        """Return the bearer token in the Authorization `headers` if it grants `operation`.
+
+        `address` is the client's address. Raises AdminError.
+        """
         text = _bearer(headers)
         try:
             return await self._check(text, operation, address)
@@ -98,7 +103,8 @@ class Access:
         return text
 
     async def _catch_up(self, ask: Callable[[], Awaitable[None]], operation: str) -> None:
-        """Raises Unavailable where others must be asked, and can't."""
+        """Refresh the tokens from the other nodes. Raises Unavailable if that fails and `operation`
+        requires it."""
         try:
             await ask()
         except Unavailable:
@@ -107,7 +113,7 @@ class Access:
 
 
 def _bearer(headers: Sequence[str]) -> str:
-    """What follows "Bearer ", to the letter. Raises AdminError."""
+    """Return the exact text after "Bearer ". Raises AdminError."""
     if not headers:
         raise AdminError("AccessDenied", "Bearer token must be provided in Authorization header")
     if len(headers) > 1:

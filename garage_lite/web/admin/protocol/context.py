@@ -1,4 +1,6 @@
-"""What the operations work with: the verbs of the store and the parts of a running node."""
+"""The dependencies of the admin operations: the store's services and the parts of a running
+node.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,7 @@ from garage_lite.web.admin.protocol.auth import Access
 
 
 class Space(NamedTuple):
-    """Room on a file system, bytes."""
+    """The space on a file system, in bytes."""
 
     available: int
     total: int
@@ -37,7 +39,7 @@ class Space(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """What is fixed while the node runs."""
+    """Properties of the node that do not change while it runs."""
 
     node: NodeId
     hostname: str
@@ -45,7 +47,7 @@ class NodeFacts:
     python_version: str
     region: str
     rpc_address: str | None = None
-    """host:port under which other nodes reach this one."""
+    """The host:port at which other nodes reach this one."""
     features: tuple[str, ...] = ()
     s3_endpoint: str | None = None
     s3_path_style: bool | None = None
@@ -53,17 +55,17 @@ class NodeFacts:
     s3_root_domain: str | None = None
     site_root_domain: str | None = None
     s3_port: int | None = None
-    """On which S3 is served; None: on no TCP port."""
+    """The TCP port of the S3 API, or None if it has none."""
     s3_secure: bool = False
-    """Whether by TLS."""
+    """Whether the S3 port uses TLS."""
     site_port: int | None = None
-    """On which websites are served; None: on no TCP port."""
+    """The TCP port of the website endpoint, or None if it has none."""
     site_secure: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class AdminContext:
-    """One for the node."""
+    """Everything that the admin operations use. Each node has one."""
 
     facts: NodeFacts
     clock: Clock
@@ -75,7 +77,7 @@ class AdminContext:
     layout: ClusterLayout
     metadata: MetadataStore
     metadata_space: Callable[[], Space]
-    """Asks the file system of the metadata; quick."""
+    """Returns the space on the metadata file system. The call is fast."""
     blocks: BlockStore
     workers: WorkerRunner
     variables: LiveVariables
@@ -83,33 +85,34 @@ class AdminContext:
     scrub: ScrubWorker
     drain: DrainWatch
     sync_tables: Callable[[], None]
-    """Begins a sync of all rows with all peers."""
+    """Starts anti-entropy for all rows with all peers."""
     is_recovering: Callable[[], bool]
-    """Whether this node leaves some reads to others, until it has all rows again."""
+    """Whether this node is excluded from some reads until it has recovered all its rows."""
     is_catching_up: Callable[[], bool]
-    """Whether rows or blocks that it should hold are still coming."""
+    """Whether this node is still receiving rows or blocks that it should store."""
     cluster: Cluster
     access: Access
-    """Who may call what over HTTP."""
+    """Authorizes HTTP requests."""
     mesh: Mesh | None = None
-    """Who the peers are and how they are doing; None for a node without a door to others."""
+    """The peers and their state, or None if the node does not listen for peers."""
     metrics_text: Callable[[], str] | None = None
-    """What /metrics answers, if it is served."""
+    """Renders the response of /metrics, or None if metrics are not served."""
     port_keeper: PortKeeper | None = None
-    """Has the router let other nodes in; None for a node without a port of its own."""
+    """Maintains the port mapping on the router, or None if the node has no port of its own."""
     started_us: int = 0
-    """When this process began, by the monotonic clock."""
+    """The start of this process on the monotonic clock."""
     config_text: Callable[[], str] = str
-    """The node's configuration file as it is; "" where there is none. May wait for a disk."""
+    """Returns the current text of the configuration file, or "" if there is none. May block on disk
+    I/O."""
 
     @property
     def up(self) -> frozenset[NodeId]:
-        """The nodes that answer, this one among them."""
+        """The connected nodes, including this one."""
         return frozenset((self.facts.node, *self.cluster.peers.connected()))
 
     @property
     def known(self) -> list[NodeId]:
-        """Every node of the layout's history or of the mesh, this one among them."""
+        """All nodes in the layout history or the mesh, including this one."""
         peers = (peer.node for peer in self.mesh.peers()) if self.mesh is not None else ()
         return sorted({*self.up, *self.layout.history.nodes(), *peers})
 
@@ -117,7 +120,8 @@ class AdminContext:
         return self.clock.now_us() // 1000
 
     def data_space(self) -> Space | None:
-        """Of the disks of all data directories, each once; None if a disk does not answer."""
+        """Return the space on the disks of all data directories, counting each disk once. Return
+        None if a disk does not respond."""
         try:
             directories, _ = self.blocks.files.status()
         except GarageLiteError:
@@ -126,7 +130,7 @@ class AdminContext:
         return Space(sum(one.free_bytes for one in disks), sum(one.total_bytes for one in disks))
 
     def metadata_room(self) -> Space | None:
-        """None if the disk does not answer."""
+        """Return the space on the metadata disk, or None if it does not respond."""
         try:
             return self.metadata_space()
         except OSError:

@@ -1,7 +1,7 @@
-"""What the Admin API says when something went wrong: Garage's codes and statuses.
+"""Errors of the Admin API, with Garage's error codes and HTTP statuses.
 
-One map from the core's errors to codes. Must not know HTTP libraries: an error has a code, a
-message and a status, whoever carries it.
+One table maps core errors to codes. This module must not depend on an HTTP library: an error has a
+code, a message and a status regardless of the transport.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
     core.CallerError: "InvalidRequest",
     core.Unavailable: "ServiceUnavailable",
 }
-"""A class not named here means what the nearest of its ancestors means, or InternalError."""
+"""A class that is not listed gets the code of its nearest listed base class, or InternalError."""
 
 
 class AdminError(Exception):
-    """An error as the Admin API tells it."""
+    """An error as the Admin API reports it."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -68,12 +68,12 @@ class AdminError(Exception):
 
     @property
     def line(self) -> str:
-        """On one line, as per-node answers carry it."""
+        """The error on one line, as it appears in per-node responses."""
         return f"{self.code} ({self.status}): {self.message}"
 
 
 class WrongMethod(AdminError):
-    """Nothing is done at this path by this method; by `method` there is."""
+    """The path does not support the request's method. `method` is the one that it supports."""
 
     def __init__(self, what: str, method: str) -> None:
         super().__init__("MethodNotAllowed", f"{what} answers {method} only.")
@@ -81,7 +81,7 @@ class WrongMethod(AdminError):
 
 
 class Malformed(AdminError):
-    """The request itself is wrong, whichever node it is for."""
+    """The request itself is invalid, so every node would reject it."""
 
     def __init__(self, message: str) -> None:
         super().__init__("InvalidRequest", message)
@@ -92,7 +92,8 @@ def bad_request(message: str) -> AdminError:
 
 
 def as_admin_error(error: core.GarageLiteError | AdminError) -> AdminError:
-    """What an operator is told. Unlike a client of S3, he is told what failed in the node."""
+    """Convert an error for an operator. Unlike an S3 client, the operator sees what failed inside
+    the node."""
     if isinstance(error, AdminError):
         return error
     for kind in type(error).__mro__:

@@ -1,10 +1,9 @@
-"""Reading the JSON of a request: every field by name and type, nothing left unread.
+"""Parses the JSON of a request field by field, and converts timestamps.
 
-A field that is unknown or of a wrong type is refused: a misspelt `neverExpire` that is silently
-ignored surprises somebody later. null means that a field is left out. Must not know what the
-fields are for.
-
-Points in time as the Admin API writes and reads them: RFC 3339, UTC, milliseconds.
+Unknown fields and fields of the wrong type are rejected, because silently ignoring a misspelled
+`neverExpire` would cause a surprise later. A null field counts as absent. Timestamps are in RFC
+3339 format, in UTC, with millisecond precision. This module must not know what the fields are used
+for.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ TEXT_CHARS_MAX: Final = 64 * 1024
 
 
 class Fields:
-    """The members of one JSON object. Take each, then `end`."""
+    """The members of one JSON object. Read each member, then call `end`."""
 
     def __init__(self, value: Any, what: str = "the request") -> None:
-        """Raises AdminError unless `value` is an object, or null (an empty one)."""
+        """Raises AdminError unless `value` is an object or null. Null counts as an empty object."""
         if value is not None and not isinstance(value, dict):
             raise Malformed(f"{what} must be a JSON object")
         members = (value or {}).items()
@@ -55,7 +54,7 @@ class Fields:
         return self._required(name, self.optional_number(name))
 
     def query_number(self, name: str) -> int | None:
-        """A number that may come as text, from a URL."""
+        """Read a number that may be given as text in a query string."""
         value = self._left.get(name)
         if isinstance(value, str):
             if not (value.isascii() and value.isdecimal() and len(value) < 19):
@@ -64,14 +63,14 @@ class Fields:
         return self.optional_number(name)
 
     def flag(self, name: str) -> bool:
-        """False where it is left out."""
+        """Read a boolean; return False if it is absent."""
         value = self._left.pop(name, None)
         if value is not None and not isinstance(value, bool):
             raise self._wrong(name, "true or false")
         return bool(value)
 
     def query_flag(self, name: str) -> bool:
-        """A flag that may come as text, from a URL."""
+        """Read a boolean that may be given as text in a query string."""
         value = self._left.get(name)
         if value in ("true", "false", ""):
             self._left[name] = value == "true"
@@ -84,14 +83,14 @@ class Fields:
         return value
 
     def texts(self, name: str) -> list[str]:
-        """A list of strings; empty where it is left out."""
+        """Read a list of strings; return an empty list if it is absent."""
         values = self.optional_list(name) or []
         if not all(isinstance(value, str) and not _unsound(value) for value in values):
             raise self._wrong(name, "a list of strings")
         return values
 
     def inner(self, name: str, read: Callable[[Fields], T]) -> T | None:
-        """What `read` makes of the object `name`; None where it is left out."""
+        """Parse the nested object `name` with `read`; return None if it is absent."""
         value = self._left.pop(name, None)
         if value is None:
             return None
@@ -101,14 +100,14 @@ class Fields:
         return result
 
     def raw(self, name: str) -> Any:
-        """Whatever it is; for members that are read elsewhere."""
+        """Return a member without validation, for the caller to parse."""
         return self._left.pop(name, None)
 
     def has(self, name: str) -> bool:
         return self._left.get(name) is not None
 
     def end(self) -> None:
-        """Raises AdminError if a field is left unread."""
+        """Raise AdminError if a field has not been read."""
         if self._left:
             names = ", ".join(sorted(str(name)[:64] for name in self._left))
             raise Malformed(f"{self._what} has unknown fields: {names}")
@@ -123,17 +122,17 @@ class Fields:
 
 
 def _unsound(text: str) -> bool:
-    """Whether a string holds half of a surrogate pair, which no encoding can carry."""
+    """Return whether the string contains an unpaired surrogate, which cannot be encoded."""
     return any("\ud800" <= char <= "\udfff" for char in text)
 
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _LATEST_MS: Final = 7_900_000_000_000
-"""The year 2220; a stored time beyond it is shown as this (Garage's limit)."""
+"""The year 2220, which is Garage's limit. Later timestamps are displayed as this one."""
 
 
 def date_text(ms: int) -> str:
-    """`2026-01-31T12:00:00Z`, with `.123` where there are milliseconds."""
+    """Format a timestamp as `2026-01-31T12:00:00Z`, with `.123` if it has milliseconds."""
     when = _EPOCH + timedelta(milliseconds=min(max(ms, 0), _LATEST_MS))
     precision = "milliseconds" if when.microsecond else "seconds"
     return when.replace(tzinfo=None).isoformat(timespec=precision) + "Z"
@@ -144,7 +143,8 @@ def optional_date_text(ms: int | None) -> str | None:
 
 
 def date_ms(text: str) -> int:
-    """Milliseconds since 1970. Raises AdminError unless `text` is a date with a time zone."""
+    """Parse a date into milliseconds since the Unix epoch. Raises AdminError unless `text` is a
+    date with a time zone."""
     try:
         when = datetime.fromisoformat(text)
     except ValueError:

@@ -1,6 +1,7 @@
-"""How often somebody may show a wrong token before he is told to come back later.
+"""Rate limit for requests with a wrong bearer token.
 
-A bucket of tries for each source, which fills again with time. Pure: time comes in as an argument.
+Each source has a token bucket of attempts that refills over time. This module does no I/O; the time
+is passed as an argument.
 """
 
 from __future__ import annotations
@@ -12,20 +13,21 @@ from typing import Final
 TRIES_MAX: Final = 20
 SECONDS_PER_TRY: Final = 1.0
 SOURCES_MAX: Final = 1024
-"""Remembered; some 200 bytes each."""
+"""Maximum number of sources tracked. Each takes about 200 bytes."""
 _IPV6_SITE_BITS: Final = 64
-"""One person's network: he has all of its addresses."""
+"""A single user controls all addresses of a /64 network."""
 
 
 class Guesses:
-    """Wrong tokens, by where they came from."""
+    """Counts failed token checks by source address."""
 
     def __init__(self) -> None:
         self._sources: OrderedDict[str, float] = OrderedDict()
-        """Source -> when it will have all its tries again, the latest failure last."""
+        """Maps each source to the time at which its bucket is full again. The source with the
+        latest failure is last."""
 
     def too_many(self, address: str | None, now_s: float) -> bool:
-        """Whether nothing is to be tried for this source now."""
+        """Return whether this source has used up its attempts for now."""
         full_at = self._sources.get(source_of(address), now_s)
         return full_at - now_s > (TRIES_MAX - 1) * SECONDS_PER_TRY
 
@@ -38,7 +40,8 @@ class Guesses:
 
 
 def source_of(address: str | None) -> str:
-    """An IPv4 address, or the network of an IPv6 address; "" for a socket in the file system."""
+    """Return the rate limit key: an IPv4 address, the network of an IPv6 address, or "" for a Unix
+    socket."""
     try:
         found = ip_address((address or "").partition("%")[0])
     except ValueError:

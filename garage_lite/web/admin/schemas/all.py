@@ -1,7 +1,8 @@
-"""What the Admin API takes and answers, described: the component schemas of its OpenAPI document.
+"""The component schemas of the Admin API's OpenAPI document.
 
-Named as in Garage's document, so that clients generated from either have the same types. Members
-that Garage lacks say "Garage Lite". A test holds real answers against these.
+The names match Garage's document, so clients generated from either have the same types. The
+descriptions of members that Garage lacks say "Garage Lite". A test validates real responses against
+these schemas.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Any, Final
 from garage_lite.web.admin.schemas import buckets, cluster, health, nodes
 
 OBJECTS: Final = cluster.OBJECTS | buckets.OBJECTS | nodes.OBJECTS | health.OBJECTS
-"""Name -> what it is, and its members as schema_text reads them."""
+"""Maps each schema name to its description and its members, in the format of notation.py."""
 
 OTHERS: Final[dict[str, dict[str, Any]]] = {
     "ZoneRedundancy": {

@@ -1,4 +1,4 @@
-"""What the Admin API says of tokens, keys and buckets, described for its OpenAPI document."""
+"""OpenAPI schemas of admin tokens, access keys and buckets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the Admin API says of the cluster and its layout, described for its OpenAPI document."""
+"""OpenAPI schemas of the cluster and its layout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events, alerts and recovery, for the Admin API's OpenAPI document: our own operations."""
+"""OpenAPI schemas of events, alerts and recovery. These operations are specific to Garage Lite."""
 
 from __future__ import annotations
 

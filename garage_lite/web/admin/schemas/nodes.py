@@ -1,4 +1,4 @@
-"""What the Admin API says of single nodes, described for its OpenAPI document."""
+"""OpenAPI schemas of the per-node operations."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""JSON Schema from one line a member: what it is, and what it means.
+"""A compact notation for JSON Schema, with one "type; description" string per member.
 
     "string; Its id"              "integer|null; ..."       "date-time|null; ..."
-    "string[]; ..."               "KeyPerm; ..."            "boolean{}; ..." (an object of those)
+    "string[]; ..."               "KeyPerm; ..."            "boolean{}; ..." (a map of booleans)
 
-A name with a capital letter is another schema; a member whose name ends in "?" may be left out.
-Pure.
+A capitalized type refers to another schema. A member whose name ends in "?" is optional. This
+module does no I/O.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _PLAIN: Final[dict[str, Schema]] = {
 
 
 def object_schema(about: str, members: Mapping[str, str]) -> Schema:
-    """An object with these members."""
+    """Return the schema of an object with these members."""
     schema: Schema = {"type": "object", "description": about}
     required = [name for name in members if not name.endswith("?")]
     if required:
@@ -36,7 +36,7 @@ def object_schema(about: str, members: Mapping[str, str]) -> Schema:
 
 
 def member(text: str) -> Schema:
-    """The schema of `type; description`."""
+    """Return the schema for a `type; description` string."""
     kind, _, about = text.partition("; ")
     return {**type_schema(kind), "description": about}
 

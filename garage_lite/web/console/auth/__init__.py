@@ -1,0 +1,12 @@
+"""Authentication, request checks and auditing for the console. This package must not depend on an
+HTTP library.
+
+    account         the administrator's password and sessions on disk
+    sessions        login sessions and their expiry
+    passwords       password policy
+    setup_code      the code that claims a new node
+    rate_limit      limit on password and setup code attempts
+    origin_check    Host and Origin checks against DNS rebinding and CSRF
+    local_network   whether a client is on the local network
+    audit           log of changes made through the console
+"""

@@ -1,10 +1,10 @@
-"""The administrator of one node: his password's hash and his sessions, in one small file.
+"""The administrator account of one node: the password hash and the sessions, in one small file.
 
     console.json   mode 0600: {"password": "$argon2id$...", "sessions": [...]}
-    setup-code     mode 0600: while there is no password, the code with which one can be set
-    reset-admin    made by `garage-lite reset-admin`: the new code; the password is then void
+    setup-code     mode 0600: the code needed to set a password; exists while there is none
+    reset-admin    written by `garage-lite reset-admin`: a new code; invalidates the password
 
-Each change is durable before it is answered.
+Every change is durable before the response is sent.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _FILE_BYTES_MAX: Final = 64 * KIB
 
 
 class Account:
-    """The one account of a node's console."""
+    """The only account of a node's console."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class Account:
         entropy: Entropy,
         hashing: Callable[[], SlowHash],
     ) -> None:
-        """Reads what there is. Raises DataDirError."""
+        """Load the account file if it exists. Raises DataDirError."""
         self.directory = directory
         self._files, self._clock, self._entropy, self._hashing = files, clock, entropy, hashing
         self._writing = asyncio.Lock()
@@ -54,7 +54,7 @@ class Account:
 
     @property
     def is_claimed(self) -> bool:
-        """Whether there is a password."""
+        """Whether a password has been set."""
         return self._password is not None
 
     def _load(self) -> None:
@@ -74,8 +74,11 @@ class Account:
     # --- the setup code
 
     def setup_code(self, given: str | None = None) -> str | None:
-        """The code that claims this node; made, durably, if there is none yet (`given`, if there
-        is one). None once it is claimed. Raises DataDirError."""
+        """Return the code that claims this node, or None once the node is claimed.
+
+        A valid `given` code replaces the stored one. If there is no code, a new one is generated.
+        The code is durable on return. Raises DataDirError.
+        """
         if self.is_claimed:
             return None
         try:
@@ -88,12 +91,13 @@ class Account:
         return code
 
     def opens(self, code: str) -> bool:
-        """Whether this is the setup code. Takes equally long for any."""
+        """Return whether `code` is the setup code. The comparison takes constant time."""
         wanted = self.setup_code()
         return wanted is not None and hmac.compare_digest(normal(code).encode(), wanted.encode())
 
     async def obey_reset(self) -> None:
-        """If `garage-lite reset-admin` was run: forget password and sessions. Raises OSError."""
+        """Delete the password and all sessions if `garage-lite reset-admin` was run. Raises
+        OSError."""
         async with self._writing:
             code = await asyncio.to_thread(self._read, RESET_NAME)
             if code is None:
@@ -108,8 +112,11 @@ class Account:
     # --- the password
 
     async def claim(self, password: str) -> bool:
-        """Set the first password, and void the setup code; False if somebody else was faster.
-        Durable on return. Raises TooBusy, OSError."""
+        """Set the first password and invalidate the setup code.
+
+        Return False if another request claimed the node first. The change is durable on return.
+        Raises TooBusy or OSError.
+        """
         hashed = await self._hashing().make(password.encode(), PASSWORD_PASSES)
         if self.is_claimed:
             return False
@@ -120,7 +127,8 @@ class Account:
         return True
 
     async def set_password(self, password: str) -> None:
-        """Another one; ends all sessions. Durable on return. Raises TooBusy, OSError."""
+        """Change the password and end all sessions. The change is durable on return. Raises TooBusy
+        or OSError."""
         await self._replace_password(await self._hashing().make(password.encode(), PASSWORD_PASSES))
 
     async def _replace_password(self, hashed: str) -> None:
@@ -134,7 +142,7 @@ class Account:
         await self._store()
 
     async def is_password(self, password: str) -> bool:
-        """Raises TooBusy."""
+        """Return whether `password` is correct. Raises TooBusy."""
         if self._password is None:
             return False
         return await self._hashing().matches(password.encode(), self._password)
@@ -142,7 +150,8 @@ class Account:
     # --- sessions
 
     async def log_in(self, address: str, agent: str) -> str:
-        """A new session; what its cookie holds. Durable on return. Raises OSError."""
+        """Create a session and return its cookie value. The session is durable on return. Raises
+        OSError."""
         token = self._entropy.token(TOKEN_BYTES)
         self._sessions.begin(token, self._now_s(), address, agent)
         await self._store()
@@ -155,7 +164,7 @@ class Account:
         return self._sessions.living(self._now_s())
 
     async def end(self, id: str) -> bool:
-        """Whether there was such a session. Raises OSError."""
+        """End a session and return whether it existed. Raises OSError."""
         found = self._sessions.end(id)
         await self._store()
         return found

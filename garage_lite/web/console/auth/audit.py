@@ -1,9 +1,10 @@
-"""What was changed by way of the console: when, from where, what, and whether it worked.
+"""The audit log of changes made through the console: time, client address, action and result.
 
-GET /api/audit    [{"at", "address", "action", "about", "status"}], the last first
+    GET /api/audit    [{"at", "address", "action", "about", "status"}], newest first
 
-`about` is the id in the request's address; bodies are not kept, for they hold secrets. Moving files
-and looking ahead are no changes worth a line. Kept in one small file beside the console's others.
+`about` is the id in the request's URL. Request bodies are not recorded, because they contain
+secrets. File transfers and previews are not recorded either. The log is one small file in the
+console's directory.
 """
 
 from __future__ import annotations
@@ -33,10 +34,11 @@ _QUIET: Final = re.compile(
 
 
 class Audit:
-    """One for the console."""
+    """The console's audit log."""
 
     def __init__(self, files: Files, directory: str, clock: Clock) -> None:
-        """What can't be read is begun anew: it must not keep anybody out of the console."""
+        """Load the log. An unreadable log is replaced by an empty one, because it must not block
+        access to the console."""
         self._files, self._directory, self._clock = files, directory, clock
         self._lines: deque[dict[str, Any]] = deque(maxlen=LINES_MAX)
         self._saving: asyncio.Task[None] | None = None
@@ -48,11 +50,12 @@ class Audit:
             log.warning("The record of what was changed can't be read: %s", error)
 
     def lines(self) -> list[dict[str, Any]]:
-        """The last first."""
+        """Return the entries, newest first."""
         return list(reversed(self._lines))
 
     def note(self, method: str, path: str, about: str, address: str | None, status: int) -> None:
-        """Remember a request if it is worth it; durable a moment later."""
+        """Record a request if it is an audited change. The entry becomes durable shortly
+        afterwards."""
         if method not in _UNSAFE or _QUIET.fullmatch(path):
             return
         action = path.removeprefix("/v2/") if path.startswith("/v2/") else f"{method} {path}"
@@ -70,7 +73,7 @@ class Audit:
             self._saving = asyncio.create_task(self._save())
 
     async def _save(self) -> None:
-        """Until nothing new has come meanwhile."""
+        """Write the log repeatedly until no entry was added during the write."""
         while self._unsaved:
             self._unsaved = False
             content = json.dumps(list(self._lines), ensure_ascii=False).encode()

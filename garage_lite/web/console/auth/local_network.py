@@ -1,7 +1,7 @@
-"""Who may claim a node: somebody on its own network, who speaks to it directly. Pure.
+"""Restricts claiming a node to clients that connect directly from its local network.
 
-A node that nobody has claimed yet may stand open to the Internet by accident, and what hunts for
-such pages finds them within minutes.
+An unclaimed node may be exposed to the Internet by accident, and scanners find such pages within
+minutes. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -26,8 +26,11 @@ _LOCAL: Final = tuple(
 
 
 def is_near(address: str | None, headers: Iterable[str]) -> bool:
-    """Whether the other end of a connection is on this network, and no proxy. `headers`: names of
-    the request's; one that a proxy adds tells that the client itself is elsewhere."""
+    """Return whether the client is on the local network and is not a proxy.
+
+    `headers` are the names of the request's headers. A header added by a proxy shows that the real
+    client is elsewhere.
+    """
     if any(
         name.lower() == "forwarded" or name.lower().startswith("x-forwarded-") for name in headers
     ):

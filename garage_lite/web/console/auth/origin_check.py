@@ -1,9 +1,13 @@
-"""Which requests the console takes at all: the name it was called by, and the page that asks.
+"""Checks the Host and Origin headers of console requests.
 
-Two attacks come through the browser of somebody who is logged in. A page of a foreign name that
-was made to resolve to this machine (DNS rebinding) is told by its Host. A page that this machine
-serves itself, as a bucket's website on the next port, gets the session's cookie attached, for
-ports don't separate cookies: it is told by its Origin. Pure; must not know HTTP libraries.
+The checks stop two attacks that use the browser of a logged-in user:
+
+- DNS rebinding: a page from a foreign domain that was made to resolve to this machine. The Host
+  header reveals it.
+- A page that this machine serves itself, such as a bucket's website on another port. Its requests
+  carry the session cookie, because cookies are not isolated by port. The Origin header reveals it.
+
+This module does no I/O and must not depend on an HTTP library.
 """
 
 from __future__ import annotations
@@ -18,12 +22,13 @@ from urllib.parse import urlsplit
 SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 _PORTS: Final = {"http": ":80", "https": ":443"}
 _OWN_NAME: Final = re.compile(r"garage(-\d{1,3})?\.local")
-"""What a node calls itself on its network; the number is for the second one there."""
+"""The names that a node announces on the local network. The number distinguishes additional
+nodes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """What the guard looks at of a request."""
+    """The parts of a request that the check examines."""
 
     method: str
     host: str
@@ -32,32 +37,36 @@ class Asked:
     """The Origin header."""
     content_type: str = ""
     marked: bool = False
-    """Whether it has the header X-Garage-Lite, which no foreign page can send unasked."""
+    """Whether the request has the X-Garage-Lite header, which a cross-origin page cannot send
+    without a preflight."""
     secure: bool = False
-    """Whether it came over TLS."""
+    """Whether the request arrived over TLS."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
     status: int
     code: str
-    """Of the message that says so."""
+    """Identifies the error message."""
 
 
 class Guard:
-    """The names of one node."""
+    """Checks requests against the hostnames of one node."""
 
     def __init__(self, names: Iterable[str], public_url: str | None = None) -> None:
-        """`names`: of the machine; `public_url`: where a reverse proxy shows the console."""
+        """`names` are the machine's hostnames. `public_url` is the console's URL behind a reverse
+        proxy."""
         self.names = {"localhost"}
-        """Others may be added while the node runs."""
+        """The accepted hostnames. More can be added while the node runs."""
         for name in names:
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
         self._public = None if public_url is None else _origin(public_url)
 
     def refusal(self, asked: Asked, *, form: bool = False) -> Refusal | None:
-        """Why a request is not answered; None if it is. `form`: an HTML form may send it, so that
-        its content type tells nothing."""
+        """Return why a request is rejected, or None if it is accepted.
+
+        Set `form` if an HTML form may send the request; its content type is then not checked.
+        """
         own = self._own_origin(asked)
         if own is None:
             return Refusal(421, "wrong_host")
@@ -73,7 +82,8 @@ class Guard:
         return None
 
     def _own_origin(self, asked: Asked) -> str | None:
-        """What the Origin of our own pages is, called by this host; None: not a name of ours."""
+        """Return the origin of the console's own pages under the request's Host, or None if the
+        host is not one of this node's names."""
         host = asked.host.lower()
         if self._public is not None and self._public.partition("://")[2] == host:
             return self._public
@@ -93,7 +103,8 @@ class Guard:
 
 
 def _origin(url: str) -> str | None:
-    """As browsers write it: lower case, without the scheme's own port. None if it has none."""
+    """Return a URL's origin as browsers serialize it: in lower case and without the default port.
+    Return None if it has no origin."""
     try:
         parts = urlsplit(url.lower())
         port = parts.port

@@ -1,6 +1,8 @@
-"""What a password must be: long, and not one of the first that anybody tries. Pure.
+"""The password policy: a password must be long and must not be a common one. This module does no
+I/O.
 
-No rules about kinds of characters: they make passwords harder to remember, not to guess.
+There are no rules about character classes, because they make passwords harder to remember but not
+harder to guess.
 """
 
 from __future__ import annotations
@@ -34,8 +36,11 @@ _WORDS: Final = (
 
 
 def complaint(password: str, names: Iterable[str] = ()) -> str | None:
-    """What is wrong with it, as a text's last word: "short", "long" or "common"; None if it will
-    do. `names`: of the machine, which anybody can see."""
+    """Return why a password is rejected, or None if it is acceptable.
+
+    The reason is the suffix of a translation key: "short", "long" or "common". `names` are the
+    machine's names, which are public.
+    """
     if len(password) < LENGTH_MIN:
         return "short"
     if len(password) > LENGTH_MAX:
@@ -48,7 +53,7 @@ def complaint(password: str, names: Iterable[str] = ()) -> str | None:
     for word in sorted(words, key=len, reverse=True):
         if word:
             rest = rest.replace(word, "")
-    # A known word, with no more than a year or a few signs around it.
+    # Reject a known word with no more than a year or a few symbols around it.
     letters = "".join(character for character in rest if character.isalpha())
     if len(rest) < len(folded) and len(letters) < 3 and len(rest) <= 6:
         return "common"

@@ -1,7 +1,7 @@
-"""How often a password or a setup code may be guessed: ten times, then a pause for that source.
+"""Rate limit for password and setup code attempts: after ten failures, the source must wait.
 
-The pause is short and says how long it is. Nobody is locked out for good, and nobody can lock
-others out. Pure: time comes in as an argument.
+The wait is short, and the user sees how long it is. No user is locked out permanently, and no
+source can lock out another. This module does no I/O; the time is passed as an argument.
 """
 
 from __future__ import annotations
@@ -14,30 +14,31 @@ from garage_lite.web.admin.protocol.rate_limit import source_of
 TRIES_MAX: Final = 10
 PAUSE_SECONDS: Final = 600
 SOURCES_MAX: Final = 1024
-"""Remembered; some 200 bytes each."""
+"""Maximum number of sources tracked. Each takes about 200 bytes."""
 
 
 class Attempts:
-    """Wrong guesses, by where they came from."""
+    """Counts failed attempts by source address."""
 
     def __init__(self) -> None:
         self._wrong: OrderedDict[str, tuple[int, float]] = OrderedDict()
-        """Source -> how many, and when the last one was."""
+        """Maps each source to its number of failures and the time of the last one."""
 
     def wait_seconds(self, address: str | None, now_s: float) -> int:
-        """How long this source has to wait before its next try; 0: it may try."""
+        """Return the seconds that this source must wait before its next attempt, or 0."""
         count, last_s = self._wrong.get(source_of(address), (0, now_s))
         if count < TRIES_MAX:
             return 0
         return max(0, round(last_s + PAUSE_SECONDS - now_s))
 
     def left(self, address: str | None, now_s: float) -> int:
-        """How many tries it has before a pause."""
+        """Return how many attempts this source has left before it must wait."""
         count, last_s = self._wrong.get(source_of(address), (0, now_s))
         return TRIES_MAX if last_s + PAUSE_SECONDS <= now_s else max(0, TRIES_MAX - count)
 
     def failed(self, address: str | None, now_s: float) -> None:
-        """Count one; what lies a pause back counts no more."""
+        """Record a failure. The count restarts if the previous failure is at least PAUSE_SECONDS
+        old."""
         source = source_of(address)
         count, last_s = self._wrong.pop(source, (0, now_s))
         if last_s + PAUSE_SECONDS <= now_s:

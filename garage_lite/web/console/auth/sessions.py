@@ -1,7 +1,7 @@
-"""Who is logged in to the console: tokens of 32 random bytes, of which only hashes are kept.
+"""Login sessions of the console. A session token is 32 random bytes, and only its hash is stored.
 
-A session ends when it is not used for half a day, after 30 days in any case, when it is revoked,
-and when the password changes. Pure: time comes in as an argument.
+A session ends after 12 hours without use, after 30 days at the latest, when it is revoked, or when
+the password changes. This module does no I/O; the time is passed as an argument.
 """
 
 from __future__ import annotations
@@ -15,27 +15,27 @@ TOKEN_BYTES: Final = 32
 IDLE_SECONDS_MAX: Final = 12 * 3600
 AGE_SECONDS_MAX: Final = 30 * 86_400
 SESSIONS_MAX: Final = 50
-"""One more ends the one that was not used for longest."""
+"""Beyond this number, a new session evicts the least recently used one."""
 AGENT_LENGTH_MAX: Final = 200
 _SEEN_SECONDS: Final = 60
-"""Finer than this nobody needs to know when a session was last used."""
+"""Resolution of a session's last-used time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """One browser that is logged in."""
+    """One logged-in browser."""
 
     digest: str
-    """Of its token."""
+    """The hash of the session token."""
     since_s: int
     seen_s: int
     address: str
     agent: str
-    """What the browser says it is."""
+    """The browser's User-Agent header."""
 
     @property
     def id(self) -> str:
-        """Names it in lists; opens nothing."""
+        """An identifier for session lists. It cannot be used to log in."""
         return self.digest[:16]
 
     def lives(self, now_s: int) -> bool:
@@ -45,13 +45,13 @@ class Session:
 
 
 class Sessions:
-    """Those of one node."""
+    """The sessions of one node."""
 
     def __init__(self, sessions: Iterable[Session] = ()) -> None:
         self._sessions = {session.digest: session for session in sessions}
 
     def begin(self, token: bytes, now_s: int, address: str, agent: str) -> Session:
-        """A new one for a fresh `token`."""
+        """Create a session for a new `token`."""
         session = Session(_digest(token), now_s, now_s, address, agent[:AGENT_LENGTH_MAX])
         self._sessions[session.digest] = session
         if len(self._sessions) > SESSIONS_MAX:
@@ -60,7 +60,7 @@ class Sessions:
         return session
 
     def find(self, cookie: str, now_s: int) -> Session | None:
-        """The living session whose token is in a `cookie`; it counts as used now."""
+        """Return the valid session whose token is in `cookie`, and mark it as used."""
         try:
             session = self._sessions.get(_digest(bytes.fromhex(cookie)))
         except ValueError:
@@ -73,7 +73,7 @@ class Sessions:
         return session
 
     def end(self, id: str) -> bool:
-        """Whether there was one."""
+        """End a session and return whether it existed."""
         found = [digest for digest in self._sessions if digest[:16] == id]
         for digest in found:
             del self._sessions[digest]
@@ -83,7 +83,7 @@ class Sessions:
         self._sessions.clear()
 
     def living(self, now_s: int) -> list[Session]:
-        """The last used first."""
+        """Return the valid sessions, most recently used first."""
         alive = [session for session in self._sessions.values() if session.lives(now_s)]
         return sorted(alive, key=lambda each: -each.seen_s)
 

@@ -1,7 +1,8 @@
-"""The code that a node shows to whoever stands beside it, and that claims it: `7KQ2-9MXV`.
+"""The setup code, such as `7KQ2-9MXV`, which a node displays locally and which is needed to claim
+it.
 
-Eight digits of Crockford's base 32, 40 random bits. People read O for 0, and I or L for 1: they
-mean the same here. Pure.
+A code has eight digits of Crockford's base 32, or 40 random bits. O is accepted for 0, and I or L
+for 1, because people confuse them. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ def new_code(entropy: Entropy) -> str:
 
 
 def normal(text: str) -> str:
-    """As `new_code` writes it; "" if it is no code."""
+    """Return a code in the format of `new_code`, or "" if `text` is not a valid code."""
     code = text.upper().translate(_ALIKE)
     if len(code) != LENGTH or not set(code) <= set(DIGITS):
         return ""

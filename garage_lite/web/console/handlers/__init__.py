@@ -1,0 +1,12 @@
+"""The console's pages and endpoints, except those of the file browser and the wizard.
+
+home             the root page
+login            login, logout, sessions, password and language
+endpoints        URLs of the S3 and website endpoints
+traffic          data for the traffic charts
+host             the host's clock, Wi-Fi and power
+update           upload and installation of updates
+pairing          join strings and discovery of new machines
+pairing_client   the cluster's side of pairing
+pairing_server   the new machine's side of pairing
+"""

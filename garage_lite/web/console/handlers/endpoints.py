@@ -1,4 +1,4 @@
-"""Under which addresses the visitor's programs reach this node."""
+"""The URLs at which the user's applications reach this node."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ from garage_lite.web.console.state.context import Route, Visit, as_json
 
 
 def s3_endpoint(visit: Visit) -> str:
-    """URL of S3: `public_endpoint` if it is configured, else the port of S3 on the host by which
-    the visitor reached the console. Raises AdminError where S3 has no port."""
+    """Return the URL of the S3 API.
+
+    This is `public_endpoint` if it is configured. Otherwise it is the S3 port on the host by which
+    the user reached the console. Raises AdminError if S3 has no port.
+    """
     facts = visit.node.admin.facts
     if facts.s3_endpoint is not None:
         return facts.s3_endpoint.rstrip("/")
@@ -33,8 +36,8 @@ async def show(visit: Visit) -> web.StreamResponse:
 
 
 async def show_sites(visit: Visit) -> web.StreamResponse:
-    """Where this node shows websites: on the host by which the visitor reached the console, and
-    below which domain; null where it shows none."""
+    """Return the website endpoint, on the host by which the user reached the console, and the root
+    domain of websites. Each is null if there is none."""
     facts = visit.node.admin.facts
     here = None
     if facts.site_port is not None:

@@ -1,4 +1,4 @@
-"""The way in: the console once this node is set up, before that its wizard."""
+"""The root page: the console once the node is set up, and the setup wizard before that."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def show(visit: Visit) -> web.StreamResponse:
 
 
 def _stopped(visit: Visit, machine: Machine) -> web.StreamResponse:
-    """A node that does not start says so where its owner looks for it."""
+    """Return the page that explains why the node does not start, shown in place of the console."""
     t = visit.t
     body = (
         f"{notice(machine.failure, 'bad')}"
@@ -48,7 +48,7 @@ async def retry(visit: Visit) -> web.StreamResponse:
 
 
 async def begin_again(visit: Visit) -> web.StreamResponse:
-    """Back to the choice of a disk, for a node that does not run."""
+    """Restart the wizard at the choice of a disk, for a node that does not start."""
     machine, progress = visit.console.machine, visit.console.progress
     if machine is not None and progress is not None and machine.failure:
         await progress.take(Event.GIVEN_UP)

@@ -1,12 +1,13 @@
-"""The machine below the node, for those who have no shell on it: its clock, Wi-Fi and power.
+"""Controls the host's clock, Wi-Fi and power, for owners who have no shell on it.
 
-GET  /api/box          {"now", "synchronised", "wifi", "managed"}
-POST /api/box/clock    {"now"}                                set it to the browser's time
-POST /api/box/wifi     {"network", "passphrase", "country"}   join that network
-POST /api/box/power    {"verb"}                               "restart_box" or "switch_off"
+    GET  /api/box          {"now", "synchronised", "wifi", "managed"}
+    POST /api/box/clock    {"now"}                                set the clock to the browser's
+    POST /api/box/wifi     {"network", "passphrase", "country"}   join a network
+    POST /api/box/power    {"verb"}                               "restart_box" or "switch_off"
 
-Times are seconds since 1970. `synchronised`: whether other clocks keep this one right; null if
-nobody can tell. `managed`: whether there is a caretaker, without whom nothing but GET works.
+Times are seconds since the Unix epoch. `synchronised` is whether the clock is synchronized with a
+time source, or null if that is unknown. `managed` is whether the privileged service is available;
+without it, only GET works.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ async def show(visit: Visit) -> web.StreamResponse:
 
 
 async def _told(visit: Visit, verb: str) -> dict[str, Any]:
-    """Nothing where the caretaker can't tell."""
+    """Query the privileged service; return an empty dict if that fails."""
     try:
         return dict(await _ask(visit, verb))
     except AdminError:
@@ -70,7 +71,8 @@ async def end(visit: Visit) -> web.StreamResponse:
 
 
 async def _ask(visit: Visit, verb: str, **arguments: object) -> Any:
-    """Raises AdminError, in the visitor's language."""
+    """Send a command to the privileged service. Raises AdminError with a message in the user's
+    language."""
     caretaker = visit.console.caretaker
     try:
         if caretaker is None:

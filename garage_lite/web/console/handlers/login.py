@@ -1,12 +1,12 @@
-"""Logging in and out, by password; the list of sessions; the language of the pages.
+"""Password login and logout, the session list, and the choice of language.
 
-GET    /login               the form; POST it back
+GET    /login               the login form, which posts to the same path
 POST   /logout
 POST   /language
-GET    /api/session         who I am: {"id", "language", "version", "hostname"}
-GET    /api/sessions        every browser that is logged in
-DELETE /api/sessions/<id>   end one; "all" ends the others, too
-POST   /api/password        {"old", "new"}: ends all sessions but makes a new one for the asker
+GET    /api/session         the current session: {"id", "language", "version", "hostname"}
+GET    /api/sessions        all logged-in browsers
+DELETE /api/sessions/<id>   end one session; "all" ends all except the current one
+POST   /api/password        {"old", "new"}: end all sessions and start a new one for the caller
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ async def log_in(visit: Visit) -> web.StreamResponse:
     wait = console.attempts.wait_seconds(address, console.now_s)
     if wait:
         return _form(visit, wait=wait)
-    # Counted before the hash is made, so that many at once are no way around.
+    # Count the attempt before hashing, so that concurrent attempts cannot bypass the limit.
     console.attempts.failed(address, console.now_s)
     if not await console.account.is_password(fields.get("password", "")):
         wait = console.attempts.wait_seconds(address, console.now_s)
@@ -61,7 +61,7 @@ async def log_in(visit: Visit) -> web.StreamResponse:
 
 
 async def give_session(visit: Visit, response: web.StreamResponse) -> None:
-    """Log this browser in, with a fresh token whatever it had before. Raises OSError."""
+    """Log the browser in with a new token, ending any session that it had. Raises OSError."""
     if visit.session is not None:
         await visit.console.account.end(visit.session.id)
     agent = visit.request.headers.get("User-Agent", "")
@@ -78,7 +78,8 @@ async def give_session(visit: Visit, response: web.StreamResponse) -> None:
 
 
 def is_secure(request: web.BaseRequest) -> bool:
-    """Whether the browser speaks TLS, with us or with a proxy before us."""
+    """Return whether the browser uses TLS, either to this node or to a reverse proxy in front of
+    it."""
     return request.secure or request.headers.get("Origin", "").startswith("https://")
 
 
@@ -165,7 +166,7 @@ async def end_session(visit: Visit) -> web.StreamResponse:
 
 
 async def require_password(visit: Visit, password: str) -> None:
-    """For what a session alone must not do. Raises AdminError."""
+    """Check the password, for actions that need more than a session. Raises AdminError."""
     console, address = visit.console, visit.request.remote
     if console.attempts.wait_seconds(address, console.now_s):
         raise AdminError("TooManyRequests", visit.t("login.wait", n=10))

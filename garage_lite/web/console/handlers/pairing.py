@@ -1,13 +1,14 @@
-"""Joining clusters and finding boxes, as the pages ask for it.
+"""Endpoints for joining a cluster and discovering new machines.
 
-POST /api/pairing/read    {"joinString"} -> what it says, before any network is used
-POST /api/pairing/look    {"joinString"} -> what the inviting node tells; uses nothing up
-POST /api/pairing/adopt   {"host", "port", "code", "zone"}: take a new box of this network in
-GET  /api/nearby          who was heard on this network
-GET  /api/audit           what was changed by way of the console (audit.py)
+    POST /api/pairing/read    {"joinString"} -> its decoded content; does not use the network
+    POST /api/pairing/look    {"joinString"} -> what the inviting node reports; does not use up
+                              the invitation
+    POST /api/pairing/adopt   {"host", "port", "code", "zone"}: add a new machine on this network
+    GET  /api/nearby          the nodes discovered on the local network
+    GET  /api/audit           the changes made through the console (auth/audit.py)
 
-and, for who likes a path better than an operation's name, the Admin API's operations on events,
-alerts, recovery kits and reachability.
+The Admin API's operations on events, alerts, recovery kits and reachability also have paths here,
+for clients that prefer a path to an operation name.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from garage_lite.web.console.handlers.pairing_client import Newcomer, take_in
 from garage_lite.web.console.state.context import Handler, Route, Visit, as_json
 
 SKEW_SECONDS_MAX: Final = 900
-"""S3 refuses requests beyond it."""
+"""S3 rejects requests whose clock skew is larger than this."""
 
 
 async def read(visit: Visit) -> web.StreamResponse:
@@ -37,7 +38,11 @@ async def read(visit: Visit) -> web.StreamResponse:
 
 
 async def look_ahead(visit: Visit) -> web.StreamResponse:
-    """A refusal has a `fault` beside its message, which the pages have texts for."""
+    """Preview the cluster of a join string.
+
+    An error response has a `fault` code next to its message, which the pages use to select a
+    translated text.
+    """
     console, invitation = visit.console, await _invitation(visit)
     nobody = key_from_seed(console.entropy.token(32))
     try:
@@ -60,7 +65,8 @@ async def look_ahead(visit: Visit) -> web.StreamResponse:
 
 
 def invitation_json(invitation: Invitation, now_us: int) -> dict[str, Any]:
-    """What people should see before they join. Not its secret."""
+    """Return the parts of an invitation that a user should see before joining. The secret is
+    omitted."""
     return {
         "cluster": invitation.cluster,
         "inviter": {

@@ -1,4 +1,6 @@
-"""This node's side of taking a new box into its cluster: it calls the box's console."""
+"""The cluster's side of pairing: adds a new machine to the cluster by calling that machine's
+console.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +23,17 @@ from garage_lite.web.console.state.context import RunningNode
 
 STEP_SECONDS: Final = 15.0
 ENTER_SECONDS: Final = 150.0
-"""The box writes its configuration, starts its node, and waits for the cluster's layout."""
+"""Timeout of the last step, in which the machine writes its configuration, starts its node and
+waits for the cluster's layout."""
 INVITED_SECONDS: Final = 600
 ANSWER_BYTES_MAX: Final = 64 * 1024
 
 
 class Newcomer(NamedTuple):
-    """Where a new box's console is."""
+    """The address of a new machine's console."""
 
     host: str
-    """An IP address of this network."""
+    """An IP address on the local network."""
     port: int
 
     @property
@@ -40,14 +43,17 @@ class Newcomer(NamedTuple):
 
 
 async def take_in(node: RunningNode, entropy: Entropy, box: Newcomer, code: str, zone: str) -> str:
-    """The box's host name, once it is a node of this cluster. Raises WrongCode, Unavailable with
-    the box's reason, InvalidArgument for an address elsewhere."""
+    """Pair with a new machine, and return its hostname once it is a node of this cluster.
+
+    Raises WrongCode, Unavailable with the machine's reason, or InvalidArgument if the address is
+    not on the local network.
+    """
     if not is_near(box.host, ()):
         raise InvalidArgument("A new box can only be taken in from its own network.")
     mesh = node.admin.mesh
     if mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
-    # As a page of the box itself would call it.
+    # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": box.url, "X-Garage-Lite": "1"}
     async with aiohttp.ClientSession(box.url, headers=headers) as session:
         told = await _ask(session, "newcomer", None)
@@ -74,7 +80,7 @@ async def take_in(node: RunningNode, entropy: Entropy, box: Newcomer, code: str,
 async def _ask(
     session: aiohttp.ClientSession, step: str, body: Any, seconds: float = STEP_SECONDS
 ) -> dict[str, Any]:
-    """Raises WrongCode, Unavailable."""
+    """Send one step of the protocol and return the response. Raises WrongCode or Unavailable."""
     method = "GET" if body is None else "POST"
     path = f"/api/pairing/{step}"
     try:
@@ -97,7 +103,7 @@ async def _ask(
 
 
 def _parsed(raw: bytearray) -> dict[str, Any]:
-    """Raises Unavailable."""
+    """Parse a response as a JSON object. Raises Unavailable."""
     try:
         found = json.loads(raw)
     except (ValueError, RecursionError):
@@ -108,7 +114,7 @@ def _parsed(raw: bytearray) -> dict[str, Any]:
 
 
 def _bytes(found: dict[str, Any], name: str) -> bytes:
-    """Raises WrongCode."""
+    """Decode a hex field of a response. Raises WrongCode."""
     try:
         return bytes.fromhex(found[name])
     except (KeyError, TypeError, ValueError) as error:

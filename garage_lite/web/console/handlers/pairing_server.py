@@ -1,12 +1,13 @@
-"""A new box is taken into a cluster by its setup code, from the console of a node there.
+"""The new machine's side of pairing: a cluster node's console adds this machine using its setup
+code.
 
-GET  /api/pairing/newcomer   {"id", "hostname", "version"}
-POST /api/pairing/begin      {"id", "message"} -> {"message"}
-POST /api/pairing/confirm    {"confirmation"} -> {"confirmation"}
-POST /api/pairing/enter      {"sealed"} -> {"sealed"}
+    GET  /api/pairing/newcomer   {"id", "hostname", "version"}
+    POST /api/pairing/begin      {"id", "message"} -> {"message"}
+    POST /api/pairing/confirm    {"confirmation"} -> {"confirmation"}
+    POST /api/pairing/enter      {"sealed"} -> {"sealed"}
 
-Bytes are hex digits; what they mean is core/wire/adoption.py's. Only for who is on the same
-network, and only until somebody has claimed the box.
+Byte strings are hex-encoded; core/wire/pairing/protocol.py defines their meaning. The endpoints
+accept only clients on the local network, and only until the machine is claimed.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from garage_lite.web.console.state.machine import Plan
 from garage_lite.web.console.state.wizard_state import Event
 
 CAPACITY_PERCENT: Final = 80
-"""Of what is free; it can be changed in the layout."""
+"""The node's capacity as a percentage of the free space. It can be changed later in the layout."""
 
 
 async def newcomer(visit: Visit) -> web.StreamResponse:
@@ -38,7 +39,8 @@ async def newcomer(visit: Visit) -> web.StreamResponse:
 
 
 async def begin(visit: Visit) -> web.StreamResponse:
-    """Counts as a wrong guess of the code until `confirm` shows that it was none."""
+    """Start the key exchange. It counts as a failed attempt until `confirm` proves that the code
+    was correct."""
     code = _check_open(visit)
     console, address = visit.console, visit.request.remote
     if console.attempts.wait_seconds(address, console.now_s):
@@ -61,7 +63,8 @@ async def confirm(visit: Visit) -> web.StreamResponse:
 
 
 async def enter(visit: Visit) -> web.StreamResponse:
-    """Join, and tell sealed how it went: {"error": None} or why not."""
+    """Join the cluster and return the encrypted result: {"error": None}, or the reason for the
+    failure."""
     _check_open(visit)
     console = visit.console
     sealed = _bytes(await visit.json(), "sealed")
@@ -81,8 +84,10 @@ async def enter(visit: Visit) -> web.StreamResponse:
 
 
 async def _join(visit: Visit, join: str, zone: str) -> None:
-    """Set this box up on its best disk, as a node of that cluster. Whoever has the setup code may
-    claim its console later. Raises GarageLiteError."""
+    """Set up this machine on its best disk as a node of the cluster.
+
+    The console can still be claimed later with the setup code. Raises GarageLiteError.
+    """
     progress, machine = visit.console.progress, visit.console.machine
     assert progress is not None and machine is not None
     place = next((each for each in await machine.places() if not each.trouble), None)
@@ -96,7 +101,8 @@ async def _join(visit: Visit, join: str, zone: str) -> None:
 
 
 def _check_open(visit: Visit) -> str:
-    """The setup code. Raises AdminError."""
+    """Check that this client may pair with the machine, and return the setup code. Raises
+    AdminError."""
     if not is_near(visit.request.remote, visit.request.headers):
         raise AdminError("AccessDenied", visit.t("claim.far"))
     code = visit.console.account.setup_code()

@@ -1,4 +1,4 @@
-"""What the overview's plots are drawn from."""
+"""The data for the traffic charts on the overview page."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from garage_lite.web.console.state.traffic_history import STEPS
 
 
 async def show(visit: Visit) -> web.StreamResponse:
-    """The ring that `span` names, by columns, with the `times` of its samples."""
+    """Return the samples of the ring named by `span` as columns, together with their `times`."""
     ring = visit.node.history.rings.get(visit.request.query.get("span", "hour"))
     if ring is None:
         raise bad_request(f"`span` must be one of {', '.join(STEPS)}")

@@ -1,11 +1,11 @@
-"""A new version of the program, brought by whoever is logged in.
+"""Updates the program from a file that a logged-in user uploads.
 
-GET  /api/update    {"form", "version", "takesUpdates", "ready", "failed"}
-PUT  /api/update    the .update file; answers {"version", "date"} once it is checked
-POST /api/update    {"version", "password"}: restart the node as that version
+    GET  /api/update    {"form", "version", "takesUpdates", "ready", "failed"}
+    PUT  /api/update    upload the .update file; returns {"version", "date"} once it is verified
+    POST /api/update    {"version", "password"}: restart the node with that version
 
-Nothing of a file is kept, still less run, before its signature was found good. The one-file program
-replaces itself; a Debian package is handed to the caretaker, where there is one.
+No part of a file is stored or run before its signature is verified. The single-file program
+replaces itself. A Debian package is passed to the privileged service, if that is available.
 """
 
 from __future__ import annotations
@@ -50,36 +50,37 @@ from garage_lite.web.console.state.context import Console, Route, Visit, as_json
 
 SILENT_SECONDS_MAX: Final = 30.0
 ANSWER_SECONDS: Final = 0.5
-"""For the last answer of this version to leave."""
+"""Delay before the restart, so that the last response can be sent."""
 
 
 class Way(Protocol):
-    """How this installation gets a new version."""
+    """The method by which this installation is updated."""
 
     form: str
-    """Of the product that fits."""
+    """The form of the product that this installation needs."""
     goes_back: bool
-    """By itself, if the new version does not run."""
+    """Whether the previous version is restored automatically if the new one does not start."""
 
     def failed(self) -> tuple[str, str] | None:
-        """The newest version that did not run, and why. Raises OSError."""
+        """Return the last version that failed to start, and the reason. Raises OSError."""
         ...
 
     def take(self, product: Product, version: str) -> Taking:
-        """Raises UpdateRefused, OSError."""
+        """Prepare to receive the product's file. Raises UpdateRefused or OSError."""
         ...
 
     def took(self, path: str, version: str, head: bytes) -> None:
-        """It lies at `path`, signed and whole. Raises UpdateRefused, OSError."""
+        """Finish receiving the update, which is now at `path`, complete and verified. Raises
+        UpdateRefused or OSError."""
         ...
 
     async def begin(self, version: str) -> None:
-        """Raises OSError."""
+        """Start installing the received version. Raises OSError."""
         ...
 
 
 class OneFile:
-    """The program's own file is replaced."""
+    """Updates by replacing the program's own executable."""
 
     form, goes_back = PROGRAM, True
 
@@ -108,7 +109,7 @@ class OneFile:
 
 
 class Package:
-    """The caretaker has the system install it, which restarts the node."""
+    """Updates by having the privileged service install the package, which restarts the node."""
 
     form, goes_back = PACKAGE, False
 
@@ -138,7 +139,11 @@ class Package:
 
 
 def way_of(console: Console) -> Way:
-    """Raises UpdateRefused where this console can't update the node; it tells who can."""
+    """Return the update method of this installation.
+
+    Raises UpdateRefused if the console cannot update the node. The message explains how to update
+    it instead.
+    """
     caretaker = console.caretaker
     if installed_as() is Form.FOLDER and caretaker and console.files.exists(caretaker.path):
         return Package(console, caretaker)
@@ -147,8 +152,11 @@ def way_of(console: Console) -> Way:
 
 
 async def show(visit: Visit) -> web.StreamResponse:
-    """`ready`: a version that was uploaded and waits for its start; `failed`: the newest that did
-    not run, and why."""
+    """Return the update status.
+
+    `ready` is a version that was uploaded and is waiting to be started. `failed` is the last
+    version that failed to start, with the reason.
+    """
     way, failed = None, None
     with contextlib.suppress(UpdateRefused):
         way = way_of(visit.console)
@@ -177,7 +185,8 @@ async def take(visit: Visit) -> web.StreamResponse:
 
 
 async def _taken(visit: Visit, way: Way) -> Head:
-    """Of what has now come in. Raises UpdateRefused, OSError."""
+    """Receive and verify the uploaded file, and return its header. Raises UpdateRefused or
+    OSError."""
     beginning = b""
     while not is_whole(beginning) and (more := await _read(visit)):
         beginning += more
@@ -201,7 +210,7 @@ async def _taken(visit: Visit, way: Way) -> Head:
 
 
 async def _read(visit: Visit) -> bytes:
-    """What has come; b"" at the end."""
+    """Return the next chunk of the request body, or b"" at its end."""
     try:
         async with asyncio.timeout(SILENT_SECONDS_MAX):
             return await visit.request.content.readany()
@@ -210,7 +219,8 @@ async def _read(visit: Visit) -> bytes:
 
 
 async def begin(visit: Visit) -> web.StreamResponse:
-    """Whoever found a browser open can't do it: it takes the password."""
+    """Install the uploaded version. The password is required, so that an unattended logged-in
+    browser is not enough."""
     console, fields = visit.console, await visit.json()
     await login.require_password(visit, str(fields.get("password", "")))
     version = fields.get("version")

@@ -1,4 +1,10 @@
-"""What the console's file browser asks of the node, beside the Admin API: objects.
+"""The endpoints of the console's file browser. A request names the bucket by its id in the path and
+the object key in the query string, because browsers remove `..` from paths.
 
-A bucket is named by its id in the path, a key always in the query: browsers take `..` out of paths.
+    request      bucket and key lookup, error reporting and streaming
+    browse       listing folders and deleting objects
+    download     downloads, previews and zip archives of folders
+    uploads      single-request and resumable multipart uploads
+    share        presigned share links
+    zip_stream   streaming zip writer
 """

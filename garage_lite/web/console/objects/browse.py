@@ -1,4 +1,4 @@
-"""Folders and what is in them; deleting."""
+"""Lists folders and deletes objects."""
 
 from __future__ import annotations
 
@@ -17,12 +17,16 @@ from garage_lite.web.s3.protocol.errors import as_s3_error
 
 PAGE_KEYS: Final = 200
 DELETE_KEYS_MAX: Final = 1000
-"""At a time; a browser asks again until nothing is left, and shows how far it is."""
+"""Maximum number of keys deleted per request. The browser repeats the request until nothing is
+left, and shows the progress."""
 
 
 async def list_folder(visit: Visit) -> web.StreamResponse:
-    """`prefix`: a folder, or a folder and how the names begin; `after`: `next` of the page before.
-    Objects and folders right below, in order."""
+    """List the objects and folders directly below a prefix, in key order.
+
+    `prefix` is a folder, optionally followed by the start of a name. `after` is the `next` token of
+    the previous page.
+    """
     bucket, query = await asked_bucket(visit), visit.request.query
     token = query.get("after")
     mark = decode_token(token) if token else None
@@ -53,8 +57,11 @@ def _object_json(entry: ListEntry) -> dict[str, Any]:
 
 
 async def delete(visit: Visit) -> web.StreamResponse:
-    """Of the JSON `keys` these objects, and the first of all those below `folder`. Answers how
-    many went, why others did not, and whether the folder holds `more`."""
+    """Delete the objects in the JSON `keys`, and the first batch of objects below `folder`.
+
+    The response has the number deleted, the reason for each failure, and whether the folder holds
+    `more`.
+    """
     bucket, asked = await asked_bucket(visit), await visit.json()
     names, folder = asked.get("keys", []), asked.get("folder")
     if not isinstance(names, list) or len(names) > DELETE_KEYS_MAX:

@@ -1,7 +1,8 @@
-"""What is in an object: to save it, to look at it, and a whole folder as a zip archive.
+"""Downloads and previews objects, and downloads a folder as a zip archive.
 
-Objects are hostile: whoever may write one may have written a page with scripts. So only kinds that
-run nothing are shown, under a policy that would not let them; all else is a file to save.
+Objects are untrusted: any writer could have stored a page with scripts. Only content types that
+cannot run code are displayed, and their Content-Security-Policy forbids scripts as well. All other
+objects are sent as attachments.
 """
 
 from __future__ import annotations
@@ -37,11 +38,13 @@ _SHOWN: Final = frozenset(
 _SHOWN_KINDS: Final = ("audio/", "video/")
 _AS_TEXT: Final = "text/plain; charset=utf-8"
 DIRECTORY_BYTES_MAX: Final = 4 * MIB
-"""Of a zip archive's directory, kept in memory until its end: some 30,000 files."""
+"""Maximum size of a zip archive's central directory, which stays in memory until the archive ends.
+It allows about 30,000 files."""
 
 
 def shown_type(content_type: str, *, as_text: bool) -> str | None:
-    """As what an object is shown to a browser; None: it is not."""
+    """Return the content type with which an object is displayed, or None if it must not be
+    displayed."""
     if as_text:
         return _AS_TEXT
     kind = content_type.partition(";")[0].strip().lower()
@@ -49,13 +52,15 @@ def shown_type(content_type: str, *, as_text: bool) -> str | None:
 
 
 def disposition(name: str) -> str:
-    """Content-Disposition of a file to save (RFC 6266)."""
+    """Return the Content-Disposition header of an attachment (RFC 6266)."""
     return f"attachment; filename*=UTF-8''{quote(name, safe='')}"
 
 
 async def get(visit: Visit) -> web.StreamResponse:
-    """The object, or the Range of it that is asked for. `view`: "" to save it, "media" or "text" to
-    look at it."""
+    """Send the object, or the requested Range of it.
+
+    `view` is "" for a download, and "media" or "text" for a preview.
+    """
     bucket, key = await asked_bucket(visit), asked_key(visit)
     objects, request = visit.node.s3.objects, visit.request
     version = await objects.head(bucket.id, key)
@@ -87,7 +92,8 @@ async def _nothing() -> AsyncIterator[bytes]:
 
 
 async def get_folder(visit: Visit) -> web.StreamResponse:
-    """All below `key`, a folder, or with none the whole bucket, as a zip archive."""
+    """Send all objects below the folder `key` as a zip archive. Without `key`, send the whole
+    bucket."""
     bucket, folder = await asked_bucket(visit), visit.request.query.get("key", "")
     prefix = key_from(folder) if folder else b""
     await _check_size(visit, bucket, prefix)
@@ -101,7 +107,7 @@ async def get_folder(visit: Visit) -> web.StreamResponse:
 
 
 async def _keys(visit: Visit, bucket: Bucket, prefix: bytes) -> AsyncIterator[bytes]:
-    """Of all objects below a prefix that are no folders' own."""
+    """Yield the keys of all objects below a prefix, except folder markers."""
     mark: Mark | None = Mark(b"", False)
     while mark is not None:
         page = await visit.node.s3.listing.objects(
@@ -114,7 +120,7 @@ async def _keys(visit: Visit, bucket: Bucket, prefix: bytes) -> AsyncIterator[by
 
 
 async def _check_size(visit: Visit, bucket: Bucket, prefix: bytes) -> None:
-    """Raises AdminError where there are too many files; better before the first is sent."""
+    """Raise AdminError if the archive would have too many files, before any of it is sent."""
     size = 0
     async for key in _keys(visit, bucket, prefix):
         size += len(key) + ENTRY_BYTES
@@ -123,8 +129,11 @@ async def _check_size(visit: Visit, bucket: Bucket, prefix: bytes) -> None:
 
 
 async def _zipped(visit: Visit, bucket: Bucket, prefix: bytes, name: str) -> AsyncIterator[bytes]:
-    """Files that can't be read (removed meanwhile, locked by a customer's key) are named in a file
-    at the end: nobody is to take the archive for whole."""
+    """Yield the zip archive.
+
+    Objects that cannot be read (deleted in the meantime, or encrypted with SSE-C) are listed in a
+    final file, so that the archive is not mistaken for a complete one.
+    """
     archive, objects, missing = ZipStream(), visit.node.s3.objects, []
     async for key in _keys(visit, bucket, prefix):
         path = f"{name}/{key[len(prefix) :].decode('utf-8', 'replace')}"

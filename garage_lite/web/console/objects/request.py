@@ -1,4 +1,4 @@
-"""What the requests about objects have in common: the bucket, the key, and how errors are told."""
+"""Shared parts of the object handlers: resolving the bucket and key, and reporting errors."""
 
 from __future__ import annotations
 
@@ -18,11 +18,12 @@ from garage_lite.web.console.state.context import Handler, Visit, as_json
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 
 STALL_SECONDS_MAX: Final = 300
-"""A browser that takes nothing in for so long is let go."""
+"""A browser that reads nothing for this long is disconnected."""
 
 
 def about_objects(handler: Handler) -> Handler:
-    """The handler, counted; what it refuses is told by S3's codes, which say more of objects."""
+    """Wrap a handler to count its requests and to report its errors with S3's codes, which are more
+    specific for objects."""
 
     async def answer(visit: Visit) -> web.StreamResponse:
         clock, counts = visit.console.clock, visit.node.history.own
@@ -41,7 +42,7 @@ def about_objects(handler: Handler) -> Handler:
 
 
 async def asked_bucket(visit: Visit) -> Bucket:
-    """The bucket whose id is in the path. Raises AdminError, NoSuchBucket, Unavailable."""
+    """Return the bucket whose id is in the path. Raises AdminError, NoSuchBucket or Unavailable."""
     directory, wanted = visit.node.s3.directory, bucket_id(visit.parts["bucket"])
     if not visit.node.s3.has_layout():
         raise Unavailable("This node has no role yet: there is no place for objects.")
@@ -54,12 +55,13 @@ async def asked_bucket(visit: Visit) -> Bucket:
 
 
 def asked_key(visit: Visit) -> bytes:
-    """The key in the query. Raises AdminError, KeyTooLong."""
+    """Return the object key in the query string. Raises AdminError or KeyTooLong."""
     return key_from(visit.request.query.get("key", ""))
 
 
 def key_from(text: object) -> bytes:
-    """A key as JSON or a query has it. Raises AdminError, KeyTooLong."""
+    """Validate and encode an object key from JSON or a query string. Raises AdminError or
+    KeyTooLong."""
     if not isinstance(text, str) or not text:
         raise bad_request("a key is missing")
     try:
@@ -74,8 +76,11 @@ def key_from(text: object) -> bytes:
 async def send_all(
     visit: Visit, response: web.StreamResponse, content: AsyncIterator[bytes]
 ) -> web.StreamResponse:
-    """Send the content as the answer's body. One that fails midway breaks the connection, so that
-    nobody takes half for the whole."""
+    """Stream `content` as the response body.
+
+    If that fails midway, the connection is aborted, so that the client cannot mistake a truncated
+    body for a complete one.
+    """
     request = visit.request
     try:
         await response.prepare(request)

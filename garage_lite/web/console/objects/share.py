@@ -1,4 +1,4 @@
-"""Links by which anybody can fetch one object for a while: presigned URLs of the S3 endpoint."""
+"""Share links: presigned S3 URLs with which anyone can download one object for a limited time."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ from garage_lite.web.s3.auth.sigv4 import (
 def presigned(
     endpoint: str, path: str, key: AccessKey, region: str, now_s: int, seconds: int
 ) -> str:
-    """The URL of `path` (encoded) at `endpoint` that may be fetched for so many seconds."""
+    """Return a presigned GET URL that is valid for `seconds`. `path` must already be
+    percent-encoded."""
     timestamp = datetime.fromtimestamp(now_s, UTC).strftime("%Y%m%dT%H%M%SZ")
     date = timestamp[:8]
     scope = f"{date}/{region}/s3/aws4_request"
@@ -52,7 +53,11 @@ def presigned(
 
 
 def signer(visit: Visit, bucket: Bucket) -> AccessKey | None:
-    """The key whose links last: one that may read, does not expire, and may do little else."""
+    """Choose the access key that signs a link, or return None if no key can read the bucket.
+
+    Keys that never expire are preferred, so that links stay valid. Among those, the key with the
+    fewest permissions wins.
+    """
     now_ms, found = visit.node.admin.now_ms(), []
     for key_id, rights in bucket.keys.items():
         key = visit.node.s3.directory.key(key_id)
@@ -63,8 +68,10 @@ def signer(visit: Visit, bucket: Bucket) -> AccessKey | None:
 
 
 async def share(visit: Visit) -> web.StreamResponse:
-    """A link to the object; the JSON says for how many `seconds`. Answers null where no access key
-    may read the bucket."""
+    """Create a link to the object that is valid for the JSON `seconds`.
+
+    The response is null if no access key can read the bucket.
+    """
     bucket, key, asked = await asked_bucket(visit), asked_key(visit), await visit.json()
     seconds = asked.get("seconds")
     if type(seconds) is not int or not 0 < seconds <= PRESIGN_SECONDS_MAX:

@@ -1,7 +1,8 @@
-"""Uploads from a browser: small files at once, others in parts that may be sent again.
+"""Browser uploads: small files in one request, and larger files in parts that can be retried.
 
-Each goes straight into the store and waits for its memory as uploads by S3 do. An upload that was
-broken off, by the browser or by this node, goes on where it was: its parts are asked for.
+Data streams directly into the store and waits for the memory budget, as S3 uploads do. If the
+browser or the node interrupts an upload, the browser resumes it by listing the parts that have
+arrived.
 """
 
 from __future__ import annotations
@@ -25,19 +26,21 @@ from garage_lite.web.s3.body.integrity import Announcement
 from garage_lite.web.s3.body.stream import RequestBody
 
 INITIATOR: Final = "console"
-"""Stands where uploads by S3 have the id of an access key."""
+"""Recorded as the upload's initiator, where S3 uploads have an access key id."""
 PART_BYTES: Final = 8 * MIB
 PRESENT_KEYS_MAX: Final = 500
 
 
 def part_bytes(size: int) -> int:
-    """How long the parts of a file are: as few MiB as S3's number of parts allows."""
+    """Return the part size for a file: the fewest whole MiB that S3's limit on parts allows, and at
+    least PART_BYTES."""
     least = -(-size // PART_NUMBER_MAX)
     return max(PART_BYTES, -(-least // MIB) * MIB)
 
 
 def _headers(visit: Visit, key: bytes) -> tuple[tuple[str, str], ...]:
-    """A browser names a type only for endings that its machine knows."""
+    """Return the headers to store. A browser only sends a content type for file extensions that its
+    system knows."""
     told = visit.request.query.get("type", "")[:200]
     return (("content-type", media_type(told if told.isprintable() else "", key)),)
 
@@ -48,7 +51,7 @@ def _body(visit: Visit) -> RequestBody:
 
 
 async def present(visit: Visit) -> web.StreamResponse:
-    """Which of the JSON `keys` there are."""
+    """Return which of the JSON `keys` exist."""
     bucket, names = await asked_bucket(visit), (await visit.json()).get("keys")
     if not isinstance(names, list) or len(names) > PRESENT_KEYS_MAX:
         raise bad_request(f"`keys` must be a list of at most {PRESENT_KEYS_MAX}")
@@ -57,7 +60,7 @@ async def present(visit: Visit) -> web.StreamResponse:
 
 
 async def put(visit: Visit) -> web.StreamResponse:
-    """A whole file, which is the body."""
+    """Store the request body as an object."""
     bucket, key = await asked_bucket(visit), asked_key(visit)
     with closing(_body(visit)) as body:
         request = PutRequest(bucket, key, body, _headers(visit, key))
@@ -66,8 +69,10 @@ async def put(visit: Visit) -> web.StreamResponse:
 
 
 async def begin(visit: Visit) -> web.StreamResponse:
-    """An upload in parts; the JSON has the file's `size`. Answers its id and how long each part
-    but the last is to be."""
+    """Start a multipart upload for a file of the JSON `size`.
+
+    The response has the upload id and the size of every part but the last.
+    """
     bucket, key = await asked_bucket(visit), asked_key(visit)
     size = (await visit.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
@@ -78,7 +83,7 @@ async def begin(visit: Visit) -> web.StreamResponse:
 
 
 async def put_part(visit: Visit) -> web.StreamResponse:
-    """A part, which is the body; one sent again takes the place of the first."""
+    """Store the request body as a part. A part that is sent again replaces the earlier one."""
     bucket, key = await asked_bucket(visit), asked_key(visit)
     number = visit.parts["number"]
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
@@ -91,7 +96,7 @@ async def put_part(visit: Visit) -> web.StreamResponse:
 
 
 async def list_parts(visit: Visit) -> web.StreamResponse:
-    """What has arrived: {number: [etag, size]}."""
+    """Return the parts received so far, as {number: [etag, size]}."""
     bucket, key = await asked_bucket(visit), asked_key(visit)
     upload_id = upload_id_from(visit.parts["upload"])
     found: dict[int, tuple[str, int]] = {}
@@ -104,8 +109,11 @@ async def list_parts(visit: Visit) -> web.StreamResponse:
 
 
 async def complete(visit: Visit) -> web.StreamResponse:
-    """The parts whose `etags` the JSON has, in order from 1, become the object. Its `size` must be
-    theirs. Asked again, it answers the same."""
+    """Complete a multipart upload from the JSON `etags`, which are in order from part 1.
+
+    The JSON `size` must equal the total size of the parts. Repeating the request returns the same
+    response.
+    """
     bucket, key = await asked_bucket(visit), asked_key(visit)
     upload_id = upload_id_from(visit.parts["upload"])
     with closing(_body(visit)) as body:
@@ -117,7 +125,7 @@ async def complete(visit: Visit) -> web.StreamResponse:
 
 
 def _claimed(content: bytes) -> tuple[list[str], int]:
-    """Raises AdminError."""
+    """Parse the ETags and size of a completion request. Raises AdminError."""
     try:
         match json.loads(content):
             case {"etags": [str(), *_] as etags, "size": int(size)}:

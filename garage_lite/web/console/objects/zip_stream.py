@@ -1,8 +1,9 @@
-"""A zip archive written front to back, its files stored as they are.
+"""A streaming writer for uncompressed zip archives.
 
-Pure: content goes by its writer, which only counts and sums it. Each file is followed by its
-checksum and size (a data descriptor), the directory comes last. Format: PKWARE's APPNOTE 6.3.10,
-sections 4.3 and 4.5.3 (zip64, for files and archives beyond 4 GiB).
+The writer does no I/O: content passes through it and is only counted and checksummed. Each file is
+followed by a data descriptor with its checksum and size, and the central directory comes last. The
+format is PKWARE's APPNOTE 6.3.10, sections 4.3 and 4.5.3 (zip64, for files and archives larger than
+4 GiB).
 """
 
 from __future__ import annotations
@@ -17,18 +18,21 @@ _CENTRAL: Final = struct.Struct("<4s6H3I5H2I")
 _END: Final = struct.Struct("<4s4H2IH")
 _END64: Final = struct.Struct("<4sQ2H2I4Q4sIQI")
 _FLAGS: Final = 0x0808
-"""A data descriptor follows; names are UTF-8."""
+"""A data descriptor follows each file, and names are in UTF-8."""
 _PLAIN, _ZIP64 = 20, 45
-"""Versions of the format that a reader must know."""
+"""The values of "version needed to extract"."""
 _MAX32: Final = 0xFFFFFFFF
 _MAX16: Final = 0xFFFF
 ENTRY_BYTES: Final = _CENTRAL.size + 28
-"""What a file costs in the directory beside its name, at the most."""
+"""Maximum size of a central directory entry, excluding the file name."""
 
 
 class ZipStream:
-    """One archive. For each file `begin`, `add` what is sent of it, `end`; at last `finish`.
-    Each gives the bytes to send there; of `add` it is the content itself."""
+    """The writer of one archive.
+
+    For each file, call `begin`, then `add` for each chunk, then `end`. Call `finish` last. Each
+    method returns the bytes to send next; `add` returns the chunk itself.
+    """
 
     def __init__(self) -> None:
         self._directory = bytearray()
@@ -41,7 +45,7 @@ class ZipStream:
         self._sum = self._size = 0
 
     def begin(self, name: str, size: int, modified_ms: int) -> bytes:
-        """`size`: what the file will be."""
+        """Start a file of `size` bytes and return its local header."""
         self._name, self._when = name.encode()[:_MAX16], _dos_time(modified_ms)
         self._wide = size >= _MAX32
         self._start, self._sum, self._size = self._at, 0, 0
@@ -102,7 +106,7 @@ class ZipStream:
         return told
 
     def finish(self) -> bytes:
-        """The directory of all files."""
+        """Return the central directory and the end records."""
         files, size, start = self._files, len(self._directory), self._at
         end = b""
         if files >= _MAX16 or start >= _MAX32:
@@ -120,7 +124,8 @@ class ZipStream:
 
 
 def safe_name(key: str) -> str:
-    """A key as a path that stays below the folder it is unpacked in, whatever the key says."""
+    """Convert a key to a relative path that cannot escape the directory into which it is
+    extracted."""
     parts = [part for part in key.replace("\\", "/").split("/") if part not in ("", ".")]
     return "/".join("_" if part == ".." else part for part in parts) or "_"
 

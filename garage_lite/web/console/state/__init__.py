@@ -1,0 +1,9 @@
+"""The state and the rendering functions that the console's handlers share.
+
+context           the console, the request context and routes
+page              server-rendered HTML pages and form elements
+static_files      static files, cached in memory
+traffic_history   traffic samples for the overview charts
+wizard_state      the setup wizard's saved progress
+machine           interface through which the wizard sets up the machine
+"""

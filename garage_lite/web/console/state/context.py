@@ -1,8 +1,8 @@
-"""What the console's handlers work with: the console, the node behind it, one visit.
+"""The objects that console handlers use: the console, its node, and the context of one request.
 
-A module of pages has `ROUTES`, a tuple of `Route`; app.py lists the modules. A handler is an
-`async def handler(visit: Visit) -> web.StreamResponse`. It raises AdminError, or one of the core's
-errors, for what goes wrong; both reach the browser as the Admin API tells them.
+Each handler module defines `ROUTES`, a tuple of `Route`, and app.py lists the modules. A handler is
+an `async def handler(ctx: RequestContext) -> web.StreamResponse`. On failure it raises AdminError
+or a core error. Both reach the browser in the Admin API's error format.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ from garage_lite.web.s3.protocol.context import S3Context
 SESSION_COOKIE: Final = "gl_s"
 LANGUAGE_COOKIE: Final = "gl_lang"
 MARK: Final = "X-Garage-Lite"
-"""A header of the requests that the console's own pages make."""
+"""The header that marks requests from the console's own pages."""
 BODY_BYTES_MAX: Final = 256 * KIB
-"""Of a form, or of JSON; uploads are read by their handlers."""
+"""Maximum size of a form or JSON body. Upload handlers read their bodies themselves."""
 BODY_SECONDS_MAX: Final = 30
 FIELDS_MAX: Final = 64
 
@@ -57,31 +57,33 @@ HEADERS: Final = {
         " base-uri 'none'; frame-ancestors 'none'"
     ),
     "Cross-Origin-Resource-Policy": "same-origin",
-    # Not "no-referrer": browsers then hide the Origin of a form, too.
+    # Not "no-referrer", because browsers would then also hide the Origin of a form submission.
     "Referrer-Policy": "same-origin",
     "Server": "garage-lite",
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
 }
-"""Of every answer: pages run our own scripts alone, and no other page frames them."""
+"""Headers of every response. Pages run only the console's own scripts and cannot be framed."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunningNode:
-    """The node that the console belongs to, while it runs."""
+    """The parts of the running node that the console uses."""
 
     api: AdminEndpoint
-    """The Admin API over HTTP."""
+    """The HTTP handler of the Admin API."""
     admin: AdminContext
-    """What its operations work with; `operations.call(node.admin, "CreateBucket", {...})`."""
+    """The context for admin operations, as in `operations.call(node.admin, "CreateBucket",
+    {...})`."""
     s3: S3Context
-    """Objects, uploads, listings."""
+    """The services for objects, uploads and listings."""
     slow_hash: SlowHash
     history: History
 
 
 class Console:
-    """One for the process. It answers before there is a node, and when there is none any more."""
+    """The console's state, one per process. It serves requests before the node starts and after it
+    stops."""
 
     def __init__(
         self,
@@ -91,46 +93,49 @@ class Console:
         entropy: Entropy,
         guard: Guard,
     ) -> None:
-        """`directory`: where it keeps its own small files. Raises DataDirError."""
+        """`directory` holds the console's own small files. Raises DataDirError."""
         self.files, self.clock, self.entropy, self.guard = files, clock, entropy, guard
         self.node: RunningNode | None = None
         self.progress: Progress | None = None
-        """Of the setup wizard; None where the node has a configuration of its own."""
+        """The setup wizard's progress, or None if the node has its own configuration file."""
         self.machine: Machine | None = None
-        """What the wizard sets up."""
+        """The machine that the wizard sets up."""
         self.caretaker: Caretaker | None = None
-        """Does what only root can do; None where the node is nobody's appliance."""
+        """The client of the privileged service, which performs actions that need root. None unless
+        the node is an appliance."""
         self.attempts = Attempts()
         self.audit = Audit(files, directory, clock)
         self.adoption = Adoption(entropy.token)
-        """By which a node of a cluster takes this box in."""
+        """The state of the pairing by which a cluster node adds this machine to its cluster."""
         self.surroundings: Surroundings | None = None
-        """Who else is on this network; None where the console is on this machine alone."""
+        """Discovers other nodes on the local network. None if the console is only reachable from
+        this machine."""
         self.updating = asyncio.Lock()
-        """Held while a new version of the program is taken in."""
+        """Held while an update is being received or installed."""
         self.offer = Offer(files, directory)
-        """Where a new version of the package waits for the caretaker."""
+        """The location where a new package waits for the privileged service to install it."""
         self.checked_version = ""
-        """One that was taken in, signed and whole."""
+        """The version of an uploaded update that is complete and correctly signed."""
         self.installing: asyncio.Task[None] | None = None
-        """The caretaker's work on it."""
+        """The task that waits for the privileged service to install the update."""
         self.failed_version: tuple[str, str] | None = None
-        """The newest package that could not be installed, and why."""
+        """The version of the last package that failed to install, and the reason."""
         self._own_hash = SlowHash(Budget(SLOW_HASH_BYTES))
         self.account = Account(files, directory, clock, entropy, self.slow_hash)
 
     @property
     def is_new(self) -> bool:
-        """Whether this is a box that nobody has claimed or taken in yet."""
+        """Whether this machine has been neither claimed nor paired yet."""
         return self.progress is not None and self.progress.state is State.UNCLAIMED
 
     def slow_hash(self) -> SlowHash:
-        """One for all that a node hashes: its memory is then counted once."""
+        """Return the password hasher. The console shares the node's hasher, so that its memory is
+        counted once."""
         return self._own_hash if self.node is None else self.node.slow_hash
 
     @contextlib.contextmanager
     def running(self, node: RunningNode) -> Iterator[None]:
-        """Meanwhile this node is behind the console."""
+        """Attach `node` to the console for the duration of the block."""
         self.node = node
         try:
             yield
@@ -139,24 +144,24 @@ class Console:
 
     @property
     def now_s(self) -> float:
-        """Seconds on a clock that never jumps."""
+        """The monotonic time in seconds."""
         return self.clock.monotonic_us() / 1e6
 
 
 @dataclass(slots=True)
 class Visit:
-    """One request that the guard let in."""
+    """One request that passed the Host and Origin check."""
 
     console: Console
     request: web.BaseRequest
     parts: Mapping[str, str] = field(default_factory=dict)
-    """What stood in the path where the route has `{name}`."""
+    """The values of the `{name}` parameters in the route's path."""
     session: Session | None = None
-    """None only where a route is open to anybody."""
+    """The login session. It can be None only on a public route."""
 
     @property
     def node(self) -> RunningNode:
-        """Raises AdminError while none runs."""
+        """The running node. Raises AdminError if the node is not running."""
         if self.console.node is None:
             raise AdminError("ServiceUnavailable", "The node is not running yet.")
         return self.console.node
@@ -169,17 +174,20 @@ class Visit:
         return preferred(self.request.headers.get("Accept-Language", ""))
 
     def t(self, key: str, **values: object) -> str:
-        """A text in the visitor's language. It is no HTML yet."""
+        """Return a text in the user's language. The result is not HTML-escaped."""
         return say(self.language, key, **values)
 
     def stream(self, status: int = 200, **headers: str) -> web.StreamResponse:
-        """An answer whose body the handler writes after `await response.prepare(visit.request)`;
-        `headers` with "_" for "-"."""
+        """Return a streaming response.
+
+        The handler writes the body after `await response.prepare(ctx.request)`. In the names of
+        `headers`, "_" stands for "-".
+        """
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         return web.StreamResponse(status=status, headers={**HEADERS, **named})
 
     async def body(self) -> bytes:
-        """All of a small body. Raises AdminError where it is too long or too slow."""
+        """Read a small request body. Raises AdminError if it is too long or arrives too slowly."""
         body = bytearray()
         try:
             async with asyncio.timeout(BODY_SECONDS_MAX):
@@ -192,7 +200,7 @@ class Visit:
         return bytes(body)
 
     async def json(self) -> dict[str, Any]:
-        """The body's JSON object. Raises AdminError."""
+        """Parse the body as a JSON object. Raises AdminError."""
         try:
             found = json.loads(await self.body() or b"{}")
         except (ValueError, RecursionError) as error:
@@ -202,7 +210,8 @@ class Visit:
         return found
 
     async def form(self) -> dict[str, str]:
-        """The fields of an HTML form (urlencoded), the last of equal names. Raises AdminError."""
+        """Parse the body as a URL-encoded form. If a name is repeated, the last value wins. Raises
+        AdminError."""
         try:
             text = (await self.body()).decode("ascii")
             pairs = parse_qsl(
@@ -217,7 +226,7 @@ Handler = Callable[[Visit], Awaitable[web.StreamResponse]]
 
 
 class Who(Enum):
-    """Whom a route answers."""
+    """The authentication that a route requires."""
 
     ANYBODY = "anybody"
     ADMIN = "admin"
@@ -225,18 +234,23 @@ class Who(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """`{name}` in the path is one segment, `{name*}` at its end all that follows, slashes too."""
+    """A method and path with its handler.
+
+    `{name}` in the path matches one segment. `{name*}` at the end matches the rest, including
+    slashes.
+    """
 
     method: str
     path: str
     handler: Handler
     who: Who = Who.ADMIN
     form: bool = False
-    """Whether an HTML form sends it; others must say application/json or X-Garage-Lite."""
+    """Whether an HTML form sends the request. Other requests need the application/json content type
+    or the X-Garage-Lite header."""
 
 
 def as_json(value: Any, status: int = 200) -> web.Response:
-    """An answer of the endpoints below /api/."""
+    """Return a JSON response for an endpoint below /api/."""
     return web.Response(
         status=status,
         text=json.dumps(value, ensure_ascii=False, allow_nan=False),

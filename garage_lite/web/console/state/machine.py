@@ -1,7 +1,7 @@
-"""What the wizard asks of the machine that it sets up; appliance.py does it.
+"""The interface through which the wizard sets up the machine. appliance/main.py implements it.
 
-Places are folders. Disks that have to be formatted or mounted first are the caretaker's, see
-disks.py.
+A data location is a directory. The privileged service handles disks that must first be formatted or
+mounted; see wizard/disks.py.
 """
 
 from __future__ import annotations
@@ -16,72 +16,80 @@ GIB = 2**30
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A folder that could hold a node's data."""
+    """A directory that could store a node's data."""
 
     path: str
     free_bytes: int
     total_bytes: int
     kind: str = "disk"
-    """A text's last word: "disk", "usb", "sd" (a memory card), "system" (the system's own)."""
+    """The suffix of a translation key: "disk", "usb", "sd" (a memory card) or "system" (the system
+    disk)."""
     model: str = ""
     file_system: str = ""
     holds: str = ""
-    """The id of the node whose data are there already; "" for none."""
+    """The id of the node whose data is already stored there, or ""."""
     trouble: str = ""
-    """Why it can't be used, as a text's last word: "readonly", "permission", "small", "occupied",
-    "filesystem", "missing"; "" if it can."""
+    """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
+    key: "readonly", "permission", "small", "occupied", "filesystem", "missing" or "broken"."""
     device: str = ""
-    """The disk's name below /dev, such as sda; "" if it can't be told."""
+    """The disk's name under /dev, such as sda, or "" if it is unknown."""
     speed: int = 0
-    """Bytes a second that could be written there; 0 where nobody has tried."""
+    """The measured write speed in bytes per second, or 0 if it was not measured."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All that a node's configuration needs to know."""
+    """The choices from which a node's configuration is generated."""
 
     path: str
     capacity: int
     zone: str
-    """The place that it is in: copies are spread over different ones."""
+    """The node's physical location. Replicas are spread across zones."""
     tags: tuple[str, ...] = ()
-    """Its name, and its spot on the map as `geo:<latitude>,<longitude>`."""
+    """The node's name, and its position on the map as `geo:<latitude>,<longitude>`."""
     join: str = ""
-    """The join string of the cluster to join; "" for a new one."""
+    """The join string of the cluster to join, or "" for a new cluster."""
     kit: RecoveryKit | None = None
-    """Of the node that this box is to be again."""
+    """The recovery kit of the node that this machine replaces."""
     holds: str = ""
-    """The id of the node whose data are at the path already; it goes on there."""
+    """The id of the node whose data is already at `path`. That node resumes there."""
 
 
 class Machine(Protocol):
-    """The box, as far as the wizard may change it."""
+    """The operations that the wizard may perform on the machine."""
 
     async def places(self) -> list[Place]:
-        """Where data could go, the best first."""
+        """Return the candidate data locations, best first."""
         ...
 
     async def look(self, path: str) -> Place:
-        """One folder, with a file written and read back; tells the speed, or `trouble`."""
+        """Test a directory by writing a file and reading it back. The result has either `speed` or
+        `problem` set."""
         ...
 
     async def begin(self, plan: Plan) -> None:
-        """Write the configuration and run the node, with its role in the layout. On return all its
-        doors are open. Raises GarageLiteError; then nothing runs, and it may be tried again."""
+        """Write the configuration, start the node and assign its role in the layout.
+
+        All listeners are open on return. Raises GarageLiteError, in which case nothing is running
+        and the call can be retried.
+        """
         ...
 
     async def resume(self) -> None:
-        """Try again to run a node that was set up and does not run."""
+        """Retry starting a node that is configured but not running."""
         ...
 
     async def give_up(self) -> None:
-        """Set the configuration of a node that does not run aside, so that another may begin. Its
-        data stay, wherever they are. Raises OSError."""
+        """Move the configuration of a node that does not start aside, so that a new node can be set
+        up.
+
+        The old node's data is left in place. Raises OSError.
+        """
         ...
 
     @property
     def failure(self) -> str:
-        """Why a node that was set up does not run; "" if it does, or if there is none."""
+        """Why the configured node is not running, or "" if it is running or none is configured."""
         ...
 
     @property

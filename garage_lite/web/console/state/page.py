@@ -1,6 +1,7 @@
-"""The HTML that the node itself writes: the first pages of a browser, which need no scripts.
+"""Server-rendered HTML for the first pages that a user sees, which work without scripts.
 
-Texts come as plain text and are escaped here, or with `escape` by who puts them into markup.
+Texts are passed as plain text and escaped here. A caller that builds markup itself must use
+`escape`.
 """
 
 from __future__ import annotations
@@ -25,8 +26,11 @@ def document(
     above: str = "",
     back: str = "/login",
 ) -> web.Response:
-    """A whole page: `title` is its heading, `body` the markup below it, `above` what stands
-    before the heading. `scripts`: names of static files; `back`: this page's own address."""
+    """Return a complete page.
+
+    `title` is the heading, `body` the markup below it, and `above` the markup before it. `scripts`
+    are names of static files. `back` is the page's own path.
+    """
     modules = "".join(f'<script type="module" src="/static/{name}"></script>' for name in scripts)
     text = (
         f'<!doctype html><html lang="{visit.language}"><head><meta charset="utf-8">'
@@ -46,7 +50,7 @@ def document(
 
 
 def _languages(visit: Visit, back: str) -> str:
-    """Buttons that show the same page in another language."""
+    """Return the buttons that switch the page to another language."""
     options = "".join(
         f'<button class="button quiet small" name="language" value="{code}" lang="{code}"'
         f' aria-pressed="{str(code == visit.language).lower()}">{escape(name)}</button>'
@@ -60,7 +64,7 @@ def _languages(visit: Visit, back: str) -> str:
 
 
 def see_other(path: str) -> web.Response:
-    """On to another page, by GET."""
+    """Return a 303 redirect, which the browser follows with GET."""
     return web.Response(status=303, headers={"Location": path})
 
 
@@ -70,19 +74,20 @@ def error_page(visit: Visit, status: int, message: str) -> web.Response:
 
 
 def notice(message: str, tone: str = "", attributes: str = "") -> str:
-    """A message that stands out; read out at once if it is bad."""
+    """Return a highlighted message. Screen readers announce it immediately if `tone` is "bad"."""
     role = ' role="alert"' if tone == "bad" else ""
     return f'<div class="notice {tone}"{role}><p{attributes}>{escape(message)}</p></div>'
 
 
 def pause_notice(visit: Visit, seconds: int) -> str:
-    """That the next try has to wait; a script counts it down."""
+    """Return the notice that the user must wait before the next attempt. A script counts the time
+    down."""
     told = visit.t("login.wait", n=-(-seconds // 60))
     return notice(told, "bad", f' data-wait="{seconds}"')
 
 
 def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong: str = "") -> str:
-    """A labelled input; `attributes` is markup, the rest is text."""
+    """Return a labelled input. `attributes` is markup; the other arguments are plain text."""
     told, described = "", []
     if hint:
         told += f'<p class="hint" id="{name}-hint">{escape(hint)}</p>'

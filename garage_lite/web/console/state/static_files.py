@@ -1,7 +1,7 @@
-"""The files that the console's pages load: compressed in memory, with strong ETags.
+"""Serves the console's static files from memory, compressed and with strong ETags.
 
-A browser asks each time whether its copy is still good, and a new version reaches it at once.
-Nothing is read before the first browser comes.
+Browsers revalidate on every use, so they get a new version immediately. The files are not read
+until the first request.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TYPES: Final = {
     ".svg": "image/svg+xml",
     ".txt": "text/plain; charset=utf-8",
 }
-"""What is served; other files, as lists of what is vendored, are not."""
+"""The file types that are served. Other files, such as the list of vendored libraries, are not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +37,12 @@ class StaticFile:
     content_type: str
     etag: str
     compressed: bytes
-    """By gzip."""
+    """The gzip-compressed content."""
 
 
 @cache
 def static_files() -> Mapping[str, StaticFile]:
-    """All of them by name; reads the disk the first time."""
+    """Return all files by name. The first call reads them from disk."""
     contents = {
         path.relative_to(DIRECTORY).as_posix(): path.read_bytes()
         for path in sorted(DIRECTORY.rglob("*"))
@@ -61,7 +61,7 @@ def _file(name: str, content: bytes) -> StaticFile:
 
 
 def served(request: web.BaseRequest, name: str) -> web.Response | None:
-    """The answer to a request for a file; None if there is none."""
+    """Return the response for a static file, or None if there is no such file."""
     file = static_files().get(name)
     if file is None:
         return None

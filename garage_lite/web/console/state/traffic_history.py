@@ -1,7 +1,7 @@
-"""What this node has served, over the last hour, day and month: rings of samples in memory.
+"""This node's traffic over the last hour, day and month, in in-memory ring buffers.
 
-Three rings, each with steps of its own, take the growth of the doors' counters since their last
-sample. Some 60 KiB in all, forgotten when the node stops.
+Each of the three rings has its own interval and records the increase of the listeners' counters
+since its previous sample. The rings take about 60 KiB in total and are lost when the node stops.
 """
 
 from __future__ import annotations
@@ -18,36 +18,36 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
 
 STEPS: Final = {"hour": (20, 180), "day": (480, 180), "month": (14_400, 180)}
-"""Of each ring: seconds between samples, and how many there are."""
+"""For each ring, the seconds between samples and the number of samples."""
 SLOW_SHARE: Final = 0.95
-"""So many requests are answered within the time that is shown."""
+"""The quantile of the request latency that is shown."""
 UNKNOWN: Final = -1.0
 
 
 class Totals(NamedTuple):
-    """Counted since the start."""
+    """Cumulative counters since the process started."""
 
     received: int
-    """Bytes of requests' bodies."""
+    """Bytes of request bodies."""
     sent: int
     errors: int
     durations: tuple[int, ...]
-    """Requests by how long they took, as the buckets of a histogram."""
+    """Request counts by duration, as histogram buckets."""
 
 
 class Sample(NamedTuple):
-    """A second of one step, on average; UNKNOWN where there is nothing to tell."""
+    """Average rates per second over one interval. A value is UNKNOWN if there is no data."""
 
     received: float
     sent: float
     requests: float
     errors: float
     slowest: float
-    """Milliseconds in which SLOW_SHARE of the requests were answered."""
+    """The LATENCY_QUANTILE of the request durations, in milliseconds."""
 
 
 def totals(doors: Iterable[Requests]) -> Totals:
-    """Of all doors together."""
+    """Sum the counters of all listeners."""
     counted = [0] * (len(BOUNDS_US) + 1)
     received = sent = errors = 0
     for door in doors:
@@ -59,7 +59,7 @@ def totals(doors: Iterable[Requests]) -> Totals:
 
 
 def sample(before: Totals, now: Totals, seconds: float) -> Sample:
-    """What happened between two looks."""
+    """Return the sample for the interval between two readings."""
     took = [b - a for a, b in zip(before.durations, now.durations, strict=True)]
     return Sample(
         (now.received - before.received) / seconds,
@@ -71,7 +71,8 @@ def sample(before: Totals, now: Totals, seconds: float) -> Sample:
 
 
 def within_ms(took: Sequence[int]) -> float:
-    """In how long SLOW_SHARE of the requests were answered: a bucket's upper bound."""
+    """Return the LATENCY_QUANTILE of a histogram in milliseconds, as the upper bound of its
+    bucket."""
     reached = list(accumulate(took))
     if not reached[-1]:
         return UNKNOWN
@@ -80,7 +81,8 @@ def within_ms(took: Sequence[int]) -> float:
 
 
 class Ring:
-    """The last samples of one step; the first that was never taken is UNKNOWN."""
+    """A ring buffer of the latest samples at one interval. Slots that were never filled are
+    UNKNOWN."""
 
     def __init__(self, seconds: int, length: int, start: Totals, now_s: float) -> None:
         self.seconds = seconds
@@ -89,7 +91,7 @@ class Ring:
         self._last, self._due = start, now_s + seconds
 
     def look(self, now_s: float, found: Totals) -> None:
-        """Take a sample if it is time. After a long silence the samples missed are UNKNOWN."""
+        """Take a sample if one is due. Samples that were missed during a long pause are UNKNOWN."""
         if now_s < self._due:
             return
         missed = min(int((now_s - self._due) / self.seconds), len(self._rows[0]))
@@ -101,7 +103,7 @@ class Ring:
         self._last, self._due = found, now_s + self.seconds
 
     def columns(self) -> dict[str, list[float | None]]:
-        """Each value of the samples, the oldest first; None where it is not known."""
+        """Return one list per sample field, oldest first, with None for unknown values."""
         return {
             name: [
                 None if v == UNKNOWN else round(v, 3) for v in row[self._next :] + row[: self._next]
@@ -111,14 +113,14 @@ class Ring:
 
 
 class History:
-    """Looks at the counters now and then; one of the node's workers."""
+    """The background worker that samples the request counters periodically."""
 
     name = "Traffic history"
 
     def __init__(self, clock: Clock, doors: Callable[[], Iterable[Requests]]) -> None:
-        """`doors`: what those count that are open by the time it looks."""
+        """`listeners` returns the counters of the listeners that are currently open."""
         self.own = Requests("api_endpoint")
-        """What the console's file browser is served."""
+        """The request counters of the console's file browser."""
         self._clock, self._doors = clock, doors
         now_s, start = clock.monotonic_us() / 1e6, self._count()
         self.rings = {name: Ring(*steps, start, now_s) for name, steps in STEPS.items()}

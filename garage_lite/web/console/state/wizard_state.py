@@ -1,7 +1,7 @@
-"""How far a box is on its way to a node, kept on disk: whoever comes back goes on where he was.
+"""The setup wizard's progress, stored on disk so that a returning user continues at the same step.
 
-The wizard's state changes by this table and no other way. What was filled in is kept beside it, so
-that a reload, another browser or a restart loses nothing.
+The state changes only through the transition table in this module. The form values are stored with
+it, so a reload, another browser or a restart loses nothing.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ DRAFT_LENGTH_MAX: Final = 4096
 class State(Enum):
     UNCLAIMED = "unclaimed"
     CLAIMED = "claimed"
-    """There is a password; no node runs yet."""
+    """A password is set, but no node is running yet."""
     HAS_LAYOUT = "has_layout"
-    """A node runs and stores; it has no bucket for its owner yet."""
+    """The node is running and can store data, but the owner's first bucket does not exist yet."""
     DONE = "done"
 
 
@@ -36,40 +36,41 @@ class Event(Enum):
     LAID_OUT = "laid out"
     FINISHED = "finished"
     GIVEN_UP = "given up"
-    """Its disk is gone for good."""
+    """The node's disk is permanently lost."""
 
 
 TABLE: Final[Mapping[tuple[State, Event], State]] = {
     (State.UNCLAIMED, Event.CLAIMED): State.CLAIMED,
     (State.CLAIMED, Event.LAID_OUT): State.HAS_LAYOUT,
     (State.HAS_LAYOUT, Event.FINISHED): State.DONE,
-    # A password that was reset and set again changes nothing else.
+    # Setting a password again after a reset does not change the state.
     (State.CLAIMED, Event.CLAIMED): State.CLAIMED,
     (State.HAS_LAYOUT, Event.CLAIMED): State.HAS_LAYOUT,
     (State.DONE, Event.CLAIMED): State.DONE,
     (State.HAS_LAYOUT, Event.GIVEN_UP): State.CLAIMED,
     (State.DONE, Event.GIVEN_UP): State.CLAIMED,
-    # Somebody pressed a button twice.
+    # A form was submitted twice.
     (State.CLAIMED, Event.GIVEN_UP): State.CLAIMED,
     (State.HAS_LAYOUT, Event.LAID_OUT): State.HAS_LAYOUT,
     (State.DONE, Event.FINISHED): State.DONE,
 }
 
 PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
-"""After the claim, which is the first step; the last one leads to /setup/done."""
+"""The pages after the claim page, which is the first step. The last one leads to /setup/done."""
 _FIRST_WITH_NODE: Final = PAGES.index("bucket")
 
 
 class Progress:
-    """Of one box."""
+    """The wizard's state and form values on one machine."""
 
     def __init__(self, files: Files, directory: str) -> None:
-        """Raises DataDirError."""
+        """Load the saved progress, if any. Raises DataDirError."""
         self._files, self._directory = files, directory
         self._writing = asyncio.Lock()
         self.state = State.UNCLAIMED
         self.drafts: dict[str, str] = {}
-        """What was filled in, by field; the key's secret is not among it."""
+        """The form values entered so far, by field name. The access key's secret is not stored
+        here."""
         path = f"{directory}/{FILE_NAME}"
         try:
             text = read_whole(files, path, _FILE_BYTES_MAX)
@@ -81,7 +82,11 @@ class Progress:
             raise DataDirError(f"{path} can't be read: {error}") from error
 
     async def take(self, event: Event) -> None:
-        """Go on by the table. Durable on return. KeyError where it has no such way; OSError."""
+        """Apply an event according to the transition table.
+
+        The new state is durable on return. Raises KeyError if the table has no such transition, or
+        OSError.
+        """
         state = TABLE[self.state, event]
         if state is not self.state:
             self.state = state
@@ -90,12 +95,12 @@ class Progress:
             await self._store()
 
     async def keep(self, **drafts: str) -> None:
-        """Remember what was filled in. Durable on return. Raises OSError."""
+        """Save form values. They are durable on return. Raises OSError."""
         self.drafts |= {name: value[:DRAFT_LENGTH_MAX] for name, value in drafts.items()}
         await self._store()
 
     def page(self) -> str:
-        """The path of the page to go on with."""
+        """Return the path of the page at which the user continues."""
         if self.state is State.DONE:
             return "/"
         if self.state is State.UNCLAIMED:
@@ -103,7 +108,7 @@ class Progress:
         return f"/setup/{PAGES[self.furthest()]}"
 
     def furthest(self) -> int:
-        """Which of PAGES is the first that is not done."""
+        """Return the index in PAGES of the first unfinished page."""
         if self.state is State.HAS_LAYOUT:
             return _FIRST_WITH_NODE + ("bucket" in self.drafts)
         if "path" not in self.drafts:
@@ -111,8 +116,8 @@ class Progress:
         return 1 if "cluster" not in self.drafts else 2
 
     def may_show(self, page: str) -> bool:
-        """Whether a page can be looked at now: those before it are done, and what it decides is
-        not in force yet."""
+        """Return whether a page can be shown: the pages before it are finished, and its choices
+        have not been applied yet."""
         index = PAGES.index(page)
         if self.state is State.HAS_LAYOUT:
             return _FIRST_WITH_NODE <= index <= self.furthest()

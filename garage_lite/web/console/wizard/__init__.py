@@ -1,1 +1,14 @@
-"""The setup wizard: from a box that nobody has claimed to its first stored object."""
+"""The setup wizard, which leads from an unclaimed machine to its first stored object.
+
+steps             parts shared by all pages
+claim             step 1: setup code and password
+storage           step 2: data directory and capacity
+disks             whole disks as options in step 2
+cluster           step 3: create, join or restore
+location          step 4: name and zone; starts the node
+bucket            step 5: first bucket and access key
+connect           step 6: application settings and a test
+snippets          configuration snippets for applications
+smoke_test        stores, reads and deletes an object over S3
+durability_text   describes which failures a layout survives
+"""

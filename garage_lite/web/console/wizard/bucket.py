@@ -1,4 +1,4 @@
-"""Fifth step: the first bucket, and the key that opens it, made for what they are to hold."""
+"""Fifth step: create the first bucket and its access key, configured for the intended use."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ PURPOSES: Final = {
     "peertube": "peertube-videos",
     "other": "my-bucket",
 }
-"""What a bucket is for -> the name proposed for it."""
+"""Maps each purpose to the suggested bucket name."""
 SHOWN: Final = frozenset({"website", "mastodon", "peertube"})
-"""Anybody may read what is in these, by the websites' address."""
+"""Purposes whose buckets are publicly readable through the website endpoint."""
 _FOR_ALL: Final = {
     "AllowedOrigin": ["*"],
     "AllowedMethod": ["GET", "HEAD"],
@@ -61,7 +61,10 @@ async def make(visit: Visit, progress: Progress, machine: Machine) -> web.Stream
 
 
 async def _make(visit: Visit, progress: Progress, name: str, *, shown: bool) -> str:
-    """The id of the key. Raises AdminError; a second attempt goes on with what the first made."""
+    """Create the bucket and its access key, and return the key's id.
+
+    Raises AdminError. A retry reuses the bucket that the first attempt created.
+    """
     admin = visit.node.admin
     if progress.drafts.get("made") != name:
         await call(admin, "CreateBucket", {"globalAlias": name})

@@ -1,7 +1,7 @@
-"""The first page of a node that nobody has claimed: its setup code, and a password.
+"""First step: claim the node by entering its setup code and choosing a password.
 
-Works without scripts. The code may come in the address behind `#`, which browsers keep to
-themselves; a script then puts it into its field.
+The page works without scripts. The code may be given in the URL fragment, which browsers do not
+send to the server; a script then copies it into the form.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ async def claim(visit: Visit) -> web.StreamResponse:
 
 
 def _taken(visit: Visit) -> web.Response:
-    """Somebody else was faster: whoever expected to be the first must hear of it."""
+    """Return the page that warns the user that someone else claimed the node first."""
     t = visit.t
     body = (
         f"<p>{escape(t('claim.taken_why'))}</p><pre>garage-lite reset-admin</pre>"

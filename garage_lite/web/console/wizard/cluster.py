@@ -1,4 +1,4 @@
-"""Third step: a cluster of one's own, one that is there already, or a node that was lost."""
+"""Third step: create a new cluster, join an existing one, or restore a lost node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
 SLOW_BYTES: Final = 10_000_000
-"""A second: with less, the disk holds up an ordinary Internet connection."""
+"""In bytes per second. A slower disk cannot keep up with an ordinary Internet connection."""
 NEW, JOIN, RESTORE = "new", "join", "restore"
 
 
@@ -53,7 +53,8 @@ async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.Stre
 async def _restore(
     visit: Visit, progress: Progress, machine: Machine, fields: dict[str, str]
 ) -> web.StreamResponse:
-    """At once: what a kit holds is kept nowhere but where the node has it."""
+    """Restore the node immediately, so that the kit's secrets are stored only in the node's own
+    files."""
     try:
         opened = partial(unseal, fields.get("kit", ""), fields.get("phrase", ""))
         kit = await visit.console.slow_hash().run(opened)
@@ -66,7 +67,8 @@ async def _restore(
 
 
 def _plan(progress: Progress, machine: Machine, kit: RecoveryKit) -> Plan:
-    """With the role that the node had; it counts only where no other node remembers it."""
+    """Return a plan with the node's former role. That role is used only if no other node remembers
+    it."""
     path, capacity = progress.drafts["path"], int(progress.drafts["capacity"])
     own = key_from_seed(kit.node_key[:32]).node.hex()
     for node, zone, _, tags in kit.roles:
@@ -84,7 +86,8 @@ def _page(
     failure: str = "",
     speed: int = 0,
 ) -> web.Response:
-    """`speed`: bytes a second that the chosen disk has just taken; 0: not known."""
+    """Render the page. `speed` is the measured write speed of the chosen disk in bytes per second,
+    or 0 if it is unknown."""
     t = visit.t
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="cluster" value="{name}" id="is-{name}"'

@@ -1,4 +1,4 @@
-"""Last step: what to tell the applications, and a test through the real address."""
+"""Last step: show the settings for applications, and test them against the real S3 port."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _FITTING: Final = {
     "matrix": "synapse",
     "peertube": "peertube",
 }
-"""Which application's text is open, by what the bucket is for."""
+"""The application whose snippet is expanded, by the bucket's purpose."""
 
 
 @step("connect")
@@ -54,7 +54,7 @@ async def finish(visit: Visit, progress: Progress, machine: Machine) -> web.Stre
 
 
 def _key(visit: Visit, progress: Progress) -> AccessKey:
-    """Raises NoSuchAccessKey."""
+    """Return the access key that the wizard created. Raises NoSuchAccessKey."""
     return existing_key(visit.node.admin, progress.drafts["key"])
 
 
@@ -117,7 +117,7 @@ def _snippet(visit: Visit, snippet: Snippet, opened: bool) -> str:
 
 
 async def done(visit: Visit) -> web.StreamResponse:
-    """What is left to do, from then on."""
+    """Show the final page, which lists the recommended next steps."""
     progress = visit.console.progress
     if progress is None or progress.state is not State.DONE:
         return see_other("/")

@@ -1,6 +1,6 @@
-"""The wizard's disks that hold no folder yet: shown beside the places, and made into one.
+"""Offers disks that have no data directory yet in the wizard, and prepares the chosen one.
 
-Without a caretaker there are none, and the wizard offers folders alone.
+Without the privileged service, no disks are listed and the wizard offers only directories.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from garage_lite.web.i18n import size_text, texts
 log = logging.getLogger("garage_lite.web.console.setup.disks")
 
 CHOICE: Final = "disk:"
-"""Begins the value of a choice that is a whole disk."""
+"""Prefix of the form value that selects a whole disk."""
 ERASE: Final = "erase-"
-"""Begins the name of the field that takes a disk's name once more, before it is erased."""
+"""Prefix of the form field in which the user retypes a disk's name to confirm erasing it."""
 FOLDER: Final = "garage-lite"
-"""On a disk, where the data go."""
+"""The name of the data directory on a disk."""
 
 
 async def found(visit: Visit) -> list[Disk]:
-    """All disks of the box, as far as they can be told."""
+    """Return the machine's disks, or an empty list if they cannot be listed."""
     if visit.console.caretaker is None:
         return []
     try:
@@ -37,15 +37,19 @@ async def found(visit: Visit) -> list[Disk]:
 
 
 def offered(disks: Sequence[Disk]) -> list[Disk]:
-    """Those that could be made a place: our own first, then the empty, the biggest first."""
+    """Return the disks that can be used: Garage Lite's own first, then empty ones, with larger
+    disks first."""
     order = {"ours": 0, "empty": 1, "full": 2}
     free = [disk for disk in disks if disk.state in order]
     return sorted(free, key=lambda disk: (order[disk.state], disk.kind == "sd", -disk.size))
 
 
 async def taken(visit: Visit, choice: str, fields: Mapping[str, str]) -> str:
-    """The folder for data on the chosen disk, which is formatted if it is not ours. Raises Refused,
-    also where something is on it and `fields` don't hold its name."""
+    """Mount the chosen disk and return its data directory. The disk is formatted unless it is
+    already a Garage Lite disk.
+
+    Raises Refused, in particular if the disk holds data and `fields` do not confirm its name.
+    """
     caretaker, id = visit.console.caretaker, choice.removeprefix(CHOICE)
     if caretaker is None:
         raise Refused("absent")
@@ -62,13 +66,13 @@ async def taken(visit: Visit, choice: str, fields: Mapping[str, str]) -> str:
 
 
 def refusal(visit: Visit, refused: Refused) -> str:
-    """What went wrong, for whoever chose the disk."""
+    """Return the error message for the user who chose the disk."""
     key = f"disk.refused_{refused.code}"
     return visit.t(key if key in texts(visit.language) else "disk.failed", why=refused.message)
 
 
 def health_tag(visit: Visit, disk: Disk | None) -> str:
-    """Markup that says how a disk judges itself; "" if it does not."""
+    """Return the markup for a disk's self-reported health, or "" if it reports none."""
     if disk is None or not disk.health:
         return ""
     told = visit.t(f"disk.{disk.health}")
@@ -79,12 +83,13 @@ def health_tag(visit: Visit, disk: Disk | None) -> str:
 
 
 def tag_row(tags: str) -> str:
-    """The tags of a choice, which are markup."""
+    """Wrap the markup of an option's tags in a row."""
     return f'<span class="row">{tags}</span>' if tags else ""
 
 
 def tile(visit: Visit, disk: Disk, chosen: bool) -> str:
-    """The choice of a whole disk; below it, shown if it is taken, what else must be said."""
+    """Return the option for a whole disk, followed by any confirmation field, which is shown when
+    the option is selected."""
     t = visit.t
     size = size_text(visit.language, disk.size)
     told = t(f"disk.is_{disk.state}", size=size)

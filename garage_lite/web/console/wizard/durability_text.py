@@ -1,4 +1,6 @@
-"""What a layout survives, as a sentence for people who never heard of quorums. Pure."""
+"""Describes which failures a layout survives, for users who do not know about quorums. This module
+does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -9,19 +11,19 @@ from garage_lite.core.quorum import Consistency, quorums
 
 
 class Words(NamedTuple):
-    """A text's key, and what is filled in."""
+    """A translation key and the values of its placeholders."""
 
     key: str
     values: Mapping[str, object]
 
 
 def copies_in_words(copies: int, zones: int, mode: Consistency = Consistency.CONSISTENT) -> Words:
-    """Of so many copies of everything, spread over as many zones as there are."""
+    """Describe the durability of `copies` replicas that are spread over `zones` zones."""
     if copies <= 1:
         return Words("copies.one", {})
     if zones <= 1:
         return Words("copies.one_place", {"copies": copies})
-    # The zone with most copies may be the one that is lost.
+    # Assume that the zone with the most replicas is the one that fails.
     apart = min(copies, zones)
     in_one = -(-copies // apart)
     needed = quorums(copies, mode)

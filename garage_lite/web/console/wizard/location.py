@@ -1,4 +1,4 @@
-"""Fourth step: what the node is called and where it stands; then it starts."""
+"""Fourth step: choose the node's name and location, then start the node."""
 
 from __future__ import annotations
 

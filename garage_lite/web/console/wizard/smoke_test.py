@@ -1,4 +1,4 @@
-"""A file stored, read back and deleted through the S3 address, as any client does it."""
+"""A smoke test that stores, reads and deletes an object through the S3 port, as a client would."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ _SIGNED: Final = "host;x-amz-content-sha256;x-amz-date"
 def signed_headers(
     method: str, host: str, path: str, key: AccessKey, region: str, now_s: int
 ) -> dict[str, str]:
-    """The headers of a request to `path`, which is encoded, without a query."""
+    """Return the SigV4 headers of a request without a query. `path` must already be
+    percent-encoded."""
     timestamp = datetime.fromtimestamp(now_s, UTC).strftime("%Y%m%dT%H%M%SZ")
     scope = f"{timestamp[:8]}/{region}/s3/aws4_request"
     headers = {"host": host, "x-amz-content-sha256": UNSIGNED_PAYLOAD, "x-amz-date": timestamp}
@@ -39,8 +40,8 @@ def signed_headers(
 
 
 async def try_out(host: str, bucket: str, key: AccessKey, region: str, now_s: int) -> str:
-    """Store, read and delete one object at `host` (host:port); "" if all went well, else what did
-    not."""
+    """Store, read and delete one object at `host` (host:port). Return "" on success, or else a
+    description of the failure."""
     path = f"/{bucket}/{OBJECT_KEY}"
     timeout = ClientTimeout(total=SECONDS_MAX)
     try:

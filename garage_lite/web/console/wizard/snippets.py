@@ -1,7 +1,7 @@
-"""What to paste into each application, with this node's address and key in it.
+"""Configuration snippets for applications, with this node's address and access key filled in.
 
-The texts are those of the manual's pages, whose settings are tested with the real programs: their
-example values are replaced. Pure but for reading the manual.
+The snippets come from the manual's pages, whose settings are tested with the real programs. Only
+the example values are replaced. This module does no I/O except reading the manual.
 """
 
 from __future__ import annotations
@@ -18,12 +18,13 @@ EXAMPLE_SECRET: Final = "b892c0665f0ada8a4755dae98baa3b133590e11dae3bcc1f9d769d6
 EXAMPLE_HOST: Final = "127.0.0.1"
 EXAMPLE_PORT: Final = "3900"
 EXAMPLE_DOMAIN: Final = "web.example.org"
-"""Of websites. Only the owner knows what to put there."""
+"""The example root domain of websites. It is not replaced, because only the owner knows the real
+one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What an application has to know."""
+    """The settings that an application needs to access a bucket."""
 
     host: str
     port: int
@@ -43,7 +44,7 @@ class Snippet:
     title: str
     text: str
     page: str = ""
-    """Of the manual."""
+    """The application's page in the manual."""
 
 
 _PAGES: Final = (
@@ -54,19 +55,19 @@ _PAGES: Final = (
     ("synapse", "Matrix Synapse", "synapse-media"),
     ("peertube", "PeerTube", "peertube-videos"),
 )
-"""Page, name, and the bucket of its examples."""
+"""For each application: its manual page, its display name, and the bucket name in its examples."""
 
 
 @cache
 def example(page: str) -> str:
-    """The block of a page that holds the access key."""
+    """Return the code block of a manual page that contains the example access key."""
     text = (manual.DIRECTORY / "applications" / f"{page}.md").read_text(encoding="utf-8")
     blocks: list[str] = re.findall(r"^```\w+\n(.*?)^```$", text, re.M | re.S)
     return next(block for block in blocks if EXAMPLE_SECRET in block).rstrip()
 
 
 def snippets(access: Access) -> list[Snippet]:
-    """For each application we know."""
+    """Return a snippet for each known application."""
     found = [_aws(access)]
     for page, title, bucket in _PAGES:
         text = example(page)

@@ -1,4 +1,6 @@
-"""What the wizard's pages have in common: where one is, the way back, who may look."""
+"""Shared parts of the wizard's pages: the step indicator, the back link, and the check that a step
+is available.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ STEPS: Final = 1 + len(PAGES)
 
 
 def steps(visit: Visit, number: int) -> str:
-    """Markup that says which step this is."""
+    """Return the markup of the step indicator."""
     marks = "".join(
         f"<li{' class=done' if n < number else ' aria-current=step' if n == number else ''}></li>"
         for n in range(1, STEPS + 1)
@@ -39,7 +41,8 @@ def step_page(
     scripts: Sequence[str] = (),
     previous: bool = True,
 ) -> web.Response:
-    """One of PAGES, with its title, and a link to the one before if that can still be changed."""
+    """Render one of PAGES with its title, and a link to the previous page if that can still be
+    changed."""
     number = PAGES.index(page)
     if previous and number:
         label = escape(visit.t("setup.back"))
@@ -54,7 +57,8 @@ Step = Callable[[Visit, Progress, Machine], Awaitable[web.StreamResponse]]
 
 
 def step(page: str) -> Callable[[Step], Handler]:
-    """Let a handler answer only while its page is open; else lead to the one to go on with."""
+    """Decorate a handler so that it runs only while its page is available. Otherwise the user is
+    redirected to the current step."""
 
     def decorate(handler: Step) -> Handler:
         async def guarded(visit: Visit) -> web.StreamResponse:

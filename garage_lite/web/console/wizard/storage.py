@@ -1,7 +1,7 @@
-"""Second step: where the data go, and how much of the place there they may take.
+"""Second step: choose where the data is stored and how much of the space it may use.
 
-Offered are folders on disks that are mounted, and whole disks (disks.py) where there is a caretaker
-who can make such a folder on them.
+The page offers directories on mounted disks. If the privileged service is available, it also offers
+whole disks (disks.py), on which that service creates such a directory.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
 SHARE: Final = 80
-"""Per cent of what is free, unless somebody wants otherwise."""
+"""The default capacity, as a percentage of the free space."""
 SHARE_MIN: Final = 10
 SHARE_MAX: Final = 95
 LEFT_BYTES_MIN: Final = 5 * 10**9
-"""Stays free for the system, where that leaves anything."""
+"""Space left free for the system, unless the disk is too small for that."""
 OTHER: Final = "other"
 ON_DEMAND: Final = 7
-"""Of what is offered, the rank from which on nothing is chosen beforehand."""
+"""Options with this rank or a higher one are never preselected."""
 
 
 @step("storage")
@@ -67,7 +67,8 @@ async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.Stre
 
 
 def capacity_of(place: Place, share: int) -> int:
-    """Bytes to give of a place: that share of what is free, with some left for the system."""
+    """Return the capacity in bytes: `share` percent of the free space, leaving some for the
+    system."""
     wanted = place.free_bytes * share // 100
     return max(wanted // 2, min(wanted, place.free_bytes - LEFT_BYTES_MIN))
 
@@ -81,7 +82,8 @@ async def _page(
     status: int = 200,
     picked: str = "",
 ) -> web.Response:
-    """`picked`: the disk or folder that was chosen in the form that is shown again."""
+    """Render the page. If the form is shown again, `picked` is the disk or directory that was
+    selected."""
     t, places, found = visit.t, await machine.places(), await disks.found(visit)
     offers = _offers(places, found)
     before, folder = picked or progress.drafts.get("path", ""), ""
@@ -124,7 +126,7 @@ async def _page(
 
 
 def _offers(places: list[Place], found: list[Disk]) -> dict[str, tuple[int, Place | Disk]]:
-    """By the value of the choice, with its rank; the best first."""
+    """Return the options and their ranks by form value, best first."""
     offers: dict[str, tuple[int, Place | Disk]] = {
         **{place.path: (_place_rank(place), place) for place in places},
         **{disks.CHOICE + disk.id: (_disk_rank(disk), disk) for disk in disks.offered(found)},
@@ -133,7 +135,8 @@ def _offers(places: list[Place], found: list[Disk]) -> dict[str, tuple[int, Plac
 
 
 def _place_rank(place: Place) -> int:
-    """The best first; from ON_DEMAND on, only if somebody chooses it."""
+    """Return a location's rank; lower is better. From NO_PRESELECT_RANK on, only the user can
+    select it."""
     if place.trouble:
         return ON_DEMAND + 1
     return 0 if place.holds else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
@@ -146,7 +149,8 @@ def _disk_rank(disk: Disk) -> int:
 
 
 def _tile(visit: Visit, place: Place, chosen: bool, disk: Disk | None) -> str:
-    """`disk`: the one that the place is on, if it could be asked."""
+    """Return the markup of one option. `disk` is the disk that holds the location, if it is
+    known."""
     t = visit.t
     free = size_text(visit.language, place.free_bytes)
     name = place.model or t(f"storage.kind_{place.kind}")

@@ -1,0 +1,8 @@
+"""Authentication and authorization of S3 requests. The package does no I/O.
+
+sigv4           Signature Version 4, in a header or a presigned URL
+sigv2           URLs presigned with Signature Version 2
+post_signature  signatures of POST forms
+post_policy     policies of POST forms
+permissions     an access key's permissions on a bucket
+"""

@@ -1,4 +1,4 @@
-"""Whether a key may do something with a bucket."""
+"""Checks of an access key's permissions on a bucket."""
 
 from __future__ import annotations
 
@@ -14,17 +14,18 @@ BITS: Final = {
     Right.WRITE: int(Permission.WRITE),
     Right.OWNER: int(Permission.OWNER),
 }
-"""As plain numbers: to combine flags makes a flag, which costs more than the rest of a check."""
+"""Plain integers, because combining flags creates a Flag, which costs more than the rest of a
+check."""
 
 
 def check_right(request: S3Request, bucket: Bucket, right: Right) -> None:
-    """Raises AccessDenied unless the request's key holds the right on the bucket."""
+    """Raise AccessDenied unless the request's key has the permission on the bucket."""
     if not (bucket.keys.get(request.access_key.id) or 0) & BITS[right]:
         raise AccessDenied(f"Access Denied. This key has no {right.value} right on the bucket.")
 
 
 def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
-    """The header names who must own the bucket: the id of a key with the owner right.
+    """Check an expected-owner header, which must be the id of a key with the owner permission.
 
     Raises AccessDenied.
     """

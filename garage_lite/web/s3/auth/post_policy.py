@@ -1,6 +1,6 @@
-"""The policy of a form: what its signer allows to be uploaded. Pure.
+"""The policy of a POST form, which defines the uploads that its signer allows. No I/O.
 
-Source: "Browser-Based Uploads Using POST (AWS Signature Version 4)", Amazon S3 API Reference.
+See "Browser-Based Uploads Using POST (AWS Signature Version 4)", Amazon S3 API Reference.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.web.s3.protocol.errors import S3Error
 
 _UNCOVERED: Final = frozenset(["policy", "file", "x-amz-signature", "signature", "awsaccesskeyid"])
-"""Fields that no condition need allow; besides those that begin with x-ignore-."""
+"""Fields that need no condition, in addition to those that start with x-ignore-."""
 _EXPIRATION: Final = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,9})?Z", re.ASCII
 ).fullmatch
 
 
 class Condition(NamedTuple):
-    """Of one field."""
+    """A condition on one form field."""
 
     operator: str
     """`eq` or `starts-with`."""
     field: str
-    """In lower case."""
+    """Field name in lower case."""
     value: str
 
     @property
@@ -49,12 +49,14 @@ class Policy(NamedTuple):
     expires_s: float
     conditions: tuple[Condition, ...]
     least: int = 0
-    """Bytes of the file."""
+    """Minimum file size in bytes."""
     most: int = PUT_BYTES_MAX
 
     def check(self, fields: Mapping[str, str], now_s: float) -> None:
-        """Whether the fields, by lower-case name, are what was allowed: each condition holds,
-        and each field has one. Raises AccessDenied."""
+        """Check that every condition holds and that every field is covered by a condition.
+
+        `fields` are keyed by lower-case name. Raises AccessDenied.
+        """
         if now_s >= self.expires_s:
             raise _refused("Policy expired.")
         for condition in self.conditions:
@@ -74,7 +76,7 @@ def _refused(reason: str) -> AccessDenied:
 
 
 def read_policy(text: str) -> Policy:
-    """The policy in a form's field, which is base64 of JSON. Raises InvalidPolicyDocument."""
+    """Parse the policy field, which is base64-encoded JSON. Raises InvalidPolicyDocument."""
     try:
         document = json.loads(base64.b64decode(text, validate=True))
     except (ValueError, binascii.Error, RecursionError) as error:

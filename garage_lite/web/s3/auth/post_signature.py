@@ -1,7 +1,7 @@
-"""Who signed the policy of a form: Signature Version 4, or 2 as older uploaders still write it.
+"""Verification of a POST form's signature: Version 4, or Version 2 for older uploaders.
 
-A form carries its key and signature in fields. Only the policy is signed; what it allows is
-post_policy.py's.
+The access key and the signature are form fields. Only the policy is signed; post_policy.py checks
+what it allows.
 """
 
 from __future__ import annotations
@@ -30,10 +30,11 @@ _V4: Final = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signat
 
 
 def verify_form(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified | None:
-    """Who signed the policy among the fields (by lower-case name); None: there is none.
+    """Verify the signature of the form's policy. Return None if the form is unsigned.
 
-    Raises InvalidArgument for a form that is signed in part, AccessDenied, InvalidAccessKeyId,
-    SignatureDoesNotMatch, AuthorizationQueryParametersError.
+    `fields` are keyed by lower-case name. Raises InvalidArgument if only some of the signature
+    fields are present, and AccessDenied, InvalidAccessKeyId, SignatureDoesNotMatch or
+    AuthorizationQueryParametersError.
     """
     names = _V4 if any(name in fields for name in _V4) else _V2
     if "policy" not in fields and not any(name in fields for name in names):

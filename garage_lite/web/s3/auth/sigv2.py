@@ -1,8 +1,8 @@
-"""URLs presigned by AWS Signature Version 2, which boto3 makes by default for AWS's old regions.
+"""URLs presigned with AWS Signature Version 2, which is boto3's default for older AWS regions.
 
-Source: "Signing and authenticating REST requests (AWS signature version 2)", Amazon S3 User Guide.
-The old way leaves some parameters unsigned: a URL that has one is refused, so that nobody can make
-of a link to one thing a link to another.
+See "Signing and authenticating REST requests (AWS signature version 2)", Amazon S3 User Guide.
+Version 2 leaves some parameters unsigned. A URL with such a parameter is rejected, so that a link
+to one resource cannot be turned into a link to another.
 """
 
 from __future__ import annotations
@@ -44,8 +44,9 @@ _NOT_SIGNED: Final = frozenset(
     [_KEY, _SIGNATURE, _EXPIRES, "content-type", "content-md5"]
     + ["encoding-type", "list-type", "x-id"]
 )
-"""Those that say nothing of what is asked for, only how a listing is written; of content-type and
-content-md5 the headers count, not their copies."""
+"""Unsigned parameters that are allowed because they do not select the resource, and at most affect
+the format of a listing. For content-type and content-md5, the headers apply and their copies in the
+query do not."""
 
 
 def is_presigned_v2(query: Mapping[str, str]) -> bool:
@@ -53,8 +54,11 @@ def is_presigned_v2(query: Mapping[str, str]) -> bool:
 
 
 def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> Verified:
-    """Lets the x-amz-* parameters count as headers. Raises AccessDenied, S3Error."""
-    request.hoist()  # first: what is checked is then what is obeyed
+    """Verify a presigned request, and treat its x-amz-* parameters as headers.
+
+    Raises AccessDenied or S3Error.
+    """
+    request.hoist()  # first, so that the verified headers are the ones that take effect
     query = request.query
     payload = request.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD)
     streams = payload.startswith("STREAMING-")
@@ -73,15 +77,17 @@ def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> V
 
 
 def _is_plain(name: str, value: str) -> bool:
-    """Whether the signature covers a parameter, and the signed text can be read in one way only:
-    it has the values decoded, one after another."""
+    """Return whether a parameter is covered by the signature and keeps the signed text unambiguous.
+
+    Ambiguity is possible because the signed text concatenates the decoded values.
+    """
     if name in _SIGNED:
         return not any(part.partition("=")[0] in _SIGNED for part in value.split("&")[1:])
     return name in _NOT_SIGNED or (_HEADER(name) is not None and "\n" not in value)
 
 
 def _check_expiry(text: str, now_s: int) -> None:
-    """No such URL lives longer than one of Version 4 may."""
+    """Check the expiry time, which is subject to the same maximum lifetime as in Version 4."""
     if not (text.isascii() and text.isdigit() and len(text) <= 12):
         raise AccessDenied("Invalid date (should be seconds since epoch)")
     if not now_s < int(text) <= now_s + PRESIGN_SECONDS_MAX:
@@ -89,11 +95,11 @@ def _check_expiry(text: str, now_s: int) -> None:
 
 
 def string_to_sign(request: S3Request) -> str:
-    """What the signature is of."""
+    """Return the text that the signature covers."""
     query, headers = request.query, request.headers
     path, raw_query = split_target(request.target)
     if request.scope is Scope.BUCKET and not path.endswith("/"):
-        path += "/"  # a bucket is signed with it, however its path was written
+        path += "/"  # a bucket path is always signed with a trailing slash
     signed = []
     for item in raw_query.split("&"):
         raw_name, mark, _ = item.partition("=")

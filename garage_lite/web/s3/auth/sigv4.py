@@ -1,10 +1,13 @@
-"""AWS Signature Version 4, checked: in the header or in a presigned query.
+"""Verification of AWS Signature Version 4, in the Authorization header or a presigned query.
 
-Source: "Authenticating Requests (AWS Signature Version 4)", Amazon S3 API Reference. Pure: the
-time and the keys come in as arguments, the caller knows who holds which secret. Paths and queries
-are decoded and encoded again before they are hashed, because proxies rewrite them. About 8 us a
-request: one regular expression, signing keys cached, no strptime, no re-quoting of plain paths.
-K2V signs as AWS's other services do: its path is encoded once more, as it was sent.
+See "Authenticating Requests (AWS Signature Version 4)", Amazon S3 API Reference. This module does
+no I/O: the caller supplies the time and the key lookup. Paths and queries are decoded and
+re-encoded before hashing, because proxies rewrite them.
+
+Verification takes about 8 us per request. It uses one regular expression, caches signing keys,
+avoids strptime and does not re-quote plain paths.
+
+K2V requests are signed like those of other AWS services: the path as sent is encoded once more.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ ALGORITHM: Final = "AWS4-HMAC-SHA256"
 S3: Final = "s3"
 UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
 _NOBODY: Final = "0" * 64
-"""The secret that an unknown key is checked with, so that it costs what a known one costs."""
+"""Dummy secret for unknown access keys, so that they take as long to check as known ones."""
 
 _AUTHORIZATION = re.compile(
     r"AWS4-HMAC-SHA256 +Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,"
@@ -50,11 +53,11 @@ _PRESIGNED: Final = (
 
 
 Headers = Mapping[str, str]
-"""Request headers by lower-case name, several of one name joined by commas."""
+"""Request headers by lower-case name, with repeated ones joined by commas."""
 
 
 class SigningKeys:
-    """Derived keys by (secret, date, region); bounded, forgotten all at once when full."""
+    """A bounded cache of derived keys by (secret, date, region). It is cleared when it is full."""
 
     def __init__(self, entries_max: int = 1024, service: str = S3) -> None:
         self._service = service
@@ -75,7 +78,7 @@ class SigningKeys:
 
 
 class _Claim(NamedTuple):
-    """What a request says of how it was signed."""
+    """The signature parameters that a request states."""
 
     access_key_id: str
     date: str
@@ -86,13 +89,13 @@ class _Claim(NamedTuple):
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """A raw request target as (path, query)."""
+    """Split a raw request target into (path, query)."""
     path, _, query = target.partition("?")
     return path, query
 
 
 def canonical_path(path: str) -> str:
-    """The path decoded and encoded again."""
+    """Return the path, decoded and re-encoded."""
     if _PLAIN_PATH(path):
         return path
     raw = unquote_to_bytes(path.encode("utf-8", "surrogateescape"))
@@ -100,7 +103,7 @@ def canonical_path(path: str) -> str:
 
 
 def canonical_query(query: str, without: str = "") -> str:
-    """The parameters decoded, encoded again and sorted; the one named `without` left out."""
+    """Return the parameters decoded, re-encoded and sorted, omitting the one named `without`."""
     if not query:
         return ""
     pairs = []
@@ -121,7 +124,8 @@ def _canonical_part(text: str) -> str:
 
 @lru_cache(maxsize=256)
 def seconds_of(timestamp: str) -> int | None:
-    """Seconds since 1970 of `20260131T235959Z`, None if it is no such text."""
+    """Parse a timestamp like `20260131T235959Z` into seconds since 1970, or None if it is
+    invalid."""
     found = _TIMESTAMP(timestamp)
     if found is None:
         return None
@@ -132,16 +136,16 @@ def seconds_of(timestamp: str) -> int | None:
 
 
 def iso_time(seconds: int) -> str:
-    """`2026-01-31T23:59:59Z`."""
+    """Format a time like `2026-01-31T23:59:59Z`."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def canonical_request(
     method: str, path: str, query: str, headers: Headers, signed_headers: str, payload: str
 ) -> str:
-    """The text whose hash is signed. `path` is raw, `query` already canonical.
+    """Return the canonical request, whose hash is signed. `path` is raw and `query` is canonical.
 
-    Raises SignatureDoesNotMatch when a signed header did not arrive.
+    Raises SignatureDoesNotMatch if a signed header is missing.
     """
     names, form = _canonical_headers(signed_headers)
     try:
@@ -156,20 +160,20 @@ def canonical_request(
 
 @lru_cache(maxsize=16)
 def _canonical_headers(signed_headers: str) -> tuple[list[str], str]:
-    """The names in lower case, and their lines with a place for each value."""
+    """Return the lower-case header names, and a format string for their canonical lines."""
     lines = signed_headers.replace("%", "%%").replace(";", ":%s\n")
     return signed_headers.lower().split(";"), f"{lines}:%s\n"
 
 
 def sign(signing_key: SigningKey, timestamp: str, scope: str, canonical: str) -> str:
-    """The signature of a canonical request, hexadecimal."""
+    """Return the signature of a canonical request in hexadecimal."""
     digest = sha256(canonical.encode("utf-8", "surrogateescape")).hexdigest()
     text = f"{ALGORITHM}\n{timestamp}\n{scope}\n{digest}"
     return signing_key.sign(text.encode("utf-8", "surrogateescape"))
 
 
 class Verifier:
-    """Checks requests for one region. `find_key` gives the key of an access key id, or None."""
+    """A signature verifier for one region. `find_key` maps an access key id to its key, or None."""
 
     def __init__(
         self, region: str, find_key: Callable[[str], AccessKey | None], service: str = S3
@@ -180,12 +184,13 @@ class Verifier:
         self._find_key = find_key
 
     def secret_of(self, access_key_id: str) -> tuple[AccessKey | None, str]:
-        """The key, and the secret to check a signature with: also where there is no such key."""
+        """Return the access key and its secret, or None and a dummy secret if the key is
+        unknown."""
         key = self._find_key(access_key_id)
         return (None, _NOBODY) if key is None or key.deleted else (key, key.secret)
 
     def verify_header(self, method: str, target: str, headers: Headers, now_s: int) -> Verified:
-        """A request that carries an Authorization header. Raises S3Error."""
+        """Verify a request that has an Authorization header. Raises S3Error."""
         text = headers.get("authorization") or ""
         found = _AUTHORIZATION(text)
         if found is None:
@@ -208,7 +213,7 @@ class Verifier:
     def verify_query(
         self, method: str, target: str, query: Mapping[str, str], headers: Headers, now_s: int
     ) -> Verified:
-        """A presigned request; `query` holds its decoded parameters. Raises S3Error."""
+        """Verify a presigned request, whose decoded parameters are `query`. Raises S3Error."""
         if "authorization" in headers:
             raise S3Error(
                 "InvalidArgument",
@@ -245,8 +250,10 @@ class Verifier:
 
 
 def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
-    """The key, if it exists and the signature is right. Raises InvalidAccessKeyId,
-    SignatureDoesNotMatch."""
+    """Return the key if it exists and the signature is valid.
+
+    Raises InvalidAccessKeyId or SignatureDoesNotMatch.
+    """
     if key is None:
         raise S3Error(
             "InvalidAccessKeyId",
@@ -267,7 +274,7 @@ def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessK
 def _claim_of_header(
     credential: str, signed_headers: str, timestamp: str, region: str, its_service: str
 ) -> _Claim:
-    """The same for all that a client sends within a second."""
+    """Parse the header's parameters. Cached, because a client's stay the same within a second."""
     fields = credential_fields(credential)
     if fields is None:
         raise S3Error(
@@ -311,8 +318,10 @@ def _unreadable_authorization(text: str) -> S3Error:
 
 
 def credential_fields(credential: str) -> tuple[str, str, str, str] | None:
-    """Access key id (which may hold slashes), date, region, service; None where it is no
-    credential."""
+    """Split a credential into access key id, date, region and service, or return None if invalid.
+
+    The access key id may contain slashes.
+    """
     fields = credential.rsplit("/", 4)
     if len(fields) != 5 or fields[4] != "aws4_request" or not fields[0]:
         return None
@@ -322,7 +331,8 @@ def credential_fields(credential: str) -> tuple[str, str, str, str] | None:
 def scope_problem(
     fields: tuple[str, str, str, str], region: str, timestamp: str, its_service: str = S3
 ) -> str | None:
-    """Why a credential of these fields is not for here and the day of `timestamp`, or None."""
+    """Return why the credential does not match this endpoint and the date of `timestamp`, or
+    None."""
     _, date, its_region, service = fields
     if its_region != region:
         return f"the region '{its_region}' is wrong; expecting '{region}'"
@@ -337,12 +347,12 @@ def scope_problem(
 
 
 def _timestamp_of_date(date: str | None) -> str:
-    """The HTTP Date header as a signature's timestamp; it counts where x-amz-date is missing."""
+    """Convert the Date header to a signature timestamp, for requests without x-amz-date."""
     try:
         parsed = parsedate_to_datetime(date or "")
     except ValueError:
         return date or ""
-    # One that names no zone (`-0000`) is in UTC.
+    # A date without a zone (`-0000`) is in UTC.
     moment = parsed.astimezone(UTC) if parsed.tzinfo else parsed
     return moment.strftime("%Y%m%dT%H%M%SZ")
 
@@ -403,7 +413,7 @@ def _check_lifetime(timestamp: str, expires: str, now_s: int) -> None:
         raise _query_error("X-Amz-Expires should be a number")
     lifetime = int(expires)
     if not 0 <= lifetime <= PRESIGN_SECONDS_MAX:
-        # Well-formed, but no door that anybody could have opened: refused as an expired one is.
+        # The value is well-formed but can never be valid, so reject it like an expired URL.
         raise S3Error(
             "AccessDenied",
             "X-Amz-Expires must be non-negative and less than a week (in seconds); that is, at"
@@ -424,9 +434,9 @@ def _check_lifetime(timestamp: str, expires: str, now_s: int) -> None:
 
 @lru_cache(maxsize=16)
 def _check_all_signed(headers: tuple[str, ...], signed_headers: str) -> None:
-    """Host and every x-amz-* header must be signed.
+    """Check that Host and all x-amz-* headers are signed.
 
-    x-amz-content-sha256 need not be named: its value is in the canonical request anyway.
+    x-amz-content-sha256 is exempt, because its value is part of the canonical request anyway.
     """
     signed = signed_headers.split(";")
     missing = [] if "host" in signed else ["host"]

@@ -1,13 +1,15 @@
-"""Decoder of AWS's own chunked encoding: bytes in, content out, every signature checked.
+"""Decoder for the aws-chunked content encoding, which verifies every chunk signature. No I/O.
 
     chunk   = hex-size [";chunk-signature=" 64hex] CRLF content CRLF
     end     = "0" [";chunk-signature=" 64hex] CRLF *trailer CRLF
     trailer = name ":" value CRLF
 
-Three of its forms exist: signed, signed with trailers, unsigned with trailers. In the signed
-ones each chunk's signature chains to the one before it, the first to the request's. Source:
-"Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks",
-Amazon S3 API Reference. Pure; lines are bounded and so is the number of tiny chunks.
+Three variants are supported: signed, signed with trailers, and unsigned with trailers. In the
+signed variants, each chunk's signature is chained to the previous one, and the first to the
+request's signature. The line length and the number of tiny chunks are limited.
+
+See "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks",
+Amazon S3 API Reference.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ _EMPTY_HASH: Final = sha256(b"").hexdigest()
 LINE_BYTES_MAX: Final = 512
 TRAILERS_MAX: Final = 8
 FREE_CHUNKS: Final = 1024
-"""So many chunks may have any size; beyond, they must hold `CHUNK_BYTES_MIN` on average."""
+"""This many chunks may have any size. Further chunks must average at least `CHUNK_BYTES_MIN`."""
 CHUNK_BYTES_MIN: Final = 512
 
 _CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?").fullmatch
@@ -35,7 +37,7 @@ _TRAILER_LINE = re.compile(rb"([A-Za-z0-9-]+)[ \t]*:[ \t]*([\x21-\x7e]*)[ \t\n]*
 
 
 class Form(Enum):
-    """The value of x-amz-content-sha256."""
+    """The variant of the encoding, identified by the value of x-amz-content-sha256."""
 
     SIGNED = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
     SIGNED_TRAILER = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
@@ -44,7 +46,7 @@ class Form(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """What chunk signatures go on from: the request's own."""
+    """The request's own signature, which starts the chain of chunk signatures."""
 
     signing_key: SigningKey
     timestamp: str
@@ -61,11 +63,13 @@ class _State(Enum):
 
 
 class Decoder:
-    """Feed it the body as it arrives; call `finish` after the last byte.
+    """An incremental decoder. Pass the body to `feed` as it arrives, and call `finish` at the end.
 
-    `decoded_length` (x-amz-decoded-content-length) holds both ways. Content comes out before its
-    chunk's signature is known, so nothing may become visible before `finish` has returned.
-    Raises IncompleteBody, SignatureDoesNotMatch, InvalidChunkSizeError, MalformedTrailerError.
+    The content must be exactly `decoded_length` (x-amz-decoded-content-length) bytes long. Content
+    is returned before its chunk's signature is verified, so nothing may become visible before
+    `finish` has returned.
+
+    Raises IncompleteBody, SignatureDoesNotMatch, InvalidChunkSizeError or MalformedTrailerError.
     """
 
     def __init__(self, form: Form, decoded_length: int, seed: Seed | None) -> None:
@@ -86,7 +90,7 @@ class Decoder:
         self._signed_trailers: list[str] = []
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The content in `data`, in pieces."""
+        """Decode `data` and return the pieces of content in it."""
         pieces: list[bytes] = []
         if self._tail:
             data, self._tail = self._tail + data, b""
@@ -111,7 +115,7 @@ class Decoder:
         return pieces
 
     def finish(self) -> None:
-        """Raises IncompleteBody unless the body ended where it should."""
+        """Raise IncompleteBody unless the body is complete."""
         if self._state is not _State.END or self._received != self._length:
             raise IncompleteBody(
                 "The request body terminated unexpectedly:"

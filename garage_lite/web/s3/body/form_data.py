@@ -1,10 +1,12 @@
-"""A browser's form, multipart/form-data, taken apart as it arrives.
+"""A streaming parser for multipart/form-data, as sent by browser forms.
 
     preamble  CRLF--boundary CRLF  headers CRLF CRLF  content  ...  CRLF--boundary--  epilogue
 
-The decoder is pure: bytes in, events out, and never holds more than a part's headers or the length
-of a delimiter. The reader gathers the fields before the file within bounds and streams the file.
-RFC 2046, section 5.1; RFC 7578; names and file names as HTML's encoding algorithm writes them.
+The decoder turns bytes into events without I/O, and never buffers more than a part's headers or the
+length of a delimiter. The reader collects the fields before the file, within limits, and streams
+the file.
+
+See RFC 2046, section 5.1, and RFC 7578. Field and file names follow HTML's form encoding algorithm.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from garage_lite.web.s3.protocol.errors import S3Error
 PART_HEADER_BYTES_MAX: Final = 8 * 1024
 _PREAMBLE_BYTES_MAX: Final = 1024
 _PADDING_BYTES_MAX: Final = 64
-"""Blanks after a boundary."""
+"""Maximum whitespace after a boundary."""
 
 _BOUNDARY: Final = re.compile(
     r"""[0-9A-Za-z'()+_,./:=? -]{0,69}[0-9A-Za-z'()+_,./:=?-]"""
@@ -53,22 +55,22 @@ Event = Part | PartEnd | bytes
 class _State(Enum):
     PREAMBLE = 0
     BOUNDARY = 1
-    """Right behind one."""
+    """Immediately after a boundary."""
     HEADERS = 2
     CONTENT = 3
     EPILOGUE = 4
 
 
 class FormDecoder:
-    """Raises MalformedPOSTRequest on what is no such form."""
+    """An incremental decoder. Raises MalformedPOSTRequest on invalid input."""
 
     def __init__(self, boundary: bytes) -> None:
         self._delimiter = b"\r\n--" + boundary
-        self._held = b"\r\n"  # the first delimiter may begin the body
+        self._held = b"\r\n"  # the body may start with the first delimiter
         self._state = _State.PREAMBLE
 
     def feed(self, data: bytes) -> list[Event]:
-        """Take the next bytes; what they bring. Content comes in pieces, never empty ones."""
+        """Decode the next bytes and return the resulting events. Content pieces are never empty."""
         self._held += data
         events: list[Event] = []
         while self._advance(events):
@@ -76,12 +78,12 @@ class FormDecoder:
         return events
 
     def finish(self) -> None:
-        """To be called at the end: raises unless the form has ended."""
+        """Raise unless the form is complete. Call this at the end of the body."""
         if self._state is not _State.EPILOGUE:
             raise malformed()
 
     def _advance(self, events: list[Event]) -> bool:
-        """One step; whether there may be another before more bytes arrive."""
+        """Take one decoding step, and return whether another may be possible without more input."""
         if self._state is _State.PREAMBLE or self._state is _State.CONTENT:
             return self._to_boundary(events)
         if self._state is _State.BOUNDARY:
@@ -104,7 +106,7 @@ class FormDecoder:
         elif len(content) > _PREAMBLE_BYTES_MAX:
             raise malformed()
         elif at < 0:
-            return False  # the preamble is held: it is short
+            return False  # keep the preamble buffered, since it is short
         if at < 0:
             self._held = held[len(content) :]
             return False
@@ -134,7 +136,7 @@ class FormDecoder:
         if end < 0:
             return False
         events.append(_part(self._held[:end]))
-        # Its last CRLF may begin the delimiter of a part without content.
+        # Skip the headers and the blank line that ends them.
         self._held = self._held[end + 4 :]
         self._state = _State.CONTENT
         return True
@@ -169,13 +171,14 @@ def _disposition(value: str) -> Part:
 
 
 def _unescaped(text: str) -> str:
-    """Browsers write a quote, CR and LF percent-encoded; older ones escape the quote."""
+    """Unescape a name. Browsers percent-encode quotes, CR and LF; older ones use a backslash."""
     text = _ESCAPED.sub(r"\1", text)
     return text.replace("%22", '"').replace("%0D", "\r").replace("%0A", "\n")
 
 
 def boundary_of(content_type: str | None) -> bytes:
-    """Raises PreconditionFailed, as AWS does, for what is no form."""
+    """Return the form's boundary. Raises PreconditionFailed for another content type, as AWS
+    does."""
     kind, _, _ = (content_type or "").partition(";")
     if kind.strip().lower() != "multipart/form-data":
         raise S3Error(
@@ -191,20 +194,20 @@ def boundary_of(content_type: str | None) -> bytes:
 
 
 class FormReader:
-    """One form: first `fields`, then `chunk` until the file's end."""
+    """A reader for one form. Call `fields` first, then `chunk` until the file ends."""
 
     def __init__(self, read: Callable[[], Awaitable[bytes]], boundary: bytes) -> None:
-        """`read`: the next bytes of the body, b"" at its end."""
+        """`read` returns the next bytes of the body, or b"" at its end."""
         self._read = read
         self._decoder = FormDecoder(boundary)
         self._events: deque[Event] = deque()
         self._file_ended = False
 
     async def fields(self) -> tuple[dict[str, str], str]:
-        """The fields before the file by lower-case name, and the name of the file.
+        """Return the fields that precede the file, by lower-case name, and the file name.
 
-        Raises MalformedPOSTRequest, MaxPostPreDataLengthExceeded, InvalidArgument (a field that
-        comes twice), IncorrectNumberOfFilesInPostRequest.
+        Raises MalformedPOSTRequest, MaxPostPreDataLengthExceeded, InvalidArgument (for a repeated
+        field) or IncorrectNumberOfFilesInPostRequest.
         """
         fields: dict[str, str] = {}
         total = 0
@@ -241,7 +244,8 @@ class FormReader:
         return value
 
     async def chunk(self) -> bytes:
-        """The next piece of the file, b"" at its end: then the whole form has been read."""
+        """Return the next piece of the file, or b"" once the file and the rest of the form are
+        read."""
         if self._file_ended:
             return b""
         event = await self._next()
@@ -252,7 +256,7 @@ class FormReader:
         return b""
 
     async def _pass_over_rest(self) -> None:
-        """Fields behind the file count for nothing; a second file is refused."""
+        """Discard the fields after the file, and reject a second file."""
         passed = 0
         while (event := await self._next()) is not None:
             if isinstance(event, Part) and event.name.lower() == "file":
@@ -262,7 +266,7 @@ class FormReader:
                 raise malformed()
 
     async def _next(self) -> Event | None:
-        """None at the end of the body."""
+        """Return the next event, or None at the end of the body."""
         while not self._events:
             data = await self._read()
             if not data:

@@ -1,6 +1,6 @@
-"""What a request says of its body: its length, its encoding and its digests.
+"""The length, encoding and digests that a request declares for its body. No I/O.
 
-Pure: headers in, an `Announcement` out, whose `check` compares what was promised with what came.
+The headers are parsed into a `DeclaredBody`, whose `check` compares them with the received data.
 """
 
 from __future__ import annotations
@@ -37,33 +37,36 @@ _WANTED: Final = {
     for algorithm in (None, *DIGEST_BYTES)
     for is_signed in (False, True)
 }
-"""The digests to compute, by additional checksum and whether the payload's hash is signed."""
+"""The digests to compute, by additional checksum algorithm and whether the payload hash is
+signed."""
 
 
 class Announcement(NamedTuple):
-    """What a body is announced to be."""
+    """The properties that a request's headers declare for its body."""
 
     size: int | None
-    """Of the content, aws-chunked taken off; None: only its end will tell."""
+    """Content length after aws-chunked decoding, or None if it is unknown until the body ends."""
     form: Form | None = None
     sha256: bytes | None = None
-    """x-amz-content-sha256."""
+    """The value of x-amz-content-sha256."""
     md5: bytes | None = None
     algorithm: str | None = None
-    """Of the additional checksum."""
+    """Algorithm of the additional checksum."""
     value: bytes | None = None
-    """The additional checksum, None where a trailer will bring it."""
+    """The additional checksum, or None if it arrives in a trailer."""
     trailer: str | None = None
     digests: frozenset[str] = frozenset()
-    """Which to compute, MD5 apart."""
+    """The digests to compute in addition to MD5."""
 
     @property
     def checksum_by_header(self) -> bool:
         return self.value is not None
 
     def check(self, digests: Mapping[str, bytes], trailers: Mapping[str, str]) -> Checksum | None:
-        """Raises BadDigest, XAmzContentSHA256Mismatch, MalformedTrailerError; gives the
-        additional checksum to store."""
+        """Verify the computed digests and return the additional checksum to store.
+
+        Raises BadDigest, XAmzContentSHA256Mismatch or MalformedTrailerError.
+        """
         if self.md5 is not None and not compare_digest(self.md5, digests[MD5]):
             raise BadDigest("The Content-MD5 you specified did not match what we received.")
         if self.sha256 is not None and not compare_digest(self.sha256, digests["SHA256"]):
@@ -95,10 +98,10 @@ class Announcement(NamedTuple):
 
 
 def announcement(headers: Mapping[str, str], payload: str) -> Announcement:
-    """What the headers of a request, by lower-case name, say of its body.
+    """Parse the body's properties from the request headers, which are keyed by lower-case name.
 
-    `payload` is x-amz-content-sha256 as it was signed. Raises S3Error: InvalidDigest,
-    InvalidArgument, InvalidRequest, MissingContentLength, EntityTooLarge.
+    `payload` is the signed value of x-amz-content-sha256. Raises S3Error with the code
+    InvalidDigest, InvalidArgument, InvalidRequest, MissingContentLength or EntityTooLarge.
     """
     form = _FORMS.get(payload)
     sha256 = _payload_hash(payload) if form is None else None
@@ -163,7 +166,7 @@ def _content_md5(text: str) -> bytes:
 def _additional(
     headers: Mapping[str, str], form: Form | None
 ) -> tuple[str | None, bytes | None, str | None]:
-    """Algorithm, value and trailer of the additional checksum, if there is one."""
+    """Return the algorithm, value and trailer name of the additional checksum, if there is one."""
     checksums = [name for name in headers if name[:15] == _HEADER_PREFIX]
     sdk_algorithm = headers.get("x-amz-sdk-checksum-algorithm")
     trailer = headers.get("x-amz-trailer")
@@ -197,7 +200,7 @@ def _additional(
 
 
 def check_checksum_is_built(header: str) -> None:
-    """Raises NotImplemented for the header of a checksum that S3 knows and this server doesn't."""
+    """Raise NotImplemented for a checksum header that S3 supports and this server does not."""
     if header.lower() in _NOT_BUILT:
         raise _checksum_not_built()
 

@@ -1,7 +1,7 @@
-"""A request's body as the store reads it: plain content, whole or an error.
+"""The request body as the store reads it: the complete decoded content, or an error.
 
-Takes aws-chunked off, asks a waiting client to go on (100 Continue) only when the first byte is
-wanted, and gives up on a client that falls silent. Must not know what the content is for.
+The reader decodes aws-chunked, sends 100 Continue only when the first byte is needed, and times out
+if the client stops sending. This module must not know what the content is for.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from garage_lite.web.s3.body.integrity import Announcement
 from garage_lite.web.s3.protocol.errors import S3Error
 
 SILENCE_SECONDS_MAX: Final = 30
-"""A client that sends nothing for so long is told RequestTimeout (AWS: 20 s)."""
+"""A client that sends nothing for this long gets RequestTimeout (AWS: 20 s)."""
 
 _documents: Final[dict[RequestBody, int]] = {}
-"""The big bodies that this process is reading whole, and what each counts for."""
+"""The large bodies that this process is buffering, with the bytes charged to each."""
 
 
 class Stream(Protocol):
-    """What is used of aiohttp's StreamReader."""
+    """The subset of aiohttp's StreamReader that is used here."""
 
     def is_eof(self) -> bool: ...
     def at_eof(self) -> bool: ...
@@ -42,11 +42,11 @@ class Stream(Protocol):
 
 
 class RequestBody:
-    """The content of one request, read once.
+    """The content of one request, readable once.
 
-    `read` gives chunks, b"" at the end; it raises IncompleteBody, BodyTooLarge, or S3Error for a
-    wrong chunk signature or a silent client. `finish` must be called after the end and before
-    anything becomes visible: it checks every digest that was announced.
+    `read` returns chunks, and b"" at the end. It raises IncompleteBody, BodyTooLarge, or S3Error
+    for an invalid chunk signature or a timeout. `finish` verifies every declared digest, and must
+    be called after the end and before anything becomes visible.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class RequestBody:
         self._alarm: asyncio.TimerHandle | None = None
 
     async def read(self) -> bytes:
-        """The next chunk of content, b"" at the end."""
+        """Return the next chunk of content, or b"" at the end."""
         if self._received == self.size and self._stream.at_eof() and self._decoder is None:
             return b""
         if self._go_on is not None:
@@ -87,8 +87,10 @@ class RequestBody:
         return self._pieces.popleft()
 
     def take_whole(self) -> bytes | None:
-        """In place of `read`, of a small plain body that has wholly arrived: all of it. Of any
-        other None. Raises IncompleteBody."""
+        """Return the whole body, instead of `read`, if it is small, unencoded and fully received.
+
+        Return None otherwise. Raises IncompleteBody.
+        """
         size, stream = self.size, self._stream
         if size is None or size > INLINE_BYTES_MAX or self._decoder or not stream.is_eof():
             return None
@@ -100,9 +102,10 @@ class RequestBody:
         return content
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
-        """Compares what came with what was announced; the additional checksum to store.
+        """Verify the received size and digests, and return the additional checksum to store.
 
-        `digests` holds MD5 and all of `self.digests`. Raises BadDigest, IncompleteBody, S3Error.
+        `digests` must contain MD5 and all of `self.digests`. Raises BadDigest, IncompleteBody or
+        S3Error.
         """
         if self.size is not None and size != self.size:
             raise IncompleteBody
@@ -110,8 +113,11 @@ class RequestBody:
         return self.announced.check(digests, trailers)
 
     async def read_all(self, size_max: int) -> bytes:
-        """The whole content of a small body, checked. Raises BodyTooLarge beyond `size_max`;
-        TooBusy where many big ones come at once, for to wait would be to wait for their clients."""
+        """Read and verify the whole of a small body.
+
+        Raises BodyTooLarge above `size_max`. Raises TooBusy if many large bodies arrive at once,
+        because waiting for memory would mean waiting for other clients.
+        """
         digests = Digests({MD5, *self.digests})
         parts = []
         try:
@@ -130,8 +136,8 @@ class RequestBody:
         return b"".join(parts)
 
     def close(self) -> None:
-        """Wait for nothing any more. To be called when the request is over."""
-        self._go_on = None  # it leads back to the request, which would wait for the collector
+        """Cancel the idle timer. Must be called when the request has finished."""
+        self._go_on = None  # break the reference cycle, so that the request is freed without the GC
         if self._alarm is not None:
             self._alarm.cancel()
             self._alarm = None
@@ -151,21 +157,24 @@ class RequestBody:
             ) from error
         except (OSError, S3Error):
             raise
-        except Exception as error:  # aiohttp tells of a broken body by several classes
+        except Exception as error:  # aiohttp raises several classes for a broken body
             raise IncompleteBody from error
         finally:
             self._waiting_since = None
 
     def _expect(self) -> None:
-        """Begin to wait for the client. One alarm serves the whole body: a timeout around each
-        read would cost as much as the read."""
+        """Start waiting for the client.
+
+        One timer serves the whole body, because a timeout around each read would cost as much as
+        the read.
+        """
         loop = asyncio.get_running_loop()
         self._waiting_since = loop.time()
         if self._alarm is None:
             self._alarm = loop.call_later(SILENCE_SECONDS_MAX, self._listen)
 
     def _listen(self) -> None:
-        """Give up if the client has been silent for too long; else look again later."""
+        """Fail the read if the client has been idle for too long, or else reschedule the check."""
         loop = asyncio.get_running_loop()
         since = loop.time() if self._waiting_since is None else self._waiting_since
         left = since + SILENCE_SECONDS_MAX - loop.time()

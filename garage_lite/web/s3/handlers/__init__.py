@@ -1,0 +1,16 @@
+"""The handlers of the S3 operations, which `dispatch` calls for authorized requests.
+
+get           GetObject, HeadObject, GetObjectAttributes
+put           PutObject, DeleteObject, DeleteObjects
+post          PostObject
+copy          CopyObject, UploadPartCopy
+multipart     multipart uploads
+listing       ListObjects, ListObjectsV2, ListObjectVersions
+tagging       object and bucket tags
+buckets       bucket creation, deletion, listing, versioning and ACLs
+cors          CORS configuration, preflight requests and response headers
+lifecycle     lifecycle configuration and the expiration header
+policy        bucket policies and public access
+website       website configuration
+unconfigured  GET operations for unsupported settings
+"""

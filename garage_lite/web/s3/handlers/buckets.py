@@ -1,4 +1,4 @@
-"""Operations on buckets as a whole: list, create, look at, delete."""
+"""Operations on whole buckets: list, create, inspect and delete."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _ALL_READ: Final = (
 
 
 async def list_buckets(context: S3Context, request: S3Request) -> Reply:
-    """The buckets this key has any right on, by every name it may use for them."""
+    """List the buckets on which the key has any permission, under every name that it may use."""
     await context.directory.look()
     key = request.access_key
     region = context.settings.region
@@ -66,7 +66,7 @@ async def list_buckets(context: S3Context, request: S3Request) -> Reply:
 
 
 def names_of(bucket: Bucket, key: AccessKey) -> list[str]:
-    """The names by which `key` may call a bucket."""
+    """Return the global and local aliases by which `key` may address the bucket."""
     names = [name for name, _ in bucket.aliases.items()]
     bucket_id = bucket.id.hex()
     return names + [name for name, target in key.local_aliases.items() if target == bucket_id]
@@ -82,11 +82,11 @@ def _decode_token(token: str | None) -> str:
 
 
 _FORGIVING_REGION: Final = "us-east-1"
-"""The one AWS region where creating one's own bucket again is no error."""
+"""The only AWS region in which creating a bucket that one already owns is not an error."""
 
 
 async def create_bucket(context: S3Context, request: S3Request) -> Reply:
-    """Takes the global name if it is free, and gives the key every right on the new bucket."""
+    """Create a bucket under a free global name, and give the key all permissions on it."""
     check_promises(request.headers)
     body = await request.body.read_all(XML_BYTES_MAX)
     region = context.settings.region
@@ -127,7 +127,7 @@ async def head_bucket(context: S3Context, request: S3Request) -> Reply:
 
 
 async def delete_bucket(context: S3Context, request: S3Request) -> Reply:
-    """Uploads that nobody completed go with the bucket, as in AWS."""
+    """Delete a bucket together with its incomplete multipart uploads, as AWS does."""
     name, key_id = request.bucket_name, request.access_key.id
     assert name is not None
     try:
@@ -141,7 +141,7 @@ async def delete_bucket(context: S3Context, request: S3Request) -> Reply:
 
 
 async def get_bucket_location(context: S3Context, request: S3Request) -> Reply:
-    """us-east-1 is said by an empty element, as AWS does."""
+    """Return the region. As in AWS, us-east-1 is an empty element."""
     region = context.settings.region
     return xml_reply("LocationConstraint", "" if region == "us-east-1" else escape(region))
 
@@ -153,7 +153,7 @@ async def get_bucket_versioning(context: S3Context, request: S3Request) -> Reply
 
 
 async def put_bucket_versioning(context: S3Context, request: S3Request) -> Reply:
-    """Enabled or Suspended; never off again, as in AWS."""
+    """Set versioning to Enabled or Suspended. As in AWS, it can never be turned off again."""
     root = parse_body(await request.body.read_all(XML_BYTES_MAX), "VersioningConfiguration")
     if (root.value("MfaDelete") or "").strip() == "Enabled":
         raise S3Error("NotImplemented", "MFA delete is not implemented.")
@@ -166,8 +166,11 @@ async def put_bucket_versioning(context: S3Context, request: S3Request) -> Reply
 
 
 async def put_acl(context: S3Context, request: S3Request) -> Reply:
-    """Of a bucket or an object. `private` is what both are, and everybody may list a bucket that
-    is `public-read`; nothing else can be promised."""
+    """Set the canned ACL of a bucket or an object.
+
+    Only `private` is supported, which both are by default, and `public-read` on a bucket, which
+    allows anyone to list it.
+    """
     canned = request.header("x-amz-acl")
     if canned != "private" and (canned != PUBLIC_READ or request.key):
         raise S3Error(
@@ -186,7 +189,7 @@ async def put_acl(context: S3Context, request: S3Request) -> Reply:
 
 
 async def get_object_acl(context: S3Context, request: S3Request) -> Reply:
-    """Whoever owns the bucket owns its objects."""
+    """Return the ACL of an object. The bucket's owner owns all its objects."""
     await context.objects.head(
         request.bucket.id, request.key, request.query.get("versionId") or None
     )
@@ -194,12 +197,16 @@ async def get_object_acl(context: S3Context, request: S3Request) -> Reply:
 
 
 async def get_bucket_acl(context: S3Context, request: S3Request) -> Reply:
-    """The rights of the keys, and of everybody, said in the words of ACLs."""
+    """Return the permissions of the access keys and of the public as an ACL."""
     return _acl(context, request, [_ALL_READ] if request.bucket.acl.value == PUBLIC_READ else [])
 
 
 def _grants(bits: int) -> list[str]:
-    """What a key may. Clients know a private bucket by its only grant, the owner's."""
+    """Return the ACL grants for a key's permissions.
+
+    An owner gets only FULL_CONTROL, because clients recognize a private bucket by that single
+    grant.
+    """
     if bits & Permission.OWNER:
         return ["FULL_CONTROL"]
     return [word for right, word in _GRANTS if bits & right]

@@ -1,4 +1,4 @@
-"""CopyObject and UploadPartCopy. The right to read the source is checked here."""
+"""CopyObject and UploadPartCopy. Read permission on the source is checked here."""
 
 from __future__ import annotations
 
@@ -74,8 +74,10 @@ async def copy_object(context: S3Context, request: S3Request) -> Reply:
 
 
 def _replaces(request: S3Request, what: str) -> bool:
-    """Whether what is said of the copy counts, and not what the source has. Raises
-    InvalidArgument."""
+    """Return whether the directive is REPLACE, so that the request's values replace the source's.
+
+    Raises InvalidArgument.
+    """
     name = f"x-amz-{what}-directive"
     directive = request.header(name) or "COPY"
     if directive not in ("COPY", "REPLACE"):
@@ -123,7 +125,7 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
 
 @contextlib.contextmanager
 def _naming(source: Source) -> Iterator[None]:
-    """What a copy does not find is its source: the error names that, not the target."""
+    """Make not-found errors name the copy's source key instead of its destination."""
     try:
         yield
     except (NoSuchKey, NoSuchVersion) as error:
@@ -136,7 +138,7 @@ def _source_headers(source: ObjectVersion) -> list[tuple[str, str]]:
 
 
 async def _source(context: S3Context, request: S3Request) -> Source:
-    """What x-amz-copy-source names. Raises InvalidArgument, NoSuchBucket, AccessDenied."""
+    """Resolve x-amz-copy-source. Raises InvalidArgument, NoSuchBucket or AccessDenied."""
     bucket_name, key, version_id = parse_copy_source(request.header("x-amz-copy-source") or "")
     try:
         bucket = await context.directory.find(bucket_name, request.access_key.id)
@@ -154,9 +156,10 @@ async def _source(context: S3Context, request: S3Request) -> Source:
 
 
 def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:
-    """`[/]bucket/key[?versionId=id]`, percent-encoded, as (bucket, key, version id).
+    """Parse the percent-encoded `[/]bucket/key[?versionId=id]` into (bucket, key, version id).
 
-    A plus is a space here, as in AWS and unlike in the path of a request."""
+    A plus sign is a space here, as in AWS and unlike in a request path.
+    """
     path, _, parameter = text.partition("?versionId=")
     raw = unquote_to_bytes(path.replace("+", " ").encode("utf-8", "surrogateescape"))
     bucket, _, key = raw.removeprefix(b"/").partition(b"/")

@@ -1,4 +1,4 @@
-"""CORS: the bucket's configuration in S3's XML, preflights, and the headers of every answer."""
+"""CORS: the bucket configuration in S3's XML, preflight requests and response headers."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def put_bucket_cors(context: S3Context, request: S3Request) -> Reply:
 
 
 def document_of(elements: Iterable[Element]) -> CorsDocument:
-    """The document of these CORSRule elements. Raises MalformedXML, InvalidSetting."""
+    """Build a CORS document from CORSRule elements. Raises MalformedXML or InvalidSetting."""
     document: CorsDocument = {"rules": [_rule(element) for element in elements]}
     check(document)
     return document
@@ -83,7 +83,7 @@ async def get_bucket_cors(context: S3Context, request: S3Request) -> Reply:
 
 
 def rule_trees(document: CorsDocument) -> list[Tree]:
-    """The rules, as XML and JSON tell them."""
+    """Return the rules as trees, for output as XML or JSON."""
     return [_rule_tree(rule) for rule in document["rules"]]
 
 
@@ -103,16 +103,16 @@ async def delete_bucket_cors(context: S3Context, request: S3Request) -> Reply:
     return Reply(204)
 
 
-# --- what browsers see
+# --- preflight requests and response headers
 
 
 async def preflight(context: S3Context, request: S3Request) -> Reply:
-    """A browser asks, without a signature, what a page of another origin may do.
+    """Respond to a browser's unsigned CORS preflight request.
 
-    Raises BadRequest and AccessForbidden, in AWS's words.
+    Raises BadRequest or AccessForbidden, with AWS's messages.
     """
     if request.bucket_name is None:
-        # As Garage: any page may list the buckets, if it has a key.
+        # As in Garage, a page of any origin may list buckets if it has an access key.
         allow = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Allow-Methods", "GET")]
         return Reply(200, allow)
     origin = request.header("origin")
@@ -131,7 +131,7 @@ async def preflight(context: S3Context, request: S3Request) -> Reply:
 
 
 async def _named(context: S3Context, name: str) -> list[Bucket]:
-    """Every bucket that somebody calls so: who will ask is not known yet."""
+    """Return all buckets with this global or local alias, since a preflight has no access key."""
     directory = context.directory
     if not directory.is_fresh:
         await directory.fresh()
@@ -163,7 +163,7 @@ def _refused(request: S3Request, method: str, buckets: list[Bucket]) -> S3Error:
 
 
 def answer_headers(context: S3Context, request: S3Request) -> HeaderList:
-    """The CORS headers of an answer, be it what was asked for or an error."""
+    """Return the CORS headers for a response, whether it is a success or an error."""
     bucket = getattr(request, "bucket", None)
     if bucket is None:
         if request.bucket_name is None or request.method == "OPTIONS":

@@ -67,7 +67,10 @@ async def head_object(context: S3Context, request: S3Request) -> Reply:
 def _tell_expiry(
     context: S3Context, request: S3Request, version: ObjectVersion, reply: Reply
 ) -> None:
-    """Only a current version is known to be one, and goes by the age of objects."""
+    """Add x-amz-expiration unless a version was named.
+
+    Only then is the version known to be current, and subject to expiration by object age.
+    """
     if reply.status in (200, 206) and not request.query.get("versionId"):
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
 
@@ -85,7 +88,11 @@ async def _find(
 
 
 def marker_error(marker: KeyIsDeleted, request: S3Request, *, named: bool) -> S3Error:
-    """A delete marker has nothing to get; asked for by its id, it can only be deleted."""
+    """Return the error for reading a delete marker.
+
+    This is NoSuchKey, or MethodNotAllowed if the marker was named by its id, since it only supports
+    DELETE.
+    """
     error = S3Error("NoSuchKey", marker.message)
     error.headers = [
         ("x-amz-delete-marker", "true"),
@@ -107,7 +114,7 @@ def marker_error(marker: KeyIsDeleted, request: S3Request, *, named: bool) -> S3
 async def _describe(
     context: S3Context, request: S3Request, version: ObjectVersion
 ) -> tuple[Reply, int, int]:
-    """The answer without its body, and which bytes [start, end) the body is."""
+    """Return the response without its body, and the byte range [start, end) of the body."""
     wants_checksum = _wants_checksum(request)
     refusal = _condition_reply(request, version)
     if refusal is not None:
@@ -154,7 +161,7 @@ def _condition_reply(request: S3Request, version: ObjectVersion) -> Reply | None
 
 
 def _override(headers: list[tuple[str, str]], request: S3Request) -> None:
-    """Let response-* parameters take the place of stored headers."""
+    """Replace stored headers with the values of the response-* parameters."""
     if not request.query:
         return
     for parameter, lower in OVERRIDES.items():
@@ -167,8 +174,10 @@ def _override(headers: list[tuple[str, str]], request: S3Request) -> None:
 async def _describe_part(
     context: S3Context, request: S3Request, version: ObjectVersion, wants_checksum: bool
 ) -> tuple[Reply, int, int]:
-    """GET with partNumber: the part as a range of the object. A copy is one part, as in AWS, even
-    where its ETag is of several."""
+    """Describe a GET with partNumber, which returns the part as a range of the object.
+
+    As in AWS, a copy has a single part, even if it has a multipart ETag.
+    """
     number = request.number("partNumber", 1, 1)
     if number > PART_NUMBER_MAX:
         raise S3Error("InvalidArgument", "Part number must be an integer between 1 and 10000")
@@ -182,7 +191,7 @@ async def _describe_part(
         headers.append(("x-amz-mp-parts-count", str(version.parts)))
         whole = version.meta.checksum
         if wants_checksum and entry.checksum and whole:
-            # The value is the part's, the type the object's, as in AWS.
+            # As in AWS, send the part's checksum value with the object's checksum type.
             headers += checksum_headers(entry.checksum, 0)[:1]
             headers.append(("x-amz-checksum-type", whole.type.name))
     elif number != 1:
@@ -206,7 +215,7 @@ def _no_such_part() -> S3Error:
 
 
 async def get_object_attributes(context: S3Context, request: S3Request) -> Reply:
-    """What x-amz-object-attributes asks for; parts in pages."""
+    """Return the attributes listed in x-amz-object-attributes. Parts are paginated."""
     asked = (request.header("x-amz-object-attributes") or "").split(",")
     wanted = {name.strip() for name in asked if name.strip()}
     if not wanted or not wanted <= ATTRIBUTES:
@@ -229,7 +238,7 @@ async def get_object_attributes(context: S3Context, request: S3Request) -> Reply
 
 
 async def _parts_xml(context: S3Context, request: S3Request, version: ObjectVersion) -> str:
-    """ObjectParts. As in AWS the parts themselves are only told where they have checksums."""
+    """Return the ObjectParts element. As in AWS, parts are listed only if they have checksums."""
     limit = _header_number(request, "x-amz-max-parts", 1000)
     marker = _header_number(request, "x-amz-part-number-marker", 0)
     rows: list[str] = []

@@ -1,7 +1,7 @@
-"""Lifecycle: the bucket's rules in S3's XML, and the header that tells when an object goes.
+"""Lifecycle: the bucket's rules in S3's XML, and the x-amz-expiration header.
 
-Transitions are not there: a rule that asks for them is refused whole, for to keep a part
-of it would delete too much.
+Transitions are not supported. A rule that has one is rejected entirely, because applying only the
+rest of it would delete too much.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _SMALLEST_MOVED: Final = (
     "x-amz-transition-default-minimum-object-size",
     "all_storage_classes_128K",
 )
-"""S3's default, said although nothing is ever moved: Terraform waits until it hears it."""
+"""S3's default. It is sent although transitions never happen, because Terraform waits for it."""
 
 
 async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
@@ -85,12 +85,14 @@ async def delete_bucket_lifecycle(context: S3Context, request: S3Request) -> Rep
     return Reply(204)
 
 
-# --- from elements
+# --- parsing
 
 
 def document_of(elements: Iterable[Element]) -> LifecycleDocument:
-    """The document of these Rule elements. Raises MalformedXML, NotImplemented, InvalidArgument,
-    InvalidSetting."""
+    """Build a lifecycle document from Rule elements.
+
+    Raises MalformedXML, NotImplemented, InvalidArgument or InvalidSetting.
+    """
     return completed([_rule(element) for element in elements])
 
 
@@ -128,8 +130,12 @@ def _rule(element: Element) -> LifecycleRule:
 
 
 def _read_filter(element: Element, rule: LifecycleRule) -> None:
-    """AWS wants several conditions in an `And`, and nothing beside it. Clients write them side by
-    side, too: all are held to, so nothing expires that would not with an `And` around them."""
+    """Add the conditions of a Filter element to the rule.
+
+    AWS requires multiple conditions to be inside an `And` with nothing beside it, but clients also
+    send them as siblings. All conditions apply, so nothing expires that would not expire with an
+    `And` around them.
+    """
     check_children(element, [*_CRITERIA, "And"], ["Tag"])
     parts = [element]
     if (both := element.child("And")) is not None:
@@ -138,7 +144,7 @@ def _read_filter(element: Element, rule: LifecycleRule) -> None:
     prefixes = sorted((_exact(each) for part in parts for each in part.all("Prefix")), key=len)
     if prefixes:
         if not prefixes[-1].startswith(prefixes[0]):
-            raise malformed_xml()  # no key begins with both
+            raise malformed_xml()  # no key can have both prefixes
         rule["prefix"] = prefixes[-1]
     if larger := _numbers(parts, "ObjectSizeGreaterThan"):
         rule["larger_than"] = max(larger)
@@ -175,7 +181,8 @@ def _read_noncurrent(element: Element, rule: LifecycleRule) -> None:
 
 
 def _exact(element: Element) -> str:
-    """A prefix counts with its blanks."""
+    """Return the element's text without stripping it, since whitespace in a prefix is
+    significant."""
     if element.children:
         raise malformed_xml()
     return element.text
@@ -187,11 +194,11 @@ def _required(value: T | None) -> T:
     return value
 
 
-# --- as it is told
+# --- output
 
 
 def rule_trees(document: LifecycleDocument) -> list[Tree]:
-    """The rules, as XML and JSON tell them."""
+    """Return the rules as trees, for output as XML or JSON."""
     return [_rule_tree(rule) for rule in document["rules"]]
 
 
@@ -233,7 +240,7 @@ def _rule_tree(rule: LifecycleRule) -> Tree:
 def expiration_headers(
     context: S3Context, bucket: Bucket, key: bytes, version: ObjectVersion
 ) -> list[tuple[str, str]]:
-    """x-amz-expiration of a current version, where a rule is about it."""
+    """Return the x-amz-expiration header of a current version, if a rule applies to it."""
     document: LifecycleDocument | None = bucket.lifecycle.value
     if document is None:
         return []

@@ -1,7 +1,7 @@
-"""ListObjects, ListObjectsV2, ListObjectVersions.
+"""ListObjects, ListObjectsV2 and ListObjectVersions.
 
-A continuation token is opaque to clients: `i` or `x` (go on with the key itself, or after it)
-and the key, in base64. A page of 1,000 keys is one f-string a key.
+A continuation token is opaque to clients. It is the base64 encoding of `i` (resume at the key) or
+`x` (resume after it), followed by the key. A page of 1,000 keys is built with one f-string per key.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _NOT_XML: Final = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]")
 
 
 def url_encoded(request: S3Request) -> bool:
-    """Whether names are to be URL-encoded. Raises InvalidArgument."""
+    """Return whether names must be URL-encoded in the response. Raises InvalidArgument."""
     text = request.query.get("encoding-type")
     if text not in (None, "", "url"):
         raise S3Error(
@@ -39,7 +39,7 @@ def url_encoded(request: S3Request) -> bool:
 
 
 def name_element(element: str, name: bytes, encoded: bool, *, empty: bool = False) -> str:
-    """An element with a name, left out where the name is empty unless `empty`."""
+    """Return an element that contains `name`. An empty name is omitted unless `empty` is set."""
     return f"<{element}>{name_text(name, encoded)}</{element}>" if name or empty else ""
 
 
@@ -62,7 +62,7 @@ def encode_token(mark: Mark) -> str:
 
 
 def decode_token(token: str) -> Mark:
-    """Raises InvalidArgument for what `encode_token` never gave."""
+    """Invert `encode_token`. Raises InvalidArgument for an invalid token."""
     try:
         data = base64.b64decode(token, altchars=b"-_", validate=True)
         data[1:].decode()
@@ -98,7 +98,7 @@ def _owner(request: S3Request) -> str:
 
 
 async def list_objects(context: S3Context, request: S3Request) -> Reply:
-    """Version 1: a page goes on after `marker`."""
+    """List objects with version 1 of the API, in which a page starts after `marker`."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     marker, limit = request.name("marker"), _max_keys(request)
@@ -111,7 +111,7 @@ async def list_objects(context: S3Context, request: S3Request) -> Reply:
     return xml_reply(
         "ListBucketResult",
         f"<Name>{escape(request.bucket_name or '')}</Name>"
-        # SDKs don't decode version 1's own prefix: it is encoded only where XML can't hold it.
+        # SDKs do not decode the Prefix of version 1, so encode it only if XML cannot represent it.
         + name_element("Prefix", prefix, encoded and bool(_NOT_XML.search(prefix)), empty=True)
         + name_element("Marker", marker, encoded, empty=True)
         + name_element("NextMarker", next_marker, encoded)
@@ -125,7 +125,7 @@ async def list_objects(context: S3Context, request: S3Request) -> Reply:
 
 
 async def list_objects_v2(context: S3Context, request: S3Request) -> Reply:
-    """Version 2: a page goes on where its continuation token says."""
+    """List objects with version 2 of the API, in which a page starts at its continuation token."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     start_after, limit = request.name("start-after"), _max_keys(request)
@@ -160,7 +160,7 @@ async def list_objects_v2(context: S3Context, request: S3Request) -> Reply:
 
 
 async def list_object_versions(context: S3Context, request: S3Request) -> Reply:
-    """All versions and delete markers, newest first under each key."""
+    """List all versions and delete markers, newest first within each key."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     key_marker, limit = request.name("key-marker"), _max_keys(request)

@@ -1,4 +1,4 @@
-"""Multipart uploads: create, put a part, complete, abort, list."""
+"""Multipart upload operations: create, upload a part, complete, abort and list."""
 
 from __future__ import annotations
 
@@ -76,8 +76,10 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Rep
 
 
 def checksum_algorithm(request: S3Request) -> str | None:
-    """x-amz-checksum-algorithm. Raises InvalidRequest for one that S3 does not know, and
-    NotImplemented."""
+    """Return the algorithm in x-amz-checksum-algorithm, if any.
+
+    Raises InvalidRequest if S3 does not define it, and NotImplemented if it is unsupported here.
+    """
     text = request.header("x-amz-checksum-algorithm")
     if text is None:
         return None
@@ -108,7 +110,7 @@ def _checksum_type(text: str) -> ChecksumType:
 
 
 def part_number(request: S3Request) -> int:
-    """The partNumber of an upload. Raises InvalidArgument."""
+    """Return the partNumber parameter of an upload. Raises InvalidArgument."""
     text = request.query.get("partNumber", "")
     if text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) <= PART_NUMBER_MAX:
         return int(text)
@@ -137,7 +139,7 @@ async def upload_part(context: S3Context, request: S3Request) -> Reply:
     )
     headers = [("ETag", f'"{part.etag_text}"')]
     if part.checksum and request.body.announced.algorithm:
-        # Without the type, which AWS says of whole objects only.
+        # Omit the checksum type, which AWS reports only for whole objects.
         headers += checksum_headers(part.checksum, 0)[:1]
     if secret:
         headers += encryption_headers(secret.md5)
@@ -196,13 +198,13 @@ def _claim(element: Element) -> PartClaim:
     for child in element.children:
         algorithm = _CHECKSUM_ELEMENTS.get(child.name)
         if algorithm is not None:
-            # What can't be a checksum is one that no part has.
+            # An invalid checksum becomes b"", which matches no part.
             checksum = decode_checksum(algorithm, child.text.strip()) or b""
     return PartClaim(int(number), etag, checksum)
 
 
 def _object_checksum(request: S3Request) -> Checksum | None:
-    """The checksum of the whole object that the client gives to be compared."""
+    """Return the whole-object checksum that the client sent for verification."""
     given = [name for name in request.headers if name in CHECKSUM_HEADERS]
     if not given:
         return None

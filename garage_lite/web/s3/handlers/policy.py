@@ -1,11 +1,11 @@
-"""Bucket policies: the part of AWS's language that says what everybody may read and list.
+"""Bucket policies: the subset of AWS's policy language that grants public reads and listings.
 
-    Allow, Principal *, s3:GetObject     on arn:aws:s3:::BUCKET/NAME or BUCKET/BEGINNING*
-    Allow, Principal *, s3:ListBucket    on arn:aws:s3:::BUCKET, perhaps only below some s3:prefix
-    Allow, Principal *, s3:GetBucketLocation    on arn:aws:s3:::BUCKET; `mc anonymous` adds it
+    Allow, Principal *, s3:GetObject          on arn:aws:s3:::BUCKET/KEY or BUCKET/PREFIX*
+    Allow, Principal *, s3:ListBucket         on arn:aws:s3:::BUCKET, optionally with s3:prefix
+    Allow, Principal *, s3:GetBucketLocation  on arn:aws:s3:::BUCKET; `mc anonymous` adds it
 
-Whatever else the language has is refused when it is set, for a policy that is kept but not obeyed
-would mislead its owner. What keys may do is said by their rights.
+Anything else is rejected when the policy is set, because a policy that is stored but not enforced
+would mislead its owner. Access keys are governed by their own permissions.
 """
 
 from __future__ import annotations
@@ -34,15 +34,15 @@ from garage_lite.web.s3.protocol.responses import xml_reply
 from garage_lite.web.s3.protocol.signature import Verified
 
 POLICY_BYTES_MAX: Final = 20 * KIB
-"""AWS's."""
+"""AWS's limit."""
 ANONYMOUS: Final = Verified(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
-"""Who signs nothing: a key that no bucket knows, with the id that the log shows for nobody."""
+"""The identity of unsigned requests: a key with no permissions, and the id "-" for the log."""
 
 _READS: Final = frozenset(["GetObject", "HeadObject"])
 _LISTS: Final = frozenset(["HeadBucket", "ListObjects", "ListObjectsV2"])
 _LOCATES: Final = frozenset(["GetBucketLocation"])
 FOR_EVERYBODY: Final = _READS | _LISTS | _LOCATES
-"""What a policy can allow."""
+"""The operations that a policy can allow."""
 
 _GET, _LIST, _LOCATE = "s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation"
 _OF_BUCKET: Final = frozenset([_LIST, _LOCATE])
@@ -51,14 +51,14 @@ _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 _STATEMENT: Final = frozenset(["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])
 
 
-# --- who may
+# --- authorization
 
 
 def may_everybody(request: S3Request, bucket: Bucket) -> bool:
-    """Whether the bucket's policy allows this request to everybody."""
+    """Return whether the bucket's policy allows anyone to make this request."""
     name = request.operation.name
     if name in _READS:
-        # An older version is another action, s3:GetObjectVersion.
+        # Reading a specific version is a different action, s3:GetObjectVersion.
         return not request.query.get("versionId") and (
             everybody_reads(bucket.policy.value, request.key) or _may_look(request, bucket)
         )
@@ -72,20 +72,22 @@ def _lists(bucket: Bucket, prefix: str | None) -> bool:
 
 
 def _may_look(request: S3Request, bucket: Bucket) -> bool:
-    """Whether everybody may know that an object is not there."""
+    """Return whether the public may learn that the object does not exist."""
     return _lists(bucket, request.key.decode())
 
 
 async def check_object(context: S3Context, request: S3Request) -> None:
-    """Who may list but not read an object learns whether it is there, and no more. Raises
-    NoSuchKey, AccessDenied."""
+    """Reveal only whether the object exists to a requester who may list it but not read it.
+
+    Raises NoSuchKey or AccessDenied.
+    """
     if request.key and not everybody_reads(request.bucket.policy.value, request.key):
         await context.objects.head(request.bucket.id, request.key, None)
         raise AccessDenied
 
 
 def check_overrides(request: S3Request) -> None:
-    """Nobody but the holder of a key says how a browser takes an object. Raises S3Error."""
+    """Reject response-* overrides, which only signed requests may use. Raises S3Error."""
     if any(name.startswith("response-") for name in request.query):
         raise S3Error(
             "InvalidRequest",
@@ -94,12 +96,12 @@ def check_overrides(request: S3Request) -> None:
 
 
 def hides(error: Exception, request: S3Request) -> bool:
-    """Whether an error tells that an object is not there to somebody who may read but not list."""
+    """Return whether the error would reveal a missing object to a requester who may not list."""
     absent = as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
     return absent and not _may_look(request, request.bucket)
 
 
-# --- the operations
+# --- operations
 
 
 async def put_bucket_policy(context: S3Context, request: S3Request) -> Reply:
@@ -118,7 +120,7 @@ async def get_bucket_policy(context: S3Context, request: S3Request) -> Reply:
 
 
 async def get_bucket_policy_status(context: S3Context, request: S3Request) -> Reply:
-    """Every policy that can be set is for everybody."""
+    """Report the bucket as public, since every supported policy grants public access."""
     _document(request)
     return xml_reply("PolicyStatus", "<IsPublic>true</IsPublic>")
 
@@ -135,12 +137,15 @@ def _document(request: S3Request) -> PolicyDocument:
     return document
 
 
-# --- the language
+# --- policy parsing
 
 
 def parse(body: bytes, bucket: str) -> PolicyDocument:
-    """What a policy of the bucket with this name says. Raises S3Error: MalformedPolicy for what
-    AWS would refuse, NotImplemented for what it would take and this server can't keep."""
+    """Parse a policy for the bucket with the given name.
+
+    Raises S3Error: MalformedPolicy if AWS would reject the policy, and NotImplemented if AWS would
+    accept it but this server cannot enforce it.
+    """
     try:
         text = body.decode()
         policy = json.loads(text, object_pairs_hook=_object)
@@ -161,7 +166,7 @@ def parse(body: bytes, bucket: str) -> PolicyDocument:
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Of two members with one name only one could count."""
+    """Build a JSON object. Reject duplicate names, since only one of them could take effect."""
     members = dict(pairs)
     if len(members) < len(pairs):
         raise ValueError("a member appears twice")
@@ -205,7 +210,7 @@ def _everybody(principal: Any) -> bool:
 
 
 def _texts(members: dict[str, Any], name: str) -> list[str]:
-    """One text or several."""
+    """Return a member that is a string or a list of strings as a list."""
     value = members.get(name)
     values = [value] if isinstance(value, str) else value
     if not isinstance(values, list) or not values or not all(isinstance(v, str) for v in values):
@@ -214,7 +219,7 @@ def _texts(members: dict[str, Any], name: str) -> list[str]:
 
 
 def _object_name(resource: str, bucket: str) -> str | None:
-    """The object's name in a resource, perhaps with `*` at its end; None: it is the bucket."""
+    """Return the key in a resource ARN, which may end in `*`, or None if the ARN is the bucket."""
     path = resource.removeprefix(_ARN)
     name, slash, key = path.partition("/")
     if path == resource or name != bucket:
@@ -223,7 +228,7 @@ def _object_name(resource: str, bucket: str) -> str | None:
 
 
 def _prefixes(condition: Any) -> list[str]:
-    """What a condition on s3:ListBucket allows as prefix."""
+    """Return the prefixes that a condition on s3:ListBucket allows."""
     if not isinstance(condition, dict) or len(condition) != 1:
         raise _not_here("Condition of several parts")
     ((operator, tested),) = condition.items()

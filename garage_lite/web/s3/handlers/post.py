@@ -1,7 +1,8 @@
-"""PostObject: a browser's form that carries an object, and what its signer allows.
+"""PostObject: uploads from a browser form, restricted by a signed policy.
 
-The form says who asks, so its fields are read before anything else is decided; the file is
-streamed to the store. In AWS's order: the signature, the key's right, the policy, then the file.
+The form contains the credentials, so its fields are read before anything else is decided. The file
+is streamed to the store. The checks follow AWS's order: the signature, the key's permission, the
+policy, and then the file.
 """
 
 from __future__ import annotations
@@ -41,22 +42,22 @@ from garage_lite.web.s3.protocol.xml import DECLARATION, escape
 _FILE_NAME: Final = "${filename}"
 _STATUSES: Final = {"200": 200, "201": 201}
 _OF_POST: Final = {"acl": "x-amz-acl"}
-"""Fields that go by another name than the header that means the same."""
+"""Form fields whose names differ from those of the equivalent headers."""
 
 
 class PostForm:
-    """A form whose fields have been read; the file is still on its way."""
+    """A form whose fields have been read and whose file has not."""
 
     def __init__(self, reader: FormReader, fields: Mapping[str, str], file_name: str) -> None:
         self.reader = reader
         self.fields = fields
-        """By lower-case name."""
-        # Of a whole path, which some browsers send, only the name counts.
+        """Field values by lower-case name."""
+        # Some browsers send a full path. Keep only the file name.
         self.file_name = file_name.replace("\\", "/").rpartition("/")[2]
 
     @property
     def key(self) -> bytes:
-        """The object key. Raises InvalidArgument, KeyTooLong."""
+        """The object key. Raises InvalidArgument or KeyTooLong."""
         text = self.fields.get("key", "")
         if not text:
             raise missing_field("key")
@@ -68,7 +69,7 @@ class PostForm:
 
     @property
     def headers(self) -> dict[str, str]:
-        """The fields that a PutObject would have as headers."""
+        """The fields as the equivalent PutObject headers."""
         return {
             _OF_POST.get(name, name): value
             for name, value in self.fields.items()
@@ -77,8 +78,10 @@ class PostForm:
 
     @property
     def tags(self) -> Tags:
-        """The field `tagging`: a document, unlike the header of that name. Raises MalformedXML,
-        InvalidTag."""
+        """The object's tags. Unlike the header, the `tagging` field holds an XML document.
+
+        Raises MalformedXML or InvalidTag.
+        """
         text = self.fields.get("tagging", "")
         return (
             tagging(text.encode(), OBJECT_TAGS_MAX)
@@ -88,7 +91,7 @@ class PostForm:
 
 
 class FileBody:
-    """The file of a form as the store reads it, within the length that the policy allows."""
+    """The form's file as a body for the store, limited to the size range that the policy allows."""
 
     size: int | None = None
 
@@ -118,7 +121,7 @@ class FileBody:
 
 
 def is_form(request: S3Request) -> bool:
-    """Whether the request is a PostObject. Raises MethodNotAllowed."""
+    """Return whether the request is a PostObject. Raises MethodNotAllowed."""
     if request.method != "POST" or request.scope is not Scope.BUCKET:
         return False
     operation = find_operation("POST", Scope.BUCKET, request.query, request.headers)
@@ -129,7 +132,10 @@ def is_form(request: S3Request) -> bool:
 async def opened(
     request: S3Request, stream: Stream, go_on: Callable[[], None]
 ) -> AsyncIterator[None]:
-    """With the fields of a form read; fills in `form` and `body`. Raises S3Error, BadContent."""
+    """Read the form's fields, and set the request's `form` and `body` for the enclosed block.
+
+    Raises S3Error or BadContent.
+    """
     boundary = boundary_of(request.header("content-type"))
     require_length(request)
     plain = {name: request.headers[name] for name in ("content-length",) if name in request.headers}
@@ -173,7 +179,8 @@ async def post_object(context: S3Context, request: S3Request) -> Reply:
 
 
 def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> Reply:
-    """What success_action_redirect or success_action_status ask for; else 204."""
+    """Return the response selected by success_action_redirect or success_action_status, or a
+    204."""
     assert request.form is not None and request.bucket_name is not None
     fields, bucket = request.form.fields, request.bucket_name
     etag = f'"{version.etag_text}"'
@@ -197,8 +204,10 @@ def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> Re
 
 
 def _redirect(wanted: str, bucket: str, key: bytes, etag: str) -> str | None:
-    """The page to show next, told what was stored; None: what was asked for is no such URL, and
-    counts for nothing, as in AWS."""
+    """Return the redirect URL with the bucket, key and ETag added to its query.
+
+    Return None if `wanted` is not a valid HTTP URL. It is then ignored, as in AWS.
+    """
     try:
         url = urlsplit(wanted)
     except ValueError:

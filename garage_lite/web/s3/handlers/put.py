@@ -36,14 +36,17 @@ _NOT_OF_A_WHOLE: Final = {
 
 
 def require_length(request: S3Request) -> None:
-    """A body that is to be stored must say where it ends."""
+    """Raise MissingContentLength unless the request says where its body ends."""
     if request.header("content-length") is None and request.header("transfer-encoding") is None:
         raise S3Error("MissingContentLength", "You must provide the Content-Length HTTP header.")
 
 
 def require_whole(request: S3Request) -> None:
-    """What is stored is a new version of the whole object: a request that names a part or a
-    version means something else. Raises InvalidArgument."""
+    """Raise InvalidArgument if the request names a part or a version.
+
+    The operation always stores a new version of the whole object, so such a request intends
+    something else.
+    """
     for name, words in _NOT_OF_A_WHOLE.items():
         if name in request.query:
             raise S3Error(
@@ -79,7 +82,7 @@ async def put_object(context: S3Context, request: S3Request) -> Reply:
 
 
 def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
-    """What is told of a version that was just stored."""
+    """Return the response headers for a newly stored version."""
     headers = [("ETag", f'"{version.etag_text}"')]
     if not version.null:
         headers.append(("x-amz-version-id", version.version_id))
@@ -104,7 +107,7 @@ async def delete_object(context: S3Context, request: S3Request) -> Reply:
 
 
 async def delete_objects(context: S3Context, request: S3Request) -> Reply:
-    """Up to 1,000 keys; what went wrong with one does not stop the others."""
+    """Delete up to 1,000 keys. A failure on one key does not affect the others."""
     announced = request.body.announced
     if announced.md5 is None and announced.algorithm is None and announced.sha256 is None:
         raise S3Error(
@@ -114,7 +117,7 @@ async def delete_objects(context: S3Context, request: S3Request) -> Reply:
     wanted, quiet = _keys_to_delete(await request.body.read_all(XML_BYTES_MAX))
     fitting = [item for item in wanted if len(item.key) <= KEY_BYTES_MAX]
     results = iter(await context.objects.delete_many(request.bucket, fitting))
-    deleted, failed = [], []  # told one after the other, as the API's schema has them
+    deleted, failed = [], []  # separate lists, in the order of the API's schema
     for item in wanted:
         result = next(results) if len(item.key) <= KEY_BYTES_MAX else KeyTooLong()
         if isinstance(result, CallerError):

@@ -1,7 +1,8 @@
-"""The tags of objects and of buckets: get, put, delete.
+"""Getting, setting and deleting the tags of objects and buckets.
 
-Tags of an object belong to one version of it, and are changed without making a new one. Who may
-read a bucket reads them, who may write sets them; those of the bucket are its owner's.
+Object tags belong to one version, and changing them does not create a new version. Reading them
+requires read permission on the bucket, and setting them requires write permission. Bucket tags
+require the owner permission.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from garage_lite.web.s3.protocol.responses import xml_reply
 from garage_lite.web.s3.protocol.tags import tagging, tagging_tree
 
 XML_BYTES_MAX: Final = 256 * 1024
-"""Fifty tags of the longest, every character of them as a reference."""
+"""Large enough for fifty tags of maximum length, with every character as a character reference."""
 
 
 async def get_object_tagging(context: S3Context, request: S3Request) -> Reply:

@@ -1,7 +1,8 @@
-"""GET of what can't be set here: answered as AWS answers a bucket where it never was.
+"""GET operations for unsupported settings, which respond as AWS does when the setting is absent.
 
-Clients ask for these before they begin (Cyberduck, Terraform, backup programs) and go on when they
-hear that there is nothing; 501 stops some of them. Setting them is not implemented, and says so.
+Clients such as Cyberduck, Terraform and backup programs read these settings first. They continue if
+nothing is configured, but some of them stop on a 501. Changing these settings returns
+NotImplemented.
 """
 
 from __future__ import annotations
@@ -61,13 +62,13 @@ DOCUMENTS: Final = {
     "ListBucketInventoryConfigurations": ("ListInventoryConfigurationsResult", _NO_MORE),
     "ListBucketMetricsConfigurations": ("ListMetricsConfigurationsResult", _NO_MORE),
 }
-"""Root element and content, where AWS tells of a default."""
+"""Root element and content, for the operations where AWS returns a default document."""
 if {*ERRORS, *DOCUMENTS} != NEVER_SET:
     raise AssertionError("the operations that are never set are those with an answer")
 
 
 def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[Reply]]:
-    """What answers one of `NEVER_SET`."""
+    """Return the handler for an operation in `UNCONFIGURED`."""
 
     async def answer(context: S3Context, request: S3Request) -> Reply:
         if request.key:

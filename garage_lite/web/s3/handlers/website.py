@@ -1,4 +1,4 @@
-"""GetBucketWebsite, PutBucketWebsite, DeleteBucketWebsite: the website document as XML."""
+"""GetBucketWebsite, PutBucketWebsite and DeleteBucketWebsite, and the XML that they use."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _REDIRECT: Final = {
     "ReplaceKeyPrefixWith": "replace_prefix",
     "ReplaceKeyWith": "replace_key",
 }
-"""Elements of Redirect that are texts, and their names in the document."""
+"""Maps the text elements of Redirect to their field names in the document."""
 
 
 async def get_bucket_website(context: S3Context, request: S3Request) -> Reply:
@@ -62,7 +62,7 @@ async def delete_bucket_website(context: S3Context, request: S3Request) -> Reply
 
 
 def to_xml(document: WebsiteDocument) -> str:
-    """The elements inside WebsiteConfiguration."""
+    """Return the XML content of WebsiteConfiguration."""
     every = document.get("redirect_all")
     if every is not None:
         inner = _text("HostName", every["host"]) + _text("Protocol", every.get("protocol"))
@@ -98,7 +98,7 @@ def _text(name: str, text: str | None) -> str:
 
 
 def from_xml(root: Element) -> WebsiteDocument:
-    """The document in a WebsiteConfiguration, not yet checked. Raises S3Error."""
+    """Convert a WebsiteConfiguration to a document, which is not yet validated. Raises S3Error."""
     _check_names(root, _PARTS)
     every = _inner(root, "RedirectAllRequestsTo", _redirect_all)
     index = _inner(root, "IndexDocument", _only("Suffix"))
@@ -190,7 +190,7 @@ def _code(text: str) -> int:
 
 
 def _only(name: str) -> Callable[[Element], str]:
-    """Reads an element that has one child, a text."""
+    """Return a parser for an element whose only child is the text element `name`."""
 
     def read(element: Element) -> str:
         values = _values(element, frozenset([name]))
@@ -202,7 +202,7 @@ def _only(name: str) -> Callable[[Element], str]:
 
 
 def _values(element: Element, names: frozenset[str]) -> dict[str, str]:
-    """The texts in an element's children."""
+    """Return the text of each child, by name."""
     _check_names(element, names)
     if any(child.children for child in element.children):
         raise malformed_xml()
@@ -215,7 +215,7 @@ def _inner(element: Element, name: str, read: Callable[[Element], T]) -> T | Non
 
 
 def _check_names(element: Element, names: frozenset[str], *, once: bool = True) -> None:
-    """Raises S3Error where a child is unknown, or there twice."""
+    """Raise S3Error if a child is unknown or, with `once`, repeated."""
     found = [child.name for child in element.children]
     if not names.issuperset(found) or (once and len(set(found)) < len(found)):
         raise malformed_xml()

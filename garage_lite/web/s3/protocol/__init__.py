@@ -1,0 +1,13 @@
+"""The S3 wire format and the types that all handlers share.
+
+operations  routing tables and required permissions
+request     the parsed request
+signature   the result of a signature check
+context     the handlers' dependencies and settings
+errors      error codes, statuses and XML bodies
+headers     stored headers, ranges, conditions and dates
+xml         XML escaping and bounded parsing
+config_xml  bucket configuration documents as XML and JSON
+tags        tag sets as XML and as a header
+responses   XML responses, object URLs, slow responses and object content
+"""

@@ -1,6 +1,7 @@
-"""The documents that set up a bucket, read and written: XML here, the same as JSON for operators.
+"""Reading and writing of bucket configuration documents, as XML for S3 and JSON for operators.
 
-Strictly: what is not known is MalformedXML. Must not know what the documents mean.
+Parsing is strict: an unknown element raises MalformedXML. This module must not know what the
+documents mean.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _NUMBER_DIGITS_MAX: Final = 19
 
 
 async def read_body(request: S3Request, bytes_max: int) -> bytes:
-    """Raises MalformedXML for a body that is too long."""
+    """Read the request body. Raises MalformedXML if it is too long."""
     try:
         return await request.body.read_all(bytes_max)
     except BodyTooLarge as error:
@@ -25,14 +26,14 @@ async def read_body(request: S3Request, bytes_max: int) -> bytes:
 
 
 async def read_document(request: S3Request, root: str, bytes_max: int) -> Element:
-    """The root of the request's body. Raises MalformedXML, also for one that is too long."""
+    """Return the root element of the body. Raises MalformedXML if it is invalid or too long."""
     return parse_body(await read_body(request, bytes_max), root)
 
 
 def check_children(
     element: Element, known: Collection[str], repeated: Collection[str] = ()
 ) -> None:
-    """Raises MalformedXML for a child that is not `known`, or comes twice and is not `repeated`."""
+    """Raise MalformedXML if a child is not in `known`, or repeats and is not in `repeated`."""
     seen: set[str] = set()
     for child in element.children:
         if child.name not in known or (child.name in seen and child.name not in repeated):
@@ -45,20 +46,20 @@ def texts(element: Element, name: str) -> list[str]:
 
 
 def text(element: Element, name: str) -> str | None:
-    """The text of a child, None where it is missing."""
+    """Return the text of a child, or None if the child is missing."""
     child = element.child(name)
     return None if child is None else text_of(child)
 
 
 def text_of(element: Element) -> str:
-    """The text of an element that must hold nothing else, blanks around it taken off."""
+    """Return the stripped text of an element, which must have no children."""
     if element.children:
         raise malformed_xml()
     return element.text.strip()
 
 
 def number(element: Element, name: str) -> int | None:
-    """A child that is a whole number, perhaps negative; None where it is missing."""
+    """Return a child's value as an integer, which may be negative, or None if it is missing."""
     found = text(element, name)
     if found is None:
         return None
@@ -68,14 +69,15 @@ def number(element: Element, name: str) -> int | None:
     return int(found)
 
 
-# --- the same document as XML and as JSON
+# --- conversion between XML and JSON
 
 Tree = dict[str, Any]
-"""Elements by name, in order: a text, a number, a truth value, a tree, or a list of those."""
+"""An ordered map from element names to values: a string, number, boolean, tree or a list of
+these."""
 
 
 def tree_xml(tree: Tree) -> str:
-    """The elements of a tree."""
+    """Serialize a tree as XML elements."""
     return "".join(
         [
             f"<{name}>{_inner(value)}</{name}>"
@@ -98,8 +100,10 @@ def _many(values: Any) -> list[Any]:
 
 
 def tree_element(name: str, value: Any) -> Element:
-    """What XML would have said, for one set of rules on both; null counts as left out. Raises
-    MalformedXML for JSON of no such form."""
+    """Convert JSON to the equivalent element, so that the same validation applies to both.
+
+    A null counts as omitted. Raises MalformedXML if the JSON has no XML equivalent.
+    """
     element = Element(name)
     if isinstance(value, dict):
         for child, values in value.items():

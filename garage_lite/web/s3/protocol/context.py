@@ -1,4 +1,4 @@
-"""What the handlers work with: the store's verbs and the settings of this endpoint."""
+"""The dependencies of the S3 handlers: the store's services and the endpoint's settings."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ from garage_lite.core.store.objects.service import Objects
 
 @dataclass(frozen=True, slots=True)
 class S3Settings:
-    """The part of the configuration that S3 clients can see."""
+    """The part of the configuration that is visible to S3 clients."""
 
     region: str
     root_domain: str | None = None
-    """Suffix of virtual-host style names, with or without a leading dot."""
+    """Suffix of virtual-hosted-style host names, with or without a leading dot."""
     public_endpoint: str | None = None
-    """URL under which clients reach this endpoint; for Location."""
+    """URL at which clients reach this endpoint, used to build Location values."""
     public_endpoint_path_style: bool | None = None
     secure: bool = False
-    """Whether this endpoint speaks TLS itself."""
+    """Whether this endpoint terminates TLS itself."""
     host_id: str = "garage-lite"
-    """Names this node in answers (HostId)."""
+    """Identifies this node in responses (HostId)."""
 
 
 @dataclass(frozen=True, slots=True)
 class S3Context:
-    """One for each S3 endpoint."""
+    """The state shared by all requests of one S3 endpoint."""
 
     directory: Directory
     objects: Objects
@@ -45,9 +45,10 @@ class S3Context:
     entropy: Entropy
     settings: S3Settings
     calendar: Calendar = Calendar()
-    """By which objects expire."""
+    """The calendar by which lifecycle rules expire objects."""
     has_layout: Callable[[], bool] = lambda: True
-    """Whether it is said where data go; before, nothing can be stored or found."""
+    """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     log_event: Callable[..., None] | None = None
-    """A cheaper way than the logging module to log a line per request: called with the
-    time in microseconds, a logger's name, a function that makes the message, its arguments."""
+    """A cheaper alternative to the logging module for the request log. It is called with the time
+    in microseconds, a logger name, a function that formats the message, and that function's
+    arguments."""

@@ -1,8 +1,8 @@
-"""What S3 says when something went wrong: codes, statuses and XML.
+"""S3 error responses: codes, HTTP statuses and XML bodies.
 
-One map from the core's errors to S3's codes, one from codes to statuses. Codes and messages are
-AWS's ("Error responses", Amazon S3 API Reference) where AWS has one. This module must not know
-HTTP libraries or the store: it turns an exception into a status and bytes.
+One table maps the core's exceptions to S3 error codes, and another maps codes to statuses. Codes
+and messages are those of AWS where it has them ("Error responses", Amazon S3 API Reference). This
+module converts an exception to a status and bytes, and must not know HTTP libraries or the store.
 """
 
 from __future__ import annotations
@@ -119,13 +119,13 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
     core.Unavailable: "ServiceUnavailable",
     core.NodeError: "InternalError",
 }
-"""A class not named here means what the nearest of its ancestors means."""
+"""A class that is not listed gets the code of its nearest listed ancestor."""
 
 INTERNAL_MESSAGE: Final = "We encountered an internal error. Please try again."
 
 
 class S3Error(Exception):
-    """An error that only S3 has a name for. `details` become elements of the XML, in order."""
+    """An error specific to the S3 protocol. `details` become XML elements, in order."""
 
     def __init__(self, code: str, message: str, *details: tuple[str, str]) -> None:
         super().__init__(message)
@@ -133,7 +133,7 @@ class S3Error(Exception):
         self.message = message
         self.details: Sequence[tuple[str, str]] = details
         self.headers: Sequence[tuple[str, str]] = ()
-        """Of the answer, besides those that every error has."""
+        """Response headers in addition to those of every error."""
 
     @property
     def status(self) -> int:
@@ -141,7 +141,8 @@ class S3Error(Exception):
 
 
 def as_s3_error(error: BaseException) -> S3Error:
-    """What a client is told of any exception. What is not ours to tell becomes InternalError."""
+    """Convert any exception to an S3 error. Errors that must not be disclosed become
+    InternalError."""
     if isinstance(error, S3Error):
         return error
     if isinstance(error, core.GarageLiteError):
@@ -165,8 +166,8 @@ def _details(error: core.GarageLiteError) -> tuple[tuple[str, str], ...]:
 
 
 def error_xml(error: S3Error, resource: str, request_id: str, host_id: str) -> bytes:
-    """The body of an error's answer."""
-    message = escape(error.message).replace("&quot;", '"')  # plain, as AWS writes them here
+    """Return the XML body of an error response."""
+    message = escape(error.message).replace("&quot;", '"')  # AWS leaves quotes unescaped here
     details = "".join(f"<{name}>{escape(value)}</{name}>" for name, value in error.details)
     text = (
         f"{DECLARATION}<Error><Code>{error.code}</Code><Message>{message}</Message>"

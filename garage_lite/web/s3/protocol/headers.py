@@ -1,8 +1,8 @@
-"""What request headers mean and what answers carry: stored headers, ranges, conditions, dates.
+"""Parsing and formatting of S3 headers: stored headers, ranges, conditions and dates. No I/O.
 
-Pure: texts in, values out; request headers are those of `S3Request.headers`, by lower-case name.
-A header whose promise can't be kept is an error, never ignored:
-object lock, encryption by the server, storage classes other than STANDARD, grants.
+Request headers are passed as in `S3Request.headers`, by lower-case name. A header that requests an
+unsupported guarantee is an error and is never ignored. That applies to object lock, server-side
+encryption, storage classes other than STANDARD, and grants.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ USUAL: Final = STORED | {
     *("x-amz-trailer", "x-amz-user-agent", "x-forwarded-for", "x-forwarded-proto"),
     "x-amz-checksum-mode",
 }
-"""What clients send with any read or write. None of these asks for a range, a condition,
-encryption, tags or another promise, so a request that has no others need not be searched for
-those."""
+"""Headers that clients send with ordinary reads and writes. None of them requests a range, a
+condition, encryption, tags or another guarantee, so a request with only these skips those checks.
+"""
 NAMES: Final[Mapping[str, str]] = {
     "content-type": "Content-Type",
     "cache-control": "Cache-Control",
@@ -58,7 +58,7 @@ NAMES: Final[Mapping[str, str]] = {
     "content-language": "Content-Language",
     "expires": "Expires",
 }
-"""How answers spell the stored headers; those not here go out in lower case."""
+"""Spelling of the stored headers in responses. Unlisted ones are sent in lower case."""
 DEFAULT_CONTENT_TYPE: Final = "binary/octet-stream"
 CANNED_ACLS: Final = frozenset(
     [
@@ -92,17 +92,19 @@ _HARMLESS: Final[Mapping[str, frozenset[str]]] = {
     "x-amz-bucket-object-lock-enabled": frozenset(["false", "False"]),
     "x-amz-server-side-encryption-bucket-key-enabled": frozenset(["false", "False"]),
 }
-"""Values of the above that ask for nothing."""
+"""Values of the unsupported headers that leave the feature off and are therefore accepted."""
 MTIME_MS_MAX: Final = 7_900_000_000_000
-"""Year 2220: later times, which only a broken clock writes, are shown as this."""
+"""The year 2220. Later times, which only a broken clock produces, are clamped to this."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _MONTHS: Final = ("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec").split()  # noqa: SIM905
 
 
 def check_promises(headers: Mapping[str, str]) -> None:
-    """That no header asks for what isn't there. Raises NotImplemented, InvalidStorageClass or
-    InvalidArgument."""
+    """Reject headers that request unsupported features.
+
+    Raises NotImplemented, InvalidStorageClass or InvalidArgument.
+    """
     if _BY_SERVER in headers and _BY_CUSTOMER in headers:
         raise S3Error(
             "InvalidArgument",
@@ -129,9 +131,9 @@ def check_promises(headers: Mapping[str, str]) -> None:
 
 
 def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-    """The headers of a request that are kept with an object.
+    """Return the request headers that are stored with an object.
 
-    Raises MetadataTooLarge, InvalidArgument for text that is not UTF-8.
+    Raises MetadataTooLarge, or InvalidArgument for a value that is not UTF-8.
     """
     kept: list[tuple[str, str]] = []
     size = 0
@@ -161,12 +163,12 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
 
 @lru_cache(maxsize=16)
 def _stored_names(names: tuple[str, ...]) -> list[str]:
-    """A client sends the same names with request after request."""
+    """Select the names to store. Cached, because a client sends the same names in every request."""
     return [name for name in names if name in STORED or name.startswith("x-amz-meta-")]
 
 
 def without_aws_chunked(encoding: str) -> str:
-    """A Content-Encoding without what concerns the transfer only."""
+    """Remove `aws-chunked`, which only concerns the transfer, from a Content-Encoding value."""
     parts = [part.strip() for part in encoding.split(",")]
     return ", ".join([part for part in parts if part and part.lower() != "aws-chunked"])
 
@@ -180,7 +182,8 @@ def _check_redirect(location: str) -> None:
 
 
 def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str, str]]:
-    """What every answer about a version carries. `checksum`: the additional one too."""
+    """Return the response headers that describe a version. `checksum` adds its additional
+    checksum."""
     headers = [
         ("ETag", f'"{version.etag_text}"'),
         ("Last-Modified", http_date(version.mtime_ms // 1000)),
@@ -212,7 +215,7 @@ def encryption_headers(key_md5: str) -> list[tuple[str, str]]:
 
 
 def checksum_text(checksum: Checksum, parts: int) -> str:
-    """Base64; a composite checksum says of how many parts it is made."""
+    """Format a checksum in base64, followed by the number of parts if it is composite."""
     text = base64.b64encode(checksum.value).decode()
     return f"{text}-{parts}" if checksum.type is ChecksumType.COMPOSITE else text
 
@@ -225,7 +228,7 @@ def checksum_headers(checksum: Checksum, parts: int) -> list[tuple[str, str]]:
 
 
 def decode_checksum(algorithm: str, text: str) -> bytes | None:
-    """The value of a checksum in base64, None if it is not one of this algorithm's length."""
+    """Decode a base64 checksum. Return None if it is invalid or has the wrong length."""
     try:
         value = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -234,9 +237,9 @@ def decode_checksum(algorithm: str, text: str) -> bytes | None:
 
 
 def customer_key(header: Header, prefix: str = "x-amz-") -> CustomerKey | None:
-    """The SSE-C key of a request (`prefix` x-amz-copy-source-: of a copy's source).
+    """Return the SSE-C key of a request, or of a copy's source with prefix `x-amz-copy-source-`.
 
-    Raises InvalidArgument, InvalidEncryptionAlgorithmError.
+    Raises InvalidArgument or InvalidEncryptionAlgorithmError.
     """
     start = f"{prefix}server-side-encryption-customer-"
     algorithm, key, md5 = (
@@ -265,10 +268,10 @@ def customer_key(header: Header, prefix: str = "x-amz-") -> CustomerKey | None:
 
 
 def wanted_range(header: Header, version: ObjectVersion) -> tuple[int, int] | None:
-    """The bytes [start, end) that a request asks of an object, None for the whole. Raises as
-    `parse_range`.
+    """Return the requested byte range [start, end), or None for the whole object.
 
-    If-Range (RFC 9110, section 13.1.5): a part only of what the client has the rest of.
+    With If-Range, the range applies only if the client's copy is current (RFC 9110, section
+    13.1.5). Raises the same errors as `parse_range`.
     """
     text, same = header("range"), header("if-range")
     if text is not None and same is not None:
@@ -282,10 +285,10 @@ def wanted_range(header: Header, version: ObjectVersion) -> tuple[int, int] | No
 
 
 def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
-    """The bytes [start, end) a Range header asks of an object, None for the whole.
+    """Parse a Range header into [start, end), or None for the whole object.
 
-    A header that is not one range of bytes asks for the whole (RFC 9110, section 14.2). Raises
-    InvalidRange where no byte of the object is in the range.
+    A header that is not a single byte range selects the whole object (RFC 9110, section 14.2).
+    Raises InvalidRange if the range contains no byte of the object.
     """
     found = _RANGE(text) if text else None
     if found is None:
@@ -317,7 +320,10 @@ def unsatisfiable(text: str, size: int) -> S3Error:
 
 
 def parse_copy_range(text: str | None) -> tuple[int, int] | None:
-    """x-amz-copy-source-range: both ends must be given. [start, end). Raises InvalidArgument."""
+    """Parse x-amz-copy-source-range, which needs both ends, into [start, end).
+
+    Raises InvalidArgument.
+    """
     if text is None:
         return None
     found = re.fullmatch(r"bytes=([0-9]{1,19})-([0-9]{1,19})", text, re.ASCII)
@@ -333,9 +339,9 @@ def parse_copy_range(text: str | None) -> tuple[int, int] | None:
 
 
 def read_condition(header: Header, prefix: str = "") -> ReadCondition | None:
-    """The conditions of a read; of a copy's source with `prefix` x-amz-copy-source-.
+    """Return the conditions of a read, or of a copy's source with prefix `x-amz-copy-source-`.
 
-    A date that can't be read counts as if it was not there (RFC 9110, section 13.1.3).
+    An invalid date is ignored (RFC 9110, section 13.1.3).
     """
     match, none_match = header(f"{prefix}if-match"), header(f"{prefix}if-none-match")
     modified = seconds(header(f"{prefix}if-modified-since"))
@@ -346,8 +352,11 @@ def read_condition(header: Header, prefix: str = "") -> ReadCondition | None:
 
 
 def write_condition(header: Header) -> WriteCondition | None:
-    """If-Match and If-None-Match of a write. AWS takes If-None-Match only with `*`; ETags are
-    honoured here as RFC 9110 says, since refusing them helps nobody."""
+    """Return the If-Match and If-None-Match conditions of a write.
+
+    AWS accepts If-None-Match only with `*`. ETags are honoured here as in RFC 9110, since there is
+    no benefit in rejecting them.
+    """
     match, none_match = header("if-match"), header("if-none-match")
     if match is None and none_match is None:
         return None
@@ -355,7 +364,7 @@ def write_condition(header: Header) -> WriteCondition | None:
 
 
 def seconds(date: str | None) -> int | None:
-    """An HTTP date as seconds since 1970, None where it is none."""
+    """Parse an HTTP date into seconds since 1970. Return None if it is absent or invalid."""
     if not date:
         return None
     try:
@@ -367,7 +376,7 @@ def seconds(date: str | None) -> int | None:
 
 @lru_cache(maxsize=512)
 def http_date(seconds: int) -> str:
-    """`Wed, 21 Oct 2015 07:28:00 GMT`."""
+    """Format a time like `Wed, 21 Oct 2015 07:28:00 GMT`."""
     moment = _EPOCH + timedelta(seconds=max(0, min(seconds, MTIME_MS_MAX // 1000)))
     return (
         f"{_DAYS[moment.weekday()]}, {moment.day:02} {_MONTHS[moment.month - 1]} {moment.year:04} "
@@ -376,7 +385,7 @@ def http_date(seconds: int) -> str:
 
 
 _TWO_DIGITS: Final = tuple(f"{number:02}" for number in range(100))
-"""Formatting them anew was a fifth of a listing's time."""
+"""Precomputed, because formatting these numbers took a fifth of a listing's time."""
 
 
 @lru_cache(maxsize=1024)
@@ -385,7 +394,7 @@ def _day(days: int) -> str:
 
 
 def iso_date(milliseconds: int) -> str:
-    """`2015-10-21T07:28:00.000Z`."""
+    """Format a time like `2015-10-21T07:28:00.000Z`."""
     if not 0 <= milliseconds <= MTIME_MS_MAX:
         milliseconds = 0 if milliseconds < 0 else MTIME_MS_MAX
     days, rest = divmod(milliseconds, 86_400_000)

@@ -1,9 +1,9 @@
-"""Which operation a request asks for, and which right it needs: tables, nothing else.
+"""Routing tables that map a request to its S3 operation and the permission it requires.
 
-Every operation that AWS has is named, built or not, so that no request ever falls through to
-another operation (a policy probe to a listing, a `DELETE ?acl` to a deletion). What isn't built
-answers 501. Rights are Garage 2.5's: a list of reads, a list of writes, everything else needs
-owner; so an authorization matrix can be generated from here.
+Every AWS operation is listed, implemented or not, so that a request never falls through to another
+operation (a policy probe to a listing, or `DELETE ?acl` to a deletion). Unimplemented operations
+return 501. Permissions are those of Garage 2.5: there is a list of reads and a list of writes, and
+everything else requires owner. An authorization matrix can be generated from these tables.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from garage_lite.web.s3.protocol.errors import S3Error
 
 
 class Scope(StrEnum):
-    """What the path names."""
+    """The kind of resource that the request path addresses."""
 
     SERVICE = "service"
     BUCKET = "bucket"
@@ -25,7 +25,7 @@ class Scope(StrEnum):
 
 
 class Right(StrEnum):
-    """What the key must hold. NONE: any valid key."""
+    """The permission that the access key needs. NONE allows any valid key."""
 
     NONE = "none"
     CREATE_BUCKET = "create bucket"
@@ -124,7 +124,8 @@ NEVER_SET: Final = frozenset(
         "ListBucketMetricsConfigurations",
     ]
 )
-"""Answered by what AWS says where nothing was ever set, since nothing can be (never_set.py)."""
+"""Operations on settings that cannot be configured here. They return AWS's response for a setting
+that was never configured (handlers/unconfigured.py)."""
 BUILT: Final = READ | WRITE | _BUILT_OTHERS | NEVER_SET
 
 _ROUTES: Final = """
@@ -256,10 +257,11 @@ object DELETE
     uploadId                    AbortMultipartUpload
     -                           DeleteObject
 """
-"""Per scope and method, first match wins: `query&query@header  Operation`; `-` asks for nothing."""
+"""Routes by scope and method, as `query&query@header  Operation`. The first match wins, and `-` has
+no condition."""
 
 _Route = tuple[str, str, str, Operation]
-"""Query parameter, second query parameter, header (each may be ""), operation."""
+"""(query parameter, second query parameter, header, operation). Each string may be empty."""
 
 
 def _operation(name: str) -> Operation:
@@ -298,7 +300,7 @@ OPERATIONS: Final[Mapping[str, Operation]] = {
 SUB_RESOURCES: Final = frozenset(
     route[0] for place in ROUTES.values() for route in place if route[0]
 ) - {"list-type"}
-"""Query parameters that ask for something other than the bucket or object itself."""
+"""Query parameters that address a subresource instead of the bucket or object itself."""
 _WITHOUT_QUERY: Final = {
     place: [route for route in routes if not route[0]] for place, routes in ROUTES.items()
 }
@@ -307,10 +309,10 @@ _WITHOUT_QUERY: Final = {
 def find_operation(
     method: str, scope: Scope, query: Collection[str], headers: Container[str]
 ) -> Operation:
-    """The operation a request asks for.
+    """Return the operation of a request.
 
-    Raises MethodNotAllowed where AWS has none: also for a sub-resource that does not go with
-    the method, which must never be answered as if it had not been named.
+    Raises MethodNotAllowed if AWS has no such operation. That includes a subresource that does not
+    support the method, which must never be treated as a request for the resource itself.
     """
     routes = ROUTES if query else _WITHOUT_QUERY
     for first, second, header, operation in routes.get((scope, method), ()):

@@ -1,7 +1,7 @@
-"""A request as the handlers see it: what its target names, its headers and its query.
+"""The parsed S3 request that handlers receive: bucket, key, headers and query.
 
-Built from the raw request target, never from a normalised path: keys are bytes, and `..`, `//`
-or a leading slash are as good as any other.
+It is built from the raw request target, never from a normalized path. Keys are bytes, and may
+contain `..`, `//` or a leading slash.
 """
 
 from __future__ import annotations
@@ -52,8 +52,10 @@ class FormFields(Protocol):
 
 
 class S3Request:
-    """One request. `bucket`, `verified`, `operation` and `body` are filled in on the way to the
-    handler: a handler may rely on them (`bucket` where the operation is on an existing bucket).
+    """A parsed S3 request.
+
+    Dispatch sets `bucket`, `verified`, `operation` and `body` before it calls the handler. `bucket`
+    is set only for operations on an existing bucket.
     """
 
     __slots__ = (
@@ -79,27 +81,27 @@ class S3Request:
     operation: Operation
     body: IncomingBody
     by_policy: bool
-    """Allowed to everybody, not by a right of the key."""
+    """Whether the request is allowed by public access, not by the access key's permissions."""
     form: FormFields | None
-    """Of a PostObject."""
+    """The form of a PostObject request."""
 
     def __init__(
         self, method: str, target: str, headers: Mapping[str, str], root_domain: str | None
     ) -> None:
-        """`headers` as they came: in any case, a name perhaps several times."""
+        """`headers` are as received: names may be in any case and may repeat."""
         self.method = method
         self.form = None
         self.by_policy = False
         self.target = target if target[:1] == "/" else origin_form(target)
         self.headers = joined(headers.items())
-        """By lower-case name, several of one name joined by commas; with `hoist`, also what the
-        query says in their place."""
+        """Headers by lower-case name, with repeated ones joined by commas. `hoist` adds the
+        equivalent query parameters."""
         self.header: Callable[[str], str | None] = self.headers.get
-        """A header by its lower-case name."""
+        """Looks up a header by its lower-case name."""
         path, _, query = self.target.partition("?")
         self.query = parse_query(query) if query else {}
         self.host_bucket = virtual_host(self.header("host"), root_domain)
-        """The bucket where the host names it, None for path style."""
+        """Bucket name from the Host header, or None for a path-style request."""
         self.bucket_name, self.key = _name_of(path, self.host_bucket)
         if self.key:
             self.scope = Scope.OBJECT
@@ -112,19 +114,20 @@ class S3Request:
 
     @property
     def key_id(self) -> str:
-        """The id of the key that signed it, for the log; "-" as long as nobody is known to."""
+        """The id of the signing key for the log, or "-" until a signature has been verified."""
         verified: Verified | None = getattr(self, "verified", None)
         return verified.key.id if verified is not None else "-"
 
     def hoist(self, but: Container[str] = ()) -> None:
-        """Let the x-amz-* parameters of a presigned request count as headers, but for these."""
+        """Treat the x-amz-* parameters of a presigned request as headers, except those in
+        `exclude`."""
         for name, value in self.query.items():
             lower = name.lower()
             if lower.startswith("x-amz-") and lower not in but:
                 self.headers.setdefault(lower, value)
 
     def number(self, name: str, default: int, least: int, most: int | None = None) -> int:
-        """A numeric query parameter, at most `most`. Raises InvalidArgument."""
+        """Return an integer query parameter, capped at `maximum`. Raises InvalidArgument."""
         text = self.query.get(name)
         if not text:
             return default
@@ -138,12 +141,12 @@ class S3Request:
         return int(text) if most is None else min(int(text), most)
 
     def name(self, parameter: str) -> bytes:
-        """A query parameter that is (part of) an object key."""
+        """Return a query parameter that holds an object key or part of one."""
         return self.query.get(parameter, "").encode()
 
 
 def joined(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Headers by lower-case name, several of one name joined by commas."""
+    """Return the headers by lower-case name, with repeated ones joined by commas."""
     values: dict[str, str] = {}
     for name, value in headers:
         lower = name.lower()
@@ -152,7 +155,7 @@ def joined(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def origin_form(target: str) -> str:
-    """The target without scheme and authority, which a client of a proxy may send."""
+    """Strip the scheme and authority, which a proxy's client may send, from a request target."""
     if target.startswith("/"):
         return target
     scheme, found, rest = target.partition("://")
@@ -165,7 +168,7 @@ def origin_form(target: str) -> str:
 
 @lru_cache(maxsize=16)
 def virtual_host(host: str | None, root_domain: str | None) -> str | None:
-    """The bucket that the Host header names, None for path style."""
+    """Return the bucket name in the Host header, or None for a path-style request."""
     if not host or not root_domain:
         return None
     name = host.lower()
@@ -176,7 +179,7 @@ def virtual_host(host: str | None, root_domain: str | None) -> str | None:
 
 
 def decode_name(text: str) -> bytes:
-    """A percent-encoded part of the path. Raises InvalidURI where it is not UTF-8."""
+    """Percent-decode part of a path. Raises InvalidURI if the result is not UTF-8."""
     if "%" not in text and text.isascii():
         return text.encode()
     raw = unquote_to_bytes(text.encode("utf-8", "surrogateescape"))
@@ -185,19 +188,21 @@ def decode_name(text: str) -> bytes:
 
 
 def decode_query_part(text: str) -> bytes:
-    """A name or value of a query string; `+` is a space, as HTML forms have it."""
+    """Decode a query parameter name or value. `+` is a space, as in HTML forms."""
     return unquote_to_bytes(text.replace("+", " ").encode("utf-8", "surrogateescape"))
 
 
 def check_key(key: bytes) -> None:
-    """Raises KeyTooLong beyond 1,024 bytes."""
+    """Raise KeyTooLong if the key exceeds 1,024 bytes."""
     if len(key) > KEY_BYTES_MAX:
         raise KeyTooLong
 
 
 def parse_query(query: str) -> dict[str, str]:
-    """The parameters, decoded. Raises InvalidArgument for a repeated one, InvalidURI for bytes
-    that are not UTF-8."""
+    """Return the decoded query parameters.
+
+    Raises InvalidArgument for a repeated parameter and InvalidURI for bytes that are not UTF-8.
+    """
     parameters: dict[str, str] = {}
     for item in query.split("&"):
         if not item:
@@ -216,11 +221,11 @@ def parse_query(query: str) -> dict[str, str]:
 
 
 def _name_of(path: str, host_bucket: str | None) -> tuple[str | None, bytes]:
-    """Bucket and key; the key is b"" where none is named."""
+    """Return the bucket name and the key. The key is b"" if the path has none."""
     rest = path[1:]
     is_plain = "%" not in rest and rest.isascii()
     if host_bucket is None:
-        # An endpoint that is written with a slash at its end makes `//bucket/key` of it.
+        # An endpoint URL with a trailing slash makes clients send `//bucket/key`.
         text, _, rest = rest.lstrip("/").partition("/")
         host_bucket = (text if is_plain else decode_name(text).decode()) or None
     key = rest.encode() if is_plain else decode_name(rest)

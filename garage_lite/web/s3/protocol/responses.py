@@ -1,16 +1,10 @@
-"""Pieces that several operations answer with.
+"""Shared parts of S3 responses: XML bodies, object URLs, slow responses and object content.
 
-The URL of an object as answers give it.
-
-An answer that takes longer than clients wait in silence: a small board reads 5 GB for minutes.
-
-As S3 does with copies (API reference, CopyObject, "Response and special errors"), it begins as a
-200 and goes on with blanks; the result or the error is the document that follows. The body ends
-with the connection (RFC 9112, 6.3), which a proxy that speaks HTTP/1.0 understands too.
-
-Only for what a client can't take for done without reading the body, as a part's ETag.
-
-The bytes of an object put into an answer.
+Some responses take longer than clients wait without data: a small board needs minutes to read 5 GB.
+As S3 does for copies (API reference, CopyObject, "Response and special errors"), such a response
+starts as a 200 and continues with whitespace, followed by the result or error document. The body
+ends when the connection closes (RFC 9112, 6.3), which also works through an HTTP/1.0 proxy. Use
+this only where the client must read the body to complete the operation, as for a part's ETag.
 """
 
 from __future__ import annotations
@@ -42,7 +36,7 @@ from garage_lite.web.s3.protocol.xml import (
 
 
 def xml_reply(root: str, content: str, *headers: tuple[str, str], status: int = 200) -> Reply:
-    """An answer whose body is XML."""
+    """Return a response with an XML body."""
     return Reply(status, [("Content-Type", "application/xml"), *headers], document(root, content))
 
 
@@ -53,7 +47,7 @@ def owner_xml(key_id: str, name: str, element: str = "Owner") -> str:
 
 
 def checksum_xml(checksum: Checksum | None, parts: int, *, with_type: bool = True) -> str:
-    """`<ChecksumCRC32>...</ChecksumCRC32><ChecksumType>...</ChecksumType>`, or nothing."""
+    """Return `<ChecksumCRC32>...</ChecksumCRC32><ChecksumType>...</ChecksumType>`, or ""."""
     if checksum is None:
         return ""
     name = f"Checksum{checksum.algorithm}"
@@ -62,7 +56,7 @@ def checksum_xml(checksum: Checksum | None, parts: int, *, with_type: bool = Tru
 
 
 def parse_body(body: bytes, root: str) -> Element:
-    """The XML of a request. Raises MalformedXML."""
+    """Parse the XML body of a request. Raises MalformedXML."""
     try:
         return parse(body, root)
     except MalformedXml as error:
@@ -86,8 +80,11 @@ _HOST: Final = re.compile(
 
 
 def object_location(settings: S3Settings, request: S3Request) -> str:
-    """`public_endpoint` counts first, as in Garage 2.5; then where the request came to, so that
-    the client can follow it; else the path alone."""
+    """Return the URL of the request's object.
+
+    Use `public_endpoint` if it is set, as Garage 2.5 does. Otherwise use the request's host, so
+    that the client can follow the URL. Without a valid host, return only the path.
+    """
     assert request.bucket_name is not None
     bucket, path = request.bucket_name, quote_from_bytes(request.key, safe="/-_.~")
     if settings.public_endpoint:
@@ -104,7 +101,8 @@ def object_location(settings: S3Settings, request: S3Request) -> str:
 
 
 def _scheme(settings: S3Settings, request: S3Request, host: str) -> str:
-    """Behind a proxy that doesn't say it, a host without a port is taken for one with TLS."""
+    """Return the client's URL scheme. Without X-Forwarded-Proto, a host without a port implies
+    TLS."""
     told = (request.header("x-forwarded-proto") or "").lower()
     if told in ("http", "https"):
         return told
@@ -113,12 +111,16 @@ def _scheme(settings: S3Settings, request: S3Request, host: str) -> str:
 
 
 SILENCE_SECONDS_MAX: Final = 15.0
-"""Clients wait 30 or more. A quorum that is missing from the start is told by its own status."""
+"""Interval between keep-alive bytes. Clients wait 30 seconds or more. A quorum that is unavailable
+from the start is still reported with its proper status."""
 
 
 async def worked_out(reply: Reply, exchange: Exchange, common: str) -> Reply:
-    """The reply with the body that its `work` gives; raises what that raises. `exchange.begun`
-    then says whether the head has gone out. `common`: as of `head_of`."""
+    """Await `deferred_body` while sending keep-alive whitespace, and return the complete response.
+
+    Errors of `deferred_body` propagate. Afterwards, `exchange.sent_prefix` shows whether the
+    headers have been sent. `common` is passed to `encode_head`.
+    """
     assert reply.work is not None
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
@@ -131,7 +133,7 @@ async def worked_out(reply: Reply, exchange: Exchange, common: str) -> Reply:
         if exchange.begun:
             transport.write(b" ")
         else:
-            exchange.begun = DECLARATION.encode()  # no blank may come before it
+            exchange.begun = DECLARATION.encode()  # whitespace must not precede it
             transport.write(head_of(reply, keep_alive=False, common=common) + exchange.begun)
         timer = loop.call_later(SILENCE_SECONDS_MAX, sign_of_life)
 
@@ -143,7 +145,7 @@ async def worked_out(reply: Reply, exchange: Exchange, common: str) -> Reply:
 
 
 _COLLECT_BYTES_MAX: Final = 65_536
-"""Up to here an answer is read whole before it begins, and leaves in one write."""
+"""Content up to this size is read completely before the response starts, and sent in one write."""
 
 
 async def fill(
@@ -155,8 +157,10 @@ async def fill(
     end: int,
     secret: CustomerKey | None = None,
 ) -> None:
-    """Let `reply` carry the bytes [start, end). Raises as `Objects.read`, for small answers also
-    what its iterator raises."""
+    """Set the response body to the bytes [start, end) of the object.
+
+    Raises the errors of `Objects.read`, and for small content also those of its iterator.
+    """
     if end <= start:
         return
     stream = await objects.read(bucket, version, start, end, secret)

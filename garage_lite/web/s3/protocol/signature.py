@@ -12,7 +12,7 @@ _OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 
 
 class Verified(NamedTuple):
-    """A request whose signature is right. The rest is what chunk signatures go on from."""
+    """The result of a successful verification. The optional fields seed the chunk signatures."""
 
     key: AccessKey
     payload: str
@@ -20,13 +20,16 @@ class Verified(NamedTuple):
     timestamp: str = ""
     scope: str = ""
     signing_key: SigningKey | None = None
-    """None: it was signed in another way, without chunks."""
+    """None for other signature methods, which do not support signed chunks."""
     signature: str = ""
 
 
 class SigningKey:
-    """HMAC-SHA256 (RFC 2104) under one key of 64 bytes at most, many times: the hash of the
-    padded key is taken once and copied, a third of what OpenSSL's `hmac.digest` costs."""
+    """A reusable HMAC-SHA256 (RFC 2104) for one key of at most 64 bytes.
+
+    The hash state of the padded key is computed once and copied, which costs a third as much as
+    OpenSSL's `hmac.digest`.
+    """
 
     __slots__ = ("_inner", "_outer")
 
@@ -36,7 +39,7 @@ class SigningKey:
         self._outer = sha256(padded.translate(_OUTER))
 
     def sign(self, text: bytes) -> str:
-        """The signature of `text`, hexadecimal."""
+        """Return the signature of `text` in hexadecimal."""
         inner = self._inner.copy()
         inner.update(text)
         outer = self._outer.copy()

@@ -1,4 +1,4 @@
-"""Tags as S3 writes them: elements of XML, and the value of the header x-amz-tagging. Pure."""
+"""The S3 formats of tags: XML elements and the x-amz-tagging header. No I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HEADER: Final = "x-amz-tagging"
 
 
 def read_tags(element: Element) -> Tags:
-    """The Tag children of an element, each with a Key and a Value. Raises MalformedXML."""
+    """Return the Tag children of an element, each with a Key and a Value. Raises MalformedXML."""
     return tuple(_tag(child) for child in element.all("Tag"))
 
 
@@ -33,7 +33,7 @@ def tag_trees(tags: Sequence[Tag]) -> list[Tree]:
 
 
 def tagging(body: bytes, most: int) -> Tags:
-    """The tags of a Tagging document, at most so many. Raises MalformedXML, InvalidTag."""
+    """Parse a Tagging document with at most `count_max` tags. Raises MalformedXML or InvalidTag."""
     root = parse_body(body, "Tagging")
     check_children(root, ["TagSet"])
     found = root.child("TagSet")
@@ -44,13 +44,15 @@ def tagging(body: bytes, most: int) -> Tags:
 
 
 def tagging_tree(tags: Sequence[Tag]) -> Tree:
-    """What is inside a Tagging document."""
+    """Return the content of a Tagging document."""
     return {"TagSet": {"Tag": tag_trees(tags)}}
 
 
 def of_header(value: str | None) -> Tags:
-    """The tags of an object in the form of a URL's query, as x-amz-tagging has them. Raises
-    InvalidArgument, InvalidTag."""
+    """Parse the x-amz-tagging header, which has the form of a URL query.
+
+    Raises InvalidArgument or InvalidTag.
+    """
     if not value:
         return ()
     pairs = [pair.partition("=") for pair in value.split("&") if pair]

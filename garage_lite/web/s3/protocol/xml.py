@@ -1,8 +1,9 @@
-"""S3's XML: text escaped for answers, and requests' bodies parsed within bounds.
+"""XML for S3: escaping for responses, and bounded parsing of request bodies.
 
-Answers are f-strings (15 times faster than a tree). Requests go through expat with DTDs and
-entities refused, and with depth, elements and bytes bounded, without recursion: whatever is
-beyond is MalformedXML before it costs anything. Must not know operations.
+Responses are built with f-strings, which is 15 times faster than building a tree. Requests are
+parsed by expat without recursion. DTDs and entities are rejected, and the depth, element count and
+size are limited, so that excessive input fails with MalformedXML before it consumes resources. This
+module must not know individual operations.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ _UNRESERVED: Final = f"{ascii_letters}{digits}/-_.~".encode()
 
 
 class MalformedXml(Exception):
-    """The body is not the XML that was expected."""
+    """The body is not the expected XML document."""
 
 
 def escape(text: str) -> str:
-    """`text` inside an element. Control characters become references, as AWS writes them."""
+    """Escape element content. Control characters become character references, as in AWS."""
     return text if _SPECIAL.search(text) is None else _SPECIAL.sub(_reference, text)
 
 
@@ -39,27 +40,28 @@ def _reference(found: re.Match[str]) -> str:
 
 
 def name_text(name: bytes, url_encoded: bool) -> str:
-    """An object key, prefix or delimiter inside an element."""
+    """Format an object key, prefix or delimiter as element content."""
     if url_encoded:
         return quote_from_bytes(name, safe="/-_.~")
     return escape(name.decode("utf-8", "replace"))
 
 
 def name_texts(names: Sequence[bytes], url_encoded: bool) -> list[str]:
-    """`name_text` of each. On most pages of a listing none needs it, which one look tells."""
+    """Apply `name_text` to each name. One check skips the escaping, which most pages do not
+    need."""
     if b"".join(names).translate(None, _UNRESERVED):
         return [name_text(name, url_encoded) for name in names]
     return [name.decode() for name in names]
 
 
 def document(root: str, content: str) -> bytes:
-    """A whole answer: `content` inside `root` of S3's namespace."""
+    """Return a complete XML document with `content` inside `root`, in S3's namespace."""
     text = f'{DECLARATION}<{root} xmlns="{NAMESPACE}">{content}</{root}>'
     return text.encode("utf-8", "replace")
 
 
 class Element:
-    """An element of a request, without its namespace and attributes."""
+    """A parsed element of a request, without its namespace and attributes."""
 
     __slots__ = ("children", "name", "text")
 
@@ -75,13 +77,13 @@ class Element:
         return next(self.all(name), None)
 
     def value(self, name: str) -> str | None:
-        """The text of a child, None where it is missing."""
+        """Return the text of a child, or None if the child is missing."""
         child = self.child(name)
         return None if child is None else child.text
 
 
 class _Builder:
-    """expat's callbacks: a stack, never recursion."""
+    """The expat callbacks. They build the tree with an explicit stack instead of recursion."""
 
     def __init__(self) -> None:
         self.root: Element | None = None
@@ -116,9 +118,9 @@ def _refuse(*declaration: object) -> None:
 
 
 def parse(body: bytes, root: str) -> Element:
-    """The root element of a request's body, which must be called `root`.
+    """Parse a request body and return its root element, which must be named `root`.
 
-    Raises MalformedXml for anything else: not XML, a DTD, an entity, too deep, too long.
+    Raises MalformedXml for another root, invalid XML, a DTD, an entity, or excessive depth or size.
     """
     if len(body) > XML_BYTES_MAX:
         raise MalformedXml
