@@ -30,8 +30,8 @@ from typing import Final, TextIO
 
 PACKAGE: Final = "garage_lite"
 SYSLOG: Final = "/dev/log"
-GATHER_SECONDS: Final = 0.05
-GATHER_LINES: Final = 512
+FLUSH_SECONDS: Final = 0.05
+BATCH_LINES: Final = 512
 _Event = tuple[int, str, Callable[..., str], tuple[object, ...]]
 """A deferred log line: time (microseconds since 1970), logger name, the function that formats the
 message, and its arguments."""
@@ -73,10 +73,10 @@ def set_up(environ: Mapping[str, str], default_level: str = "info") -> None:
         logging.getLogger(name).setLevel(level)
 
 
-def gathering_handler() -> GatheringHandler | None:
+def batching_handler() -> BatchingHandler | None:
     """Return the stderr handler that `set_up` installed, or None unless it is the only handler."""
     match logging.getLogger().handlers:
-        case [GatheringHandler() as handler]:
+        case [BatchingHandler() as handler]:
             return handler
     return None
 
@@ -123,7 +123,7 @@ def handler_for(environ: Mapping[str, str], stream: TextIO) -> logging.Handler:
         form = JsonFormat()
     else:
         form = LineFormat(colour=stream.isatty() and not wants("NO_COLOR"))
-    return GatheringHandler(stream, form)
+    return BatchingHandler(stream, form)
 
 
 def _level(record: logging.LogRecord) -> str:
@@ -148,7 +148,7 @@ def _time(microseconds: int) -> str:
     return f"{_second(microseconds // 1_000_000)}.{microseconds % 1_000_000:06}Z"
 
 
-class GatheringHandler(logging.StreamHandler[TextIO]):
+class BatchingHandler(logging.StreamHandler[TextIO]):
     """A log handler that writes lines in batches.
 
     A busy node logs one line per request, and one write per line would cost as much as the rest of
@@ -159,10 +159,10 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
     def __init__(self, stream: TextIO, form: PlainFormat) -> None:
         super().__init__(stream)
         self.setFormatter(form)
-        self._form = form
+        self._line_format = form
         self._entries: list[str | _Event] = []
-        self._due = False
-        self._missed = 0
+        self._flush_scheduled = False
+        self._lost_lines = 0
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
@@ -170,32 +170,32 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
         except Exception:
             self.handleError(record)
             return
-        self._flush_in_time(urgent=record.levelno >= logging.WARNING)
+        self._schedule_flush(urgent=record.levelno >= logging.WARNING)
 
-    def event(self, now_us: int, name: str, text: Callable[..., str], *facts: object) -> None:
+    def event(self, now_us: int, name: str, text: Callable[..., str], *args: object) -> None:
         """Log an INFO line for the logger `name` without creating a LogRecord.
 
         The message is `text(*args)`, evaluated when the line is written. The caller must check the
         log level. This is meant for per-request logging, where a LogRecord costs more than the line
         itself.
         """
-        self._entries.append((now_us, name, text, facts))
-        self._flush_in_time(urgent=False)
+        self._entries.append((now_us, name, text, args))
+        self._schedule_flush(urgent=False)
 
-    def _flush_in_time(self, *, urgent: bool) -> None:
-        if urgent or len(self._entries) >= GATHER_LINES:
+    def _schedule_flush(self, *, urgent: bool) -> None:
+        if urgent or len(self._entries) >= BATCH_LINES:
             self.flush()
-        elif not self._due:
+        elif not self._flush_scheduled:
             try:
                 loop = asyncio.get_running_loop()
             except RuntimeError:
                 self.flush()
             else:
-                self._due = True
-                loop.call_later(GATHER_SECONDS, self._flush_gathered)
+                self._flush_scheduled = True
+                loop.call_later(FLUSH_SECONDS, self._on_flush_timer)
 
-    def _flush_gathered(self) -> None:
-        self._due = False
+    def _on_flush_timer(self) -> None:
+        self._flush_scheduled = False
         self.flush()
 
     def flush(self) -> None:
@@ -212,22 +212,22 @@ class GatheringHandler(logging.StreamHandler[TextIO]):
 
         The number of lost lines is logged with the next successful write.
         """
-        told = []
-        if self._missed:
-            words = f"up to {self._missed} lines of this log could not be written"
-            fields = {"name": __name__, "levelname": "WARNING", "msg": words}
-            told.append(self.format(logging.makeLogRecord(fields)))
+        notices = []
+        if self._lost_lines:
+            notice = f"up to {self._lost_lines} lines of this log could not be written"
+            fields = {"name": __name__, "levelname": "WARNING", "msg": notice}
+            notices.append(self.format(logging.makeLogRecord(fields)))
         try:
-            self.stream.write(self.terminator.join([*told, *lines, ""]))
+            self.stream.write(self.terminator.join([*notices, *lines, ""]))
             self.stream.flush()
         except OSError:
-            self._missed += len(lines)
+            self._lost_lines += len(lines)
         else:
-            self._missed = 0
+            self._lost_lines = 0
 
     def _line(self, event: _Event) -> str:
-        now_us, name, text, facts = event
-        return self._form.line(now_us, "INFO", _target(name), text(*facts))
+        now_us, name, text, args = event
+        return self._line_format.line(now_us, "INFO", _target(name), text(*args))
 
 
 class PlainFormat(logging.Formatter):

@@ -14,21 +14,21 @@ from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.config import Config
-from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
-from garage_lite.core.cluster.layout.gossip import LayoutExchange
+from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.anti_entropy import TableSync
-from garage_lite.core.cluster.sync.recovery import Recovering
-from garage_lite.core.cluster.table.coordinator import CountedTables, Tables
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
+from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimedTableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.executor import Threads
+from garage_lite.core.executor import ThreadPool
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.lifecycle import Calendar
@@ -38,19 +38,19 @@ from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers, Peers
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.k2v.service import K2v
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
-from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.workers.lifecycle import LifecycleWorker
-from garage_lite.core.workers.lifecycle_scan import Store as Expiring
-from garage_lite.core.workers.registry import Background
+from garage_lite.core.workers.lifecycle_scan import LifecycleServices
+from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.snapshots import SnapshotWorker
 from garage_lite.system import minute_of_day, offset_ms
 
@@ -60,7 +60,7 @@ HASHING_THREADS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Platform:
     """The operating system and network interfaces that are injected into a node."""
 
     files: Files
@@ -83,78 +83,80 @@ class Node:
 
     config: Config
     key: NodeKey
-    world: World
+    platform: Platform
     cluster: Cluster
     metadata: MetadataStore
-    tables: Tables
+    tables: TableCoordinator
     state: NodeState
     storage: Storage
-    background: Background
+    background: Workers
     lifecycle: LifecycleWorker
     layout: ClusterLayout
-    directory: Directory
+    directory: CatalogCache
     objects: Objects
     uploads: Uploads
     copies: Copies
     listing: Listing
     buckets: Buckets
-    keys: Keys
+    keys: AccessKeys
     k2v: K2v
 
 
 @contextlib.asynccontextmanager
 async def running_node(
-    config: Config, key: NodeKey, world: World, log_file_bytes: int = LOG_FILE_BYTES
+    config: Config, key: NodeKey, platform: Platform, log_file_bytes: int = LOG_FILE_BYTES
 ) -> AsyncIterator[Node]:
     """Run a node without its listeners, that is, every layer below `web`.
 
     Raises StartupError or StorageFailed.
     """
     async with contextlib.AsyncExitStack() as stop:
-        metadata = await _open_metadata(config, world, log_file_bytes)
+        metadata = await _open_metadata(config, platform, log_file_bytes)
         stop.push_async_callback(metadata.close)
         replica = Replica(metadata)
         endpoints = Endpoints()
-        peers = world.peers(key, endpoints) if world.peers is not None else NoPeers()
+        peers = platform.peers(key, endpoints) if platform.peers is not None else NoPeers()
         cluster = Cluster(key.node, endpoints, peers)
-        layout = _layout(config, world, replica, cluster)
-        tables = CountedTables(replica, layout, cluster, world.clock, world.entropy)
+        layout = _layout(config, platform, replica, cluster)
+        tables = TimedTableCoordinator(replica, layout, cluster, platform.clock, platform.entropy)
         stop.push_async_callback(tables.close)
         state = NodeState(tables)
-        await _claim(state, key, config.metadata_dir)
+        await _claim_metadata(state, key, config.metadata_dir)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
-            cluster.is_twin = peers.complaints.is_twin
-        block_files = await _open_blocks(config, world, state, key)
+            cluster.has_duplicate_id = peers.warnings.has_duplicate_id
+        block_files = await _open_blocks(config, platform, state, key)
         stop.push_async_callback(block_files.close)
-        recovering = Recovering(metadata, state, layout)
+        recovering = RecoveryTracker(metadata, state, layout)
         k2v = K2v(replica, tables, layout, cluster, recovering)
         stop.push_async_callback(k2v.stop)
         store = _block_store(replica, tables, block_files, layout, recovering)
-        blocks = Blocks(store, cluster, layout)
+        blocks = BlockCoordinator(store, cluster, layout)
         stop.push_async_callback(blocks.close)
-        sync = TableSync.make(metadata, tables, state, layout, cluster, recovering, blocks.throttle)
+        sync = AntiEntropy.make(
+            metadata, tables, state, layout, cluster, recovering, blocks.throttle
+        )
         stop.push_async_callback(sync.stop)
-        boot = world.entropy.token(16)
-        hashing = stop.enter_context(Threads(HASHING_THREADS, "hash"))
-        budget = Budget(config.block_ram_buffer_max)
+        boot = platform.entropy.token(16)
+        hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
+        budget = MemoryBudget(config.block_ram_buffer_max)
         options = _store_options(config)
         storage = Storage(tables, blocks, budget, key.node, boot, hashing, options)
-        stop.push_async_callback(storage.settle)
-        directory = await Directory.load(tables)
+        stop.push_async_callback(storage.wait_for_cleanups)
+        directory = await CatalogCache.load(tables)
         objects, uploads = Objects(storage), Uploads(storage)
-        background = _background(config, world, storage, sync, state, layout)
+        background = _background(config, platform, storage, sync, state, layout)
         await sync.start()
-        lifecycle = _timed_workers(background, config, world, metadata, storage, directory)
+        lifecycle = _add_timed_workers(background, config, platform, metadata, storage, directory)
         stop.push_async_callback(background.stop)
         background.start()
         if isinstance(peers, Mesh):
-            peers.limit(background.peer_rate)
-        await _meet_peers(stop, peers, state, LayoutExchange(layout, cluster), sync)
+            peers.set_rate_limit(background.peer_rate)
+        await _start_peering(stop, peers, state, LayoutGossip(layout, cluster), sync)
         yield Node(
             config=config,
             key=key,
-            world=world,
+            platform=platform,
             cluster=cluster,
             metadata=metadata,
             tables=tables,
@@ -171,46 +173,48 @@ async def running_node(
             buckets=Buckets(
                 tables, allow_punycode=config.allow_punycode, holds_items=k2v.holds_any
             ),
-            keys=Keys(tables, directory),
+            keys=AccessKeys(tables, directory),
             k2v=k2v,
         )
 
 
-async def _meet_peers(
+async def _start_peering(
     stop: contextlib.AsyncExitStack,
     peers: Peers,
     state: NodeState,
-    exchange: LayoutExchange,
-    sync: TableSync,
+    exchange: LayoutGossip,
+    sync: AntiEntropy,
 ) -> None:
     stop.push_async_callback(exchange.stop)
     exchange.start()
-    sync.tables.pull_layout_by(exchange.exchange_with)
+    sync.tables.set_layout_puller(exchange.exchange_with)
     sync.tables.settings.start()
     if isinstance(peers, Mesh):
         await peers.start(state)
-        peers.on_connected(lambda _: exchange.hurry())
-        peers.on_connected(lambda _: sync.peers.hurry())
+        peers.on_connected(lambda _: exchange.wake())
+        peers.on_connected(lambda _: sync.peers.wake())
 
 
-def _layout(config: Config, world: World, replica: Replica, cluster: Cluster) -> ClusterLayout:
+def _layout(
+    config: Config, platform: Platform, replica: Replica, cluster: Cluster
+) -> ClusterLayout:
     return ClusterLayout(
         replica,
-        world.clock,
+        platform.clock,
         cluster.node,
         Parameters(config.replication_factor or 1, config.data_replication_factor),
         Consistency(config.consistency_mode),
-        LayoutElection(replica, cluster, world.clock).elect,
+        LayoutElection(replica, cluster, platform.clock).elect,
         grows=config.replication_factor is None,
     )
 
 
 def _block_store(
     replica: Replica,
-    tables: Tables,
+    tables: TableCoordinator,
     files: BlockFiles,
     layout: ClusterLayout,
-    recovering: Recovering,
+    recovering: RecoveryTracker,
 ) -> BlockStore:
     locks, leases = BlockLocks(), BlockLeases()
     owns, complete = layout.owns_block, recovering.knows_references
@@ -219,13 +223,13 @@ def _block_store(
 
 def _background(
     config: Config,
-    world: World,
+    platform: Platform,
     storage: Storage,
-    sync: TableSync,
+    sync: AntiEntropy,
     state: NodeState,
     layout: ClusterLayout,
-) -> Background:
-    return Background(
+) -> Workers:
+    return Workers(
         storage.blocks.store,
         storage.blocks,
         sync,
@@ -234,7 +238,7 @@ def _background(
         storage.boot,
         layout=layout,
         scrub=not config.disable_scrub,
-        minute_of_day=world.minute_of_day,
+        minute_of_day=platform.minute_of_day,
     )
 
 
@@ -245,51 +249,57 @@ def _store_options(config: Config) -> StoreOptions:
     )
 
 
-def _timed_workers(
-    background: Background,
+def _add_timed_workers(
+    background: Workers,
     config: Config,
-    world: World,
+    platform: Platform,
     metadata: MetadataStore,
     storage: Storage,
-    directory: Directory,
+    directory: CatalogCache,
 ) -> LifecycleWorker:
     """Add the time-driven workers. Return the lifecycle worker, which still needs a trusted
     clock."""
     interval_ms = config.metadata_auto_snapshot_interval_ms
     if interval_ms is not None:
-        background.runner.add(SnapshotWorker(metadata, world.clock, world.entropy, interval_ms))
+        background.runner.add(
+            SnapshotWorker(metadata, platform.clock, platform.entropy, interval_ms)
+        )
     day_ms = config.lifecycle_day_seconds * 1000
-    calendar = Calendar(day_ms, world.offset_ms) if config.use_local_tz else Calendar(day_ms)
-    store = Expiring(storage.tables, Objects(storage), Uploads(storage))
+    calendar = Calendar(day_ms, platform.offset_ms) if config.use_local_tz else Calendar(day_ms)
+    store = LifecycleServices(storage.tables, Objects(storage), Uploads(storage))
     worker = LifecycleWorker(store, directory, NodeState(storage.tables), calendar)
     background.runner.add(worker)
-    background.variables.facts["lifecycle-last-completed"] = worker.last_completed
+    background.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     return worker
 
 
-async def _open_metadata(config: Config, world: World, log_file_bytes: int) -> MetadataStore:
+async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int) -> MetadataStore:
     options = MetadataOptions(
         suffix_bytes=SUFFIX_BYTES,
         fsync=config.metadata_fsync,
         log_file_bytes=log_file_bytes,
-        pause=world.pause,
+        pause=platform.pause,
         snapshots_directory=config.metadata_snapshots_dir,
     )
     directory = f"{config.metadata_dir}/metalog"
-    return await MetadataStore.open(world.files, directory, world.clock, world.entropy, options)
+    return await MetadataStore.open(
+        platform.files, directory, platform.clock, platform.entropy, options
+    )
 
 
-async def _open_blocks(config: Config, world: World, state: NodeState, key: NodeKey) -> BlockFiles:
+async def _open_blocks(
+    config: Config, platform: Platform, state: NodeState, key: NodeKey
+) -> BlockFiles:
     options = BlockOptions(
         fsync=config.data_fsync,
         level=config.compression_level,
         node=key.node.hex(),
         reads_max=config.block_max_concurrent_reads,
     )
-    return await BlockFiles.open(world.files, config.data_dir, state, world.entropy, options)
+    return await BlockFiles.open(platform.files, config.data_dir, state, platform.entropy, options)
 
 
-async def _claim(state: NodeState, key: NodeKey, directory: str) -> None:
+async def _claim_metadata(state: NodeState, key: NodeKey, directory: str) -> None:
     """Record this node as the owner of the metadata, or raise DataDirError if another node wrote
     it. Otherwise the state of two nodes would be mixed under one identity."""
     owner = state.get("owner")

@@ -13,7 +13,7 @@ import time
 from typing import TYPE_CHECKING, Final, NoReturn
 
 if TYPE_CHECKING:
-    from garage_lite.systemd import Supervisor
+    from garage_lite.systemd import SystemdNotifier
 
 _STATM: Final = "/proc/self/statm"
 """Memory usage in pages. The second field is the resident set, and the third is its file-backed
@@ -59,7 +59,7 @@ def usable_cores() -> int:
     return len(os.sched_getaffinity(0))
 
 
-def allow_open_files() -> None:
+def raise_open_files_limit() -> None:
     """Raise the limit on open files to what a node may need, or to the hard limit if that is lower.
     A shell's default is 1,024."""
     given, most = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -69,14 +69,14 @@ def allow_open_files() -> None:
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, _OPEN_FILES), most))
 
 
-def started_by() -> Supervisor:
+def systemd_notifier() -> SystemdNotifier:
     """Return a notifier for the service manager that started this process, if there is one."""
-    from garage_lite.systemd import Supervisor  # imported late: CLI commands do not need it
+    from garage_lite.systemd import SystemdNotifier  # imported late: CLI commands do not need it
 
-    return Supervisor(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
+    return SystemdNotifier(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
 
 
-def leave(status: int) -> NoReturn:
+def exit_now(status: int) -> NoReturn:
     """Exit immediately, without waiting for other threads. Data already on disk is unaffected."""
     os._exit(status)
 

@@ -19,14 +19,14 @@ from typing import Final
 
 log = logging.getLogger("garage_lite.supervisor")
 
-MEALS_A_PERIOD: Final = 3
+PINGS_PER_PERIOD: Final = 3
 """Watchdog pings per watchdog timeout. systemd recommends two."""
-FIRST_HANDED: Final = 3
-HANDED_OVER: Final = "fd:"
+LISTEN_FDS_START: Final = 3
+INHERITED_PREFIX: Final = "fd:"
 """Address prefix of a listening socket that this process inherited."""
 
 
-class Supervisor:
+class SystemdNotifier:
     """Sends status notifications to the service manager that started this process, if any."""
 
     def __init__(
@@ -39,59 +39,61 @@ class Supervisor:
         """
         self._address = _address(environ.get("NOTIFY_SOCKET", ""))
         self._monotonic_us = monotonic_us
-        self._complained = False
+        self._warned = False
         period_us = _number(environ.get("WATCHDOG_USEC", ""))
-        meant = environ.get("WATCHDOG_PID", str(process)) == str(process)
-        self.watchdog_seconds = period_us / 1e6 if meant and self._address else 0.0
+        watchdog_is_ours = environ.get("WATCHDOG_PID", str(process)) == str(process)
+        self.watchdog_seconds = period_us / 1e6 if watchdog_is_ours and self._address else 0.0
         """The service manager kills the process after this long without a ping. 0 disables the
         watchdog."""
-        handed = environ.get("LISTEN_PID") == str(process)
-        count = _number(environ.get("LISTEN_FDS", "")) if handed else 0
-        self.handed_over = tuple(f"{HANDED_OVER}{FIRST_HANDED + n}" for n in range(count))
+        sockets_are_ours = environ.get("LISTEN_PID") == str(process)
+        count = _number(environ.get("LISTEN_FDS", "")) if sockets_are_ours else 0
+        self.inherited_sockets = tuple(
+            f"{INHERITED_PREFIX}{LISTEN_FDS_START + n}" for n in range(count)
+        )
         """The inherited listening sockets, as listen addresses."""
 
     def ready(self) -> None:
         """Report that the node is serving, either after startup or after `reloading`."""
-        self._tell("READY=1", "STATUS=Serving")
+        self._notify("READY=1", "STATUS=Serving")
 
     def stopping(self) -> None:
-        self._tell("STOPPING=1", "STATUS=Stopping")
+        self._notify("STOPPING=1", "STATUS=Stopping")
 
     def reloading(self) -> None:
         """Report that the node is reloading. A call to `ready` must follow."""
-        self._tell("RELOADING=1", f"MONOTONIC_USEC={self._monotonic_us()}")
+        self._notify("RELOADING=1", f"MONOTONIC_USEC={self._monotonic_us()}")
 
     @contextlib.asynccontextmanager
-    async def watching(self, alive: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    async def watchdog(self, alive: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         """Ping the watchdog while the context is active, each time after `alive()` returns."""
         if not self.watchdog_seconds:
             yield
             return
-        task = asyncio.create_task(self._feed(alive))
+        task = asyncio.create_task(self._ping_watchdog(alive))
         try:
             yield
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _feed(self, alive: Callable[[], Awaitable[None]]) -> None:
+    async def _ping_watchdog(self, alive: Callable[[], Awaitable[None]]) -> None:
         while True:
             await alive()
-            self._tell("WATCHDOG=1")
-            await asyncio.sleep(self.watchdog_seconds / MEALS_A_PERIOD)
+            self._notify("WATCHDOG=1")
+            await asyncio.sleep(self.watchdog_seconds / PINGS_PER_PERIOD)
 
-    def _tell(self, *lines: str) -> None:
+    def _notify(self, *lines: str) -> None:
         """Send a notification without blocking or raising. Only the first failure is logged."""
         if self._address is None:
             return
         try:
-            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as door:
-                door.setblocking(False)
-                door.sendto("\n".join(lines).encode(), self._address)
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+                sock.setblocking(False)
+                sock.sendto("\n".join(lines).encode(), self._address)
         except OSError as error:
-            if not self._complained:
+            if not self._warned:
                 log.warning("The service manager can't be told how the node does: %s", error)
-            self._complained = True
+            self._warned = True
 
 
 def _address(name: str) -> str | None:

@@ -88,7 +88,7 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
     from nacl.signing import SigningKey
 
     from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
-    from garage_lite.updates.manifest import MANIFEST_NAME, Manifest, Product, signed
+    from garage_lite.updates.manifest import MANIFEST_NAME, Artifact, ReleaseManifest, signed_header
 
     if key_file.stat().st_mode & 0o077:
         raise SystemExit(f"others can read {key_file}: chmod 600 it, if it is still a secret")
@@ -99,17 +99,17 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
         form, arch = _kind(file.name, version)
         content = file.read_bytes()
         digest = hashlib.sha256(content).hexdigest()
-        products.append(Product(file.name, arch, form, len(content), digest))
+        products.append(Artifact(file.name, arch, form, len(content), digest))
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
-    manifest = Manifest(version, today, FORMAT, FORMAT_MIN, since, tuple(products))
+    manifest = ReleaseManifest(version, today, FORMAT, FORMAT_MIN, since, tuple(products))
     key = SigningKey(bytes.fromhex(key_file.read_text().strip()))
     alone = files[0].with_name(MANIFEST_NAME)
-    alone.write_bytes(signed(manifest, key))
+    alone.write_bytes(signed_header(manifest, key))
     made = [alone]
     for file in files:
         update = file.with_name(f"{file.name}.update")
         with update.open("wb") as stream, file.open("rb") as carried:
-            stream.write(signed(manifest, key, file.name))
+            stream.write(signed_header(manifest, key, file.name))
             shutil.copyfileobj(carried, stream)
         made.append(update)
     return made

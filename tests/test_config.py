@@ -20,8 +20,8 @@ from garage_lite.config import (
     require_rpc_secret,
 )
 from garage_lite.config.joined import write_joined
-from garage_lite.config.schema import MEANINGLESS_KEYS, ROOT_KEYS, SECTIONS
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.schema import DB_ENGINE_KEYS, ROOT_KEYS, SECTIONS
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import BLOCK_BYTES, MEMORY_BODY_BUFFERS
@@ -126,13 +126,13 @@ class Fixed:
 def read(
     directory: Path,
     more: str = "",
-    flags: Flags | None = None,
+    flags: GlobalFlags | None = None,
     environ: Mapping[str, str] | None = None,
     text: str = MINIMAL,
 ) -> Config:
     path = directory / "garage.toml"
     path.write_text(text.replace("@", more))
-    return load(str(path), (flags or Flags()).with_environment(environ or {}))
+    return load(str(path), (flags or GlobalFlags()).with_environment(environ or {}))
 
 
 def test_a_minimal_file_and_our_defaults(tmp_path: Path) -> None:
@@ -152,7 +152,7 @@ def test_a_minimal_file_and_our_defaults(tmp_path: Path) -> None:
 def test_every_key_is_read(tmp_path: Path) -> None:
     path = tmp_path / "garage.toml"
     path.write_text(EVERYTHING)
-    config = load(str(path), Flags())
+    config = load(str(path), GlobalFlags())
     assert config.data_dir == (
         DataDirectory("/d1", 2 * 10**12, False),
         DataDirectory("/d2", None, True),
@@ -204,16 +204,16 @@ def test_the_example_above_names_every_key() -> None:
     keys = [*ROOT_KEYS, *(key for section in SECTIONS.values() for key in section)]
     missing = [key for key in keys if f"{key} =" not in EVERYTHING and not key.endswith("_file")]
     assert not missing
-    assert set(MEANINGLESS_KEYS) <= set(ROOT_KEYS)
+    assert set(DB_ENGINE_KEYS) <= set(ROOT_KEYS)
 
 
 def test_secrets_never_show(tmp_path: Path) -> None:
     path = tmp_path / "garage.toml"
     path.write_text(EVERYTHING)
-    shown = repr(load(str(path), Flags(rpc_secret="ee" * 32, admin_token="hunter2")))
+    shown = repr(load(str(path), GlobalFlags(rpc_secret="ee" * 32, admin_token="hunter2")))
     for secret in (SECRET, "hunter2", "'met'", "consul token", repr(b"\xee" * 32)):
         assert secret not in shown
-    assert "hunter2" not in repr(Flags(admin_token="hunter2"))
+    assert "hunter2" not in repr(GlobalFlags(admin_token="hunter2"))
 
 
 @pytest.mark.parametrize(
@@ -301,7 +301,7 @@ def test_relative_directories_become_absolute(tmp_path: Path) -> None:
 
 def test_no_such_file(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"can't read .*nothing\.toml: No such file"):
-        load(str(tmp_path / "nothing.toml"), Flags())
+        load(str(tmp_path / "nothing.toml"), GlobalFlags())
 
 
 # --- secrets and the environment
@@ -322,7 +322,7 @@ ONE, TWO, THREE = "11" * 32, "22" * 32, "33" * 32
 def test_flag_over_environment_over_file(
     tmp_path: Path, flag: str | None, environment: dict[str, str], expected: str
 ) -> None:
-    config = read(tmp_path, flags=Flags(rpc_secret=flag), environ=environment)
+    config = read(tmp_path, flags=GlobalFlags(rpc_secret=flag), environ=environment)
     assert config.rpc_secret == bytes.fromhex(expected)
 
 
@@ -341,7 +341,7 @@ def secret_file(directory: Path, mode: int, text: str = THREE + "\n") -> str:
 
 def test_a_secret_file_must_be_private(tmp_path: Path) -> None:
     path = secret_file(tmp_path, 0o644)
-    flags = Flags(rpc_secret_file=path)
+    flags = GlobalFlags(rpc_secret_file=path)
     with pytest.raises(ConfigError, match=r"readable by others \(mode 0644, expected 0600\)"):
         read(tmp_path, flags=flags)
     allowed = (
@@ -352,7 +352,7 @@ def test_a_secret_file_must_be_private(tmp_path: Path) -> None:
     for arguments in allowed:
         config = read(tmp_path, flags=flags, **arguments)
         assert config.rpc_secret == bytes.fromhex(THREE)
-    strict = Flags(rpc_secret_file=path, allow_world_readable_secrets=False)
+    strict = GlobalFlags(rpc_secret_file=path, allow_world_readable_secrets=False)
     with pytest.raises(ConfigError, match="readable by others"):
         read(tmp_path, "allow_world_readable_secrets = true", flags=strict)
     secret_file(tmp_path, 0o600)
@@ -368,13 +368,16 @@ def test_a_secret_file_named_in_the_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("flags", "message"),
     [
-        (Flags(rpc_secret="abc"), "rpc_secret must be 64 hexadecimal digits"),
-        (Flags(rpc_secret=ONE + "  "), "rpc_secret must be 64 hexadecimal digits"),
-        (Flags(rpc_secret_file="/nothing/here"), "can't read the secret file /nothing/here"),
-        (Flags(rpc_secret=ONE, rpc_secret_file="/x"), "only one of rpc_secret and rpc_secret_file"),
+        (GlobalFlags(rpc_secret="abc"), "rpc_secret must be 64 hexadecimal digits"),
+        (GlobalFlags(rpc_secret=ONE + "  "), "rpc_secret must be 64 hexadecimal digits"),
+        (GlobalFlags(rpc_secret_file="/nothing/here"), "can't read the secret file /nothing/here"),
+        (
+            GlobalFlags(rpc_secret=ONE, rpc_secret_file="/x"),
+            "only one of rpc_secret and rpc_secret_file",
+        ),
     ],
 )
-def test_wrong_secrets(tmp_path: Path, flags: Flags, message: str) -> None:
+def test_wrong_secrets(tmp_path: Path, flags: GlobalFlags, message: str) -> None:
     with pytest.raises(ConfigError) as caught:
         read(tmp_path, flags=flags)
     assert message in caught.value.message
@@ -421,17 +424,17 @@ def test_what_a_node_joined_may_be_damaged(tmp_path: Path) -> None:
 
 def test_a_bad_truth_value_in_the_environment() -> None:
     with pytest.raises(ConfigError, match="GARAGE_ALLOW_WORLD_READABLE_SECRETS: expected true"):
-        Flags().with_environment({"GARAGE_ALLOW_WORLD_READABLE_SECRETS": "maybe"})
+        GlobalFlags().with_environment({"GARAGE_ALLOW_WORLD_READABLE_SECRETS": "maybe"})
 
 
 def test_which_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subject, "DEFAULT_CONFIG_FILE", str(tmp_path / "default.toml"))
     environ = {"GARAGE_CONFIG_FILE": "/e"}
-    assert find_config_file(Flags(config_file="/f").with_environment(environ)) == "/f"
-    assert find_config_file(Flags().with_environment(environ)) == "/e"
-    assert find_config_file(Flags()) is None
+    assert find_config_file(GlobalFlags(config_file="/f").with_environment(environ)) == "/f"
+    assert find_config_file(GlobalFlags().with_environment(environ)) == "/e"
+    assert find_config_file(GlobalFlags()) is None
     (tmp_path / "default.toml").touch()
-    assert find_config_file(Flags()) == str(tmp_path / "default.toml")
+    assert find_config_file(GlobalFlags()) == str(tmp_path / "default.toml")
 
 
 # --- a node that was given nothing
@@ -439,7 +442,7 @@ def test_which_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_the_embedded_default(tmp_path: Path) -> None:
     environ = {"XDG_DATA_HOME": str(tmp_path)}
-    config = embedded(environ, Flags(), Fixed())
+    config = embedded(environ, GlobalFlags(), Fixed())
     home = tmp_path / "garage-lite"
     assert config.metadata_dir == str(home / "meta")
     assert config.rpc_secret == b"\x5a" * 32
@@ -454,20 +457,20 @@ def test_the_embedded_default(tmp_path: Path) -> None:
     assert config.warnings == (), "a first start has nothing to warn of"
     assert (config.s3_api.s3_region, config.replication_factor) == ("garage", 1)
 
-    again = embedded(environ, Flags(), None)
+    again = embedded(environ, GlobalFlags(), None)
     assert again == config, "the CLI finds the secret that the server made"
 
 
 def test_the_embedded_default_elsewhere(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no configuration: "):
-        embedded({"HOME": str(tmp_path)}, Flags(), None)
-    config = embedded({"HOME": str(tmp_path), "XDG_DATA_HOME": "relative"}, Flags(), Fixed())
+        embedded({"HOME": str(tmp_path)}, GlobalFlags(), None)
+    config = embedded({"HOME": str(tmp_path), "XDG_DATA_HOME": "relative"}, GlobalFlags(), Fixed())
     assert config.metadata_dir == str(tmp_path / ".local/share/garage-lite/meta")
-    given = embedded({"HOME": str(tmp_path)}, Flags(rpc_secret=ONE), None)
+    given = embedded({"HOME": str(tmp_path)}, GlobalFlags(rpc_secret=ONE), None)
     assert given.rpc_secret == bytes.fromhex(ONE)
 
 
 def test_the_embedded_secret_cannot_be_written(tmp_path: Path) -> None:
     (tmp_path / "garage-lite").touch()
     with pytest.raises(ConfigError, match="can't write the secret file"):
-        embedded({"XDG_DATA_HOME": str(tmp_path)}, Flags(), Fixed())
+        embedded({"XDG_DATA_HOME": str(tmp_path)}, GlobalFlags(), Fixed())

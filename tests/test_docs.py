@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.cli.grammar import COMMANDS
-from garage_lite.config.schema import MEANINGLESS_KEYS, ROOT_KEYS, SECTIONS
+from garage_lite.config.schema import DB_ENGINE_KEYS, ROOT_KEYS, SECTIONS
 from garage_lite.core import limits
 from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
@@ -68,7 +68,7 @@ def test_set_up_is_one_line_each() -> None:
 def test_s3_operations() -> None:
     table = section(PAGES["s3.md"], "What is there")
     claimed = " ".join(cells[1] for cells in rows(table)).split()
-    assert sorted(claimed) == sorted(name for name, each in OPERATIONS.items() if each.built)
+    assert sorted(claimed) == sorted(name for name, each in OPERATIONS.items() if each.implemented)
     for name, text in EVERYTHING.items():
         named = set(re.findall(r"\b[A-Z][a-z]+(?:[A-Z][a-z0-9]+)+\b", text)) & set(OPERATIONS)
         assert named <= set(claimed), f"{name} names an operation that is not built"
@@ -99,7 +99,7 @@ def test_every_key_has_an_effect() -> None:
             shown = f"{section_name}.{name}" if section_name else name
             field = (key.name or name).removesuffix("_file")
             read = re.search(rf"\.{field}\b", code) or name == "allow_world_readable_secrets"
-            if not read and name not in MEANINGLESS_KEYS:
+            if not read and name not in DB_ENGINE_KEYS:
                 silent.append(shown)
     assert not silent
 
@@ -200,7 +200,7 @@ def test_limits() -> None:
         "one item with all its concurrent values": f"{limits.K2V_ITEM_BYTES_MAX // KIB} KiB",
         "a partition key or a sort key": f"{limits.K2V_KEY_BYTES_MAX:,} bytes",
         "a request for several items": f"{limits.K2V_JSON_BYTES_MAX // MIB} MiB",
-        "the items of one answer": f"{limits.K2V_ANSWER_BYTES_MAX // MIB} MiB",
+        "the items of one answer": f"{limits.K2V_RESPONSE_BYTES_MAX // MIB} MiB",
         "polls waiting at one node": f"{limits.K2V_POLLS_MAX}",
     }
     memory = f"{limits.MEMORY_BYTES // MIB} MiB"

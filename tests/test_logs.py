@@ -16,13 +16,13 @@ import pytest
 
 from garage_lite import logs
 from garage_lite.logs import (
-    GATHER_LINES,
-    GatheringHandler,
+    BATCH_LINES,
+    BatchingHandler,
     JournaldFormat,
     JsonFormat,
     LineFormat,
     PlainFormat,
-    gathering_handler,
+    batching_handler,
     handler_for,
     levels,
     set_up,
@@ -127,7 +127,7 @@ def test_an_event_reads_like_a_record(environ: dict[str, str]) -> None:
     """The cheap way for a line per request and the ordinary one must not differ."""
     stream = io.StringIO()
     handler = handler_for(environ, stream)
-    assert isinstance(handler, GatheringHandler)
+    assert isinstance(handler, BatchingHandler)
     handler.emit(record("a\nline of 3"))
     at_us = 1_795_000_000_123_456
     handler.event(at_us, "garage_lite.core.rpc", lambda what, n: f"{what} of {n}", "a\nline", 3)
@@ -151,27 +151,27 @@ def test_syslog(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_lines_of_one_moment_are_written_together_and_in_order() -> None:
     stream = io.StringIO()
-    handler = GatheringHandler(stream, PlainFormat())
+    handler = BatchingHandler(stream, PlainFormat())
     handler.event(0, "garage_lite.a", lambda: "one")
     handler.emit(record("two"))
     handler.event(0, "garage_lite.a", lambda: "three")
     assert stream.getvalue() == ""
     handler.emit(record("four", WARNING))
     assert stream.getvalue() == "a: one\ncore.rpc: two\na: three\ncore.rpc: four\n"
-    for number in range(GATHER_LINES):
+    for number in range(BATCH_LINES):
         handler.event(0, "garage_lite.a", str, number)
-    assert stream.getvalue().count("\n") == GATHER_LINES + 4
+    assert stream.getvalue().count("\n") == BATCH_LINES + 4
 
 
 def test_a_gathering_handler_is_found_only_where_nobody_else_listens() -> None:
     root = logging.getLogger()
     before = root.handlers[:]
     try:
-        handler = GatheringHandler(io.StringIO(), PlainFormat())
+        handler = BatchingHandler(io.StringIO(), PlainFormat())
         root.handlers[:] = [handler]
-        assert gathering_handler() is handler
+        assert batching_handler() is handler
         root.handlers[:] = [handler, logging.NullHandler()]
-        assert gathering_handler() is None
+        assert batching_handler() is None
     finally:
         root.handlers[:] = before
 
@@ -186,7 +186,7 @@ def test_a_log_on_a_full_disk_fails_nobody_and_tells_what_it_missed() -> None:
             return super().write(text)
 
     disk = Disk()
-    handler = GatheringHandler(disk, PlainFormat())
+    handler = BatchingHandler(disk, PlainFormat())
     for word in ("one", "two", "three", "four"):
         disk.is_full = word in ("one", "two")
         handler.handle(logging.makeLogRecord({"name": "a", "levelno": WARNING, "msg": word}))

@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from garage_lite.config import from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.node import World, running_node
+from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 
 
@@ -38,9 +38,9 @@ async def test_settings_reach_their_part(tmp_path: Path) -> None:
         lifecycle_day_seconds=10,
         use_local_tz=True,
     )
-    config = from_table(table, None, Flags())
+    config = from_table(table, None, GlobalFlags())
     assert not config.warnings
-    world = World(LocalFiles(), SystemClock(), SystemEntropy(), offset_ms=lambda _: 3_600_000)
+    world = Platform(LocalFiles(), SystemClock(), SystemEntropy(), offset_ms=lambda _: 3_600_000)
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
@@ -56,10 +56,10 @@ async def test_settings_reach_their_part(tmp_path: Path) -> None:
 
 async def test_the_hours_of_the_day_reach_both_limits(tmp_path: Path) -> None:
     minute = 12 * 60
-    config = from_table(settings(tmp_path), None, Flags())
+    config = from_table(settings(tmp_path), None, GlobalFlags())
     clock, entropy = SystemClock(), SystemEntropy()
     mesh = Mesh(MeshSettings(b"s" * 32, None), clock, entropy)
-    world = World(LocalFiles(), clock, entropy, peers=mesh.serve, minute_of_day=lambda _: minute)
+    world = Platform(LocalFiles(), clock, entropy, peers=mesh.serve, minute_of_day=lambda _: minute)
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
@@ -73,8 +73,8 @@ async def test_the_hours_of_the_day_reach_both_limits(tmp_path: Path) -> None:
 
 
 async def test_no_interval_no_snapshots(tmp_path: Path) -> None:
-    config = from_table(settings(tmp_path), None, Flags())
-    world = World(LocalFiles(), SystemClock(), SystemEntropy())
+    config = from_table(settings(tmp_path), None, GlobalFlags())
+    world = Platform(LocalFiles(), SystemClock(), SystemEntropy())
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:

@@ -10,7 +10,7 @@ import pytest
 
 from garage_lite.core.limits import MEMORY_KEPT
 from garage_lite.server import main as server_main
-from garage_lite.system import allow_open_files, anonymous_bytes, give_back_free_memory
+from garage_lite.system import anonymous_bytes, give_back_free_memory, raise_open_files_limit
 
 MIB = 1 << 20
 PIECE_BYTES = 64 * 1024
@@ -50,7 +50,7 @@ def test_more_files_may_be_open_than_a_shell_gives() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1000, before[1]))
     try:
-        allow_open_files()
+        raise_open_files_limit()
         assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == min(before[1], 65_536)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, web
 
-from garage_lite.systemd import Supervisor
+from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.service import open_port
 from tests.core.disk.lsm.metadata_world import open_store
 from tests.process import NodeProcess
@@ -30,11 +30,11 @@ def ear(tmp_path: Path) -> Iterator[socket.socket]:
         yield ear
 
 
-def supervisor(ear: socket.socket, **variables: str) -> Supervisor:
+def supervisor(ear: socket.socket, **variables: str) -> SystemdNotifier:
     address = ear.getsockname()
     if isinstance(address, bytes):
         address = "@" + address[1:].decode()
-    return Supervisor({"NOTIFY_SOCKET": address, **variables}, PROCESS, lambda: 123)
+    return SystemdNotifier({"NOTIFY_SOCKET": address, **variables}, PROCESS, lambda: 123)
 
 
 def test_each_state_is_one_datagram(ear: socket.socket) -> None:
@@ -49,7 +49,7 @@ def test_each_state_is_one_datagram(ear: socket.socket) -> None:
 
 def test_ports_are_taken_over_only_by_the_process_they_are_meant_for() -> None:
     def handed_over(**variables: str) -> tuple[str, ...]:
-        return Supervisor(variables, PROCESS, lambda: 0).handed_over
+        return SystemdNotifier(variables, PROCESS, lambda: 0).inherited_sockets
 
     assert handed_over(LISTEN_PID=str(PROCESS), LISTEN_FDS="2") == ("fd:3", "fd:4")
     assert handed_over(LISTEN_PID="1", LISTEN_FDS="2") == ()
@@ -82,7 +82,7 @@ def test_an_abstract_socket_is_reached() -> None:
 
 @pytest.mark.parametrize("address", ["", "relative", "vsock:2:1234", "/nowhere/at/all"])
 def test_nobody_who_listens_is_no_trouble(address: str, caplog: pytest.LogCaptureFixture) -> None:
-    told = Supervisor({"NOTIFY_SOCKET": address}, PROCESS, lambda: 0)
+    told = SystemdNotifier({"NOTIFY_SOCKET": address}, PROCESS, lambda: 0)
     for _ in range(3):
         told.ready()
     assert len(caplog.records) == (1 if address.startswith("/") else 0)
@@ -117,7 +117,7 @@ async def test_the_watchdog_is_fed_only_while_all_is_alive(ear: socket.socket) -
             await hangs.wait()
 
     told = supervisor(ear, WATCHDOG_USEC="3000")
-    async with told.watching(alive):
+    async with told.watchdog(alive):
         await asyncio.wait_for(hung.wait(), 10)
         await asyncio.sleep(0.02)
     ear.setblocking(False)
@@ -132,7 +132,7 @@ async def test_without_a_watchdog_nothing_is_asked(ear: socket.socket) -> None:
     async def alive() -> None:
         raise AssertionError
 
-    async with supervisor(ear).watching(alive):
+    async with supervisor(ear).watchdog(alive):
         await asyncio.sleep(0.01)
 
 

@@ -301,7 +301,7 @@ def test_names_say_what_a_thing_does() -> None:
 
 def test_no_file_names_the_machine_it_was_written_on() -> None:
     places = re.compile(rb"(?<![\w./{}$-])/(work|root|home/\w+)/[\w.]")
-    top = [path for path in ROOT.iterdir() if path.is_file()]
+    top = [path for path in ROOT.iterdir() if path.is_file() and path.name != ".git"]
     trees = [
         path
         for directory in (PACKAGE, "tests", "packaging", ".ci")

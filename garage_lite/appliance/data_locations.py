@@ -8,31 +8,31 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably
+from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.mounts import Mount, is_removable, model, mounts
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import GIB, MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, read_node_id
 from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
-from garage_lite.web.console.state.machine import Place
+from garage_lite.web.console.state.machine import DataLocation
 
 FREE_BYTES_MIN: Final = 2 * GIB
 """Minimum free space for a new node."""
 FOLDER: Final = "garage-lite"
 METADATA: Final = "meta"
 DATA: Final = "data"
-_TRIAL_NAME: Final = "garage-lite-trial"
-_TRIAL_BYTES: Final = 4 * MIB
-_TRIALS: Final = 16
-_TRIAL_US: Final = 3_000_000
+_PROBE_NAME: Final = "garage-lite-trial"
+_PROBE_BYTES: Final = 4 * MIB
+_PROBE_WRITES: Final = 16
+_PROBE_US: Final = 3_000_000
 """Time limit of the write test, which is long enough to identify a slow disk."""
-_UNFIT: Final = frozenset({"vfat", "exfat"})
+_UNSUPPORTED_FILE_SYSTEMS: Final = frozenset({"vfat", "exfat"})
 """These file systems support neither links nor owners, and lose directory entries on power
 failure."""
 _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 
-def suggested(files: Files, own_directory: str) -> list[Place]:
+def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
     """Return candidate locations, best first: dedicated disks before the system disk, then by free
     space."""
     places = []
@@ -41,61 +41,61 @@ def suggested(files: Files, own_directory: str) -> list[Place]:
             continue
         root = mount.path == "/"
         path = f"{own_directory}/storage" if root else f"{mount.path}/{FOLDER}"
-        places.append(_described(files, path, mount))
+        places.append(_describe(files, path, mount))
     if not places:
-        places = [described(files, f"{own_directory}/storage")]
+        places = [describe_location(files, f"{own_directory}/storage")]
     order = {"disk": 0, "usb": 1, "system": 2, "sd": 3}
-    return sorted(places, key=lambda each: (bool(each.trouble), order[each.kind], -each.free_bytes))
+    return sorted(places, key=lambda each: (bool(each.problem), order[each.kind], -each.free_bytes))
 
 
-def described(files: Files, path: str) -> Place:
+def describe_location(files: Files, path: str) -> DataLocation:
     """Describe a directory without writing to it."""
     holding = [m for m in mounts(files) if _is_below(path, m.path)]
     mount = max(holding, key=lambda m: len(m.path), default=Mount("/", "", "", False))
-    return _described(files, path, mount)
+    return _describe(files, path, mount)
 
 
-def tried(files: Files, path: str, entropy: Entropy, clock: Clock) -> Place:
+def probe_location(files: Files, path: str, entropy: Entropy, clock: Clock) -> DataLocation:
     """Test a directory by writing, reading back and removing a file, and report the write speed.
 
     The directory is created if necessary.
     """
-    place = described(files, path)
-    if place.trouble:
+    place = describe_location(files, path)
+    if place.problem:
         return place
-    trial = f"{path}/{_TRIAL_NAME}"
-    content = entropy.token(_TRIAL_BYTES)
+    probe_path = f"{path}/{_PROBE_NAME}"
+    content = entropy.token(_PROBE_BYTES)
     try:
-        make_durably(files, path)
-        if files.exists(trial):
-            files.remove(trial)
-        file = files.open(trial, OpenMode.CREATE)
+        make_directory_durably(files, path)
+        if files.exists(probe_path):
+            files.remove(probe_path)
+        file = files.open(probe_path, OpenMode.CREATE)
         try:
-            speed = _written(file, content, clock)
-            same = file.read_at(0, _TRIAL_BYTES) == content
+            speed = _measure_write_speed(file, content, clock)
+            same = file.read_at(0, _PROBE_BYTES) == content
         finally:
             file.close()
-            files.remove(trial)
+            files.remove(probe_path)
     except PermissionError:
-        return _with_trouble(place, "permission")
+        return _with_problem(place, "permission")
     except OSError:
-        return _with_trouble(place, "readonly")
-    return replace(place, speed=speed) if same else _with_trouble(place, "broken")
+        return _with_problem(place, "readonly")
+    return replace(place, speed=speed) if same else _with_problem(place, "broken")
 
 
-def _written(file: File, content: bytes, clock: Clock) -> int:
+def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
     """Write and sync up to 64 MiB and return the speed in bytes per second. Raises OSError."""
     begun = clock.monotonic_us()
-    for number in range(_TRIALS):
+    for number in range(_PROBE_WRITES):
         file.write_at(number * len(content), [content])
         file.sync()
         taken = clock.monotonic_us() - begun
-        if taken > _TRIAL_US:
+        if taken > _PROBE_US:
             break
     return (number + 1) * len(content) * 1_000_000 // max(1, taken)
 
 
-def _described(files: Files, path: str, mount: Mount) -> Place:
+def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
     here = path
     while not files.exists(here) and here not in ("", "/"):
         here = here.rpartition("/")[0] or "/"
@@ -106,22 +106,24 @@ def _described(files: Files, path: str, mount: Mount) -> Place:
         kind = "system"
     elif is_removable(files, mount.device):
         kind = "usb"
-    trouble, holds, free, total = "", "", 0, 0
+    problem, holds, free, total = "", "", 0, 0
     try:
         free, total = files.free_bytes(here), files.total_bytes(here)
         holds = _owner(files, path)
-        if not holds and files.exists(path) and _strangers(files.names(path)):
-            trouble = "occupied"
+        if not holds and files.exists(path) and _has_foreign_files(files.names(path)):
+            problem = "occupied"
     except (OSError, DataDirError):
-        trouble = "permission"
-    if mount.file_system in _UNFIT:
-        trouble = "filesystem"
+        problem = "permission"
+    if mount.file_system in _UNSUPPORTED_FILE_SYSTEMS:
+        problem = "filesystem"
     elif mount.read_only:
-        trouble = "readonly"
-    elif not trouble and not holds and free < FREE_BYTES_MIN:
-        trouble = "small"
+        problem = "readonly"
+    elif not problem and not holds and free < FREE_BYTES_MIN:
+        problem = "small"
     name = model(files, mount.device)
-    return Place(path, free, total, kind, name, mount.file_system, holds, trouble, mount.device)
+    return DataLocation(
+        path, free, total, kind, name, mount.file_system, holds, problem, mount.device
+    )
 
 
 def _owner(files: Files, path: str) -> str:
@@ -132,15 +134,15 @@ def _owner(files: Files, path: str) -> str:
     return "" if node is None else node.hex()
 
 
-def _strangers(names: list[str]) -> bool:
+def _has_foreign_files(names: list[str]) -> bool:
     """Return whether any entry was not created by a node. A node's files must not be mixed with
     others."""
-    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", "lost+found/", _TRIAL_NAME})
+    return bool(set(names) - {f"{METADATA}/", f"{DATA}/", "lost+found/", _PROBE_NAME})
 
 
 def _is_below(path: str, directory: str) -> bool:
     return directory == "/" or path == directory or path.startswith(f"{directory}/")
 
 
-def _with_trouble(place: Place, trouble: str) -> Place:
-    return replace(place, trouble=trouble)
+def _with_problem(place: DataLocation, problem: str) -> DataLocation:
+    return replace(place, problem=problem)

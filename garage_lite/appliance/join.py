@@ -9,7 +9,7 @@ from __future__ import annotations
 from garage_lite.config import Config
 from garage_lite.config.joined import joined_path, write_joined
 from garage_lite.core.errors import Conflict
-from garage_lite.core.net.mesh.join_client import enrol
+from garage_lite.core.net.mesh.join_client import redeem_invitation
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.ports import Entropy, Files
 from garage_lite.core.wire.pairing.invitation import Invitation
@@ -36,5 +36,5 @@ async def join_cluster(
             f" {joined_path(config.metadata_dir)}) first."
         )
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
-    enrolled = await enrol(invitation, key, entropy)
+    enrolled = await redeem_invitation(invitation, key, entropy)
     write_joined(config.metadata_dir, enrolled.rpc_secret, enrolled.rpc_admission, enrolled.peers)

@@ -21,15 +21,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from garage_lite.appliance.data_locations import DATA, METADATA, suggested, tried
+from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
 from garage_lite.appliance.join import join_cluster
-from garage_lite.appliance.mdns import found_nearby
+from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.restore import restore_node
-from garage_lite.appliance.setup_notice import announced
+from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
-from garage_lite.config.secret_files import RPC_SECRET_BYTES, Flags, write_secret
-from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.config.secret_files import RPC_SECRET_BYTES, GlobalFlags, write_secret
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import (
@@ -39,25 +39,30 @@ from garage_lite.core.errors import (
     GarageLiteError,
     Unavailable,
 )
-from garage_lite.core.layout.roles import Role
+from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 from garage_lite.core.wire.address import parse_address
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
-from garage_lite.privileged.client import Caretaker
+from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET
-from garage_lite.server.main import advised, serving, stop_signal, tune
-from garage_lite.system import SystemClock, SystemEntropy, started_by
-from garage_lite.systemd import Supervisor
-from garage_lite.updates.program import tell_launcher
-from garage_lite.web.console.auth.origin_check import Guard
-from garage_lite.web.console.auth.setup_code import normal
-from garage_lite.web.console.listener import Entrance
+from garage_lite.server.main import (
+    install_signal_handlers,
+    serving,
+    startup_error_message,
+    tune_interpreter,
+)
+from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
+from garage_lite.systemd import SystemdNotifier
+from garage_lite.updates.program import notify_launcher
+from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.auth.setup_code import normalize_code
+from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.machine import Place, Plan
-from garage_lite.web.console.state.wizard_state import Event, Progress, State
+from garage_lite.web.console.state.machine import DataLocation, SetupPlan
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
 
 log = logging.getLogger("garage_lite.appliance")
 
@@ -70,7 +75,7 @@ JOIN_SECONDS_MAX: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class ApplianceOptions:
     """Startup options of an appliance."""
 
     directory: str
@@ -89,9 +94,9 @@ class Options:
     put CARD_SETTINGS there when flashing the card, and finds the setup code there in CARD_CODE."""
 
 
-def run_appliance(options: Options) -> int:
+def run_appliance(options: ApplianceOptions) -> int:
     """Run until SIGTERM or SIGINT and return the exit status. Errors are printed to stderr."""
-    tune()
+    tune_interpreter()
     try:
         return asyncio.run(_run(options))
     except GarageLiteError as error:
@@ -99,55 +104,58 @@ def run_appliance(options: Options) -> int:
         return 1
 
 
-async def _run(options: Options) -> int:
-    stopping = stop_signal()
-    supervisor = started_by()
+async def _run(options: ApplianceOptions) -> int:
+    stopping = install_signal_handlers()
+    notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     with locked(options.directory):
-        guard = Guard([socket.gethostname()])
+        guard = OriginCheck([socket.gethostname()])
         console = Console(files, options.directory, clock, entropy, guard)
-        console.progress = Progress(files, options.directory)
-        console.caretaker = Caretaker(options.caretaker)
-        console.offer.withdraw()  # left by an update that is now running or was never started
-        if console.account.is_claimed and console.progress.state is State.UNCLAIMED:
-            await console.progress.take(Event.CLAIMED)
-        console.account.setup_code(_code_on(files, options.card))
+        console.progress = WizardProgress(files, options.directory)
+        console.privileged = PrivilegedClient(options.caretaker)
+        # Left by an update that is now running or was never started.
+        console.staged_package.discard()
+        if console.account.is_claimed and console.progress.state is WizardState.UNCLAIMED:
+            await console.progress.advance(WizardEvent.CLAIMED)
+        console.account.setup_code(_setup_code_from_card(files, options.card))
         code_files = [
             *options.code_files,
             *([f"{options.card}/{CARD_CODE}"] if options.card else []),
         ]
         async with contextlib.AsyncExitStack() as stop:
-            entrance = Entrance(console)
-            await _open(stop, entrance, options.console)
-            await stop.enter_async_context(entrance.all_opened(supervisor.handed_over))
-            box = Box(options, entrance, supervisor)
-            console.machine = box
-            stop.push_async_callback(box.stop)
+            console_listeners = ConsoleListeners(console)
+            await _open_console(stop, console_listeners, options.console)
+            await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
+            appliance = Appliance(options, console_listeners, notifier)
+            console.machine = appliance
+            stop.push_async_callback(appliance.stop)
             await stop.enter_async_context(
-                found_nearby(console, socket.gethostname(), entrance.ports.items())
+                advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
             )
             await stop.enter_async_context(
-                announced(console, files, code_files, list(entrance.ports.values()))
+                publishing_setup_notice(
+                    console, files, code_files, list(console_listeners.ports.values())
+                )
             )
-            await stop.enter_async_context(supervisor.watching(box.is_alive))
-            supervisor.ready()
-            await box.resume()
-            tell_launcher(box.failure)
+            await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
+            notifier.ready()
+            await appliance.resume()
+            notify_launcher(appliance.failure)
             await stopping.wait()
             log.info("Stopping")
-            supervisor.stopping()
+            notifier.stopping()
     log.info("Stopped")
     return stopping.status
 
 
-def _code_on(files: Files, card: str | None) -> str | None:
+def _setup_code_from_card(files: Files, card: str | None) -> str | None:
     """Return the `setup_code` that the user chose when flashing the card, if any."""
     if card is None:
         return None
     path = f"{card}/{CARD_SETTINGS}"
     try:
         text = read_whole(files, path, CONFIG_BYTES_MAX) or b""
-        code = normal(str(tomllib.loads(text.decode()).get("setup_code", "")))
+        code = normalize_code(str(tomllib.loads(text.decode()).get("setup_code", "")))
     except (OSError, ValueError) as error:
         log.warning("%s can't be read: %s", path, error)
         return None
@@ -156,15 +164,15 @@ def _code_on(files: Files, card: str | None) -> str | None:
     return code or None
 
 
-async def _open(
-    stop: contextlib.AsyncExitStack, entrance: Entrance, addresses: Sequence[str]
+async def _open_console(
+    stop: contextlib.AsyncExitStack, console_listeners: ConsoleListeners, addresses: Sequence[str]
 ) -> None:
     """Open the console's listeners. Raises ConfigError, or CannotListen for the first address
     only."""
     for number, text in enumerate(addresses):
         try:
             address = str(parse_address(text))
-            await stop.enter_async_context(entrance.opened(address))
+            await stop.enter_async_context(console_listeners.listen(address))
         except ValueError as error:
             raise ConfigError(f"{text}: {error}") from error
         except CannotListen as error:
@@ -173,18 +181,27 @@ async def _open(
             log.warning("The console has one address less: %s", error.message)
 
 
-class Box:
+class Appliance:
     """The local machine, as the `Machine` that the wizard sets up."""
 
-    def __init__(self, options: Options, entrance: Entrance, supervisor: Supervisor) -> None:
+    def __init__(
+        self,
+        options: ApplianceOptions,
+        console_listeners: ConsoleListeners,
+        notifier: SystemdNotifier,
+    ) -> None:
         self.failure = ""
         self.hostname = socket.gethostname()
-        self._options, self._entrance, self._supervisor = options, entrance, supervisor
+        self._options, self._console_listeners, self._notifier = (
+            options,
+            console_listeners,
+            notifier,
+        )
         self._files, self._entropy = LocalFiles(), SystemEntropy()
         self._config_path = f"{options.directory}/{CONFIG_NAME}"
         self._running: contextlib.AsyncExitStack | None = None
         self._node: Node | None = None
-        self._changing = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     @property
     def s3_port(self) -> int:
@@ -195,11 +212,13 @@ class Box:
         if self._node is not None:
             await self._node.metadata.is_alive()
 
-    async def places(self) -> list[Place]:
-        return await asyncio.to_thread(suggested, self._files, self._options.directory)
+    async def locations(self) -> list[DataLocation]:
+        return await asyncio.to_thread(suggest_locations, self._files, self._options.directory)
 
-    async def look(self, path: str) -> Place:
-        return await asyncio.to_thread(tried, self._files, path, self._entropy, SystemClock())
+    async def probe(self, path: str) -> DataLocation:
+        return await asyncio.to_thread(
+            probe_location, self._files, path, self._entropy, SystemClock()
+        )
 
     async def resume(self) -> None:
         """Start the previously configured node, if there is one.
@@ -208,12 +227,16 @@ class Box:
         """
         if self._running is not None or not self._files.exists(self._config_path):
             return
-        async with self._changing:
+        async with self._lock:
             try:
                 await asyncio.to_thread(self._check_disk)
-                await self._start(load(self._config_path, Flags()))
+                await self._start(load(self._config_path, GlobalFlags()))
             except (GarageLiteError, OSError) as error:
-                self.failure = advised(error) if isinstance(error, GarageLiteError) else str(error)
+                self.failure = (
+                    startup_error_message(error)
+                    if isinstance(error, GarageLiteError)
+                    else str(error)
+                )
                 log.error("The node does not start: %s", self.failure)
             else:
                 self.failure = ""
@@ -232,21 +255,21 @@ class Box:
                 " Connect it, then try again"
             )
 
-    async def give_up(self) -> None:
-        async with self._changing:
+    async def abandon_node(self) -> None:
+        async with self._lock:
             if self._running is None and self._files.exists(self._config_path):
                 self._files.rename(self._config_path, f"{self._config_path}.old")
                 await asyncio.to_thread(self._files.sync_directory, self._options.directory)
             self.failure = ""
 
-    async def begin(self, plan: Plan) -> None:
-        async with self._changing:
+    async def set_up(self, plan: SetupPlan) -> None:
+        async with self._lock:
             if self._running is not None:
                 return
             config = await self._configure(plan)
             node = await self._start(config)
             try:
-                await _give_role(node, plan)
+                await _assign_role(node, plan)
                 replace_whole(
                     self._files,
                     self._options.directory,
@@ -257,12 +280,12 @@ class Box:
                 await self.stop()
                 raise
 
-    async def _configure(self, plan: Plan) -> Config:
+    async def _configure(self, plan: SetupPlan) -> Config:
         """Prepare the configuration and load it from a draft file. Raises GarageLiteError."""
         metadata_dir = f"{plan.path}/{METADATA}"
         draft = f"{self._config_path}.draft"
         try:
-            make_durably(self._files, metadata_dir)
+            make_directory_durably(self._files, metadata_dir)
             text = garage_toml(plan, self._options, self._is_joined(plan))
             await asyncio.to_thread(
                 replace_whole,
@@ -276,7 +299,7 @@ class Box:
         secret_file = f"{metadata_dir}/rpc_secret"
         if plan.join or plan.kit is not None:
             with locked(metadata_dir):
-                config = load(draft, Flags())
+                config = load(draft, GlobalFlags())
                 # The secret already exists if an earlier attempt got this far.
                 if config.rpc_secret is None and plan.kit is not None:
                     await asyncio.to_thread(restore_node, config, plan.kit, self._files)
@@ -284,7 +307,7 @@ class Box:
                     await self._join(config, decode(plan.join))
         elif not self._is_joined(plan) and not self._files.exists(secret_file):
             write_secret(secret_file, self._entropy.token(RPC_SECRET_BYTES).hex())
-        return load(draft, Flags())
+        return load(draft, GlobalFlags())
 
     async def _join(self, config: Config, invitation: Invitation) -> None:
         """Join the inviter's cluster. Raises GarageLiteError.
@@ -301,13 +324,13 @@ class Box:
             )
         await join_cluster(config, invitation, self._files, self._entropy)
 
-    def _is_joined(self, plan: Plan) -> bool:
+    def _is_joined(self, plan: SetupPlan) -> bool:
         """Return whether the RPC secret belongs to an existing cluster.
 
         That includes the case where a joined node's data is already on the disk and only the
         appliance's settings are new.
         """
-        if plan.holds and self._files.exists(joined_path(f"{plan.path}/{METADATA}")):
+        if plan.existing_node and self._files.exists(joined_path(f"{plan.path}/{METADATA}")):
             return True
         return bool(plan.join) or plan.kit is not None
 
@@ -316,7 +339,9 @@ class Box:
         stop = contextlib.AsyncExitStack()
         try:
             stop.enter_context(locked(config.metadata_dir))
-            node = await stop.enter_async_context(serving(config, self._entrance, self._supervisor))
+            node = await stop.enter_async_context(
+                serving(config, self._console_listeners, self._notifier)
+            )
         except BaseException:
             await stop.aclose()
             raise
@@ -329,18 +354,18 @@ class Box:
             await running.aclose()
 
 
-async def _give_role(node: Node, plan: Plan) -> None:
+async def _assign_role(node: Node, plan: SetupPlan) -> None:
     """Give the node a storage role unless it already has a role. Raises GarageLiteError."""
     if plan.join or (plan.kit is not None and plan.kit.peers):
-        await _layout_known(node)
+        await _wait_for_layout(node)
     if node.key.node in node.layout.history.current.roles:
         return
-    role = Role(plan.zone, plan.capacity, plan.tags)
+    role = NodeRole(plan.zone, plan.capacity, plan.tags)
     await node.layout.stage({node.key.node: role}, None)
     await node.layout.apply(node.layout.history.current.number + 1)
 
 
-async def _layout_known(node: Node) -> None:
+async def _wait_for_layout(node: Node) -> None:
     """Wait until the cluster layout has arrived. Raises Unavailable on timeout."""
     if node.layout.history.current.number:
         return
@@ -355,13 +380,13 @@ async def _layout_known(node: Node) -> None:
         raise Unavailable("The cluster's nodes can't be reached yet; try again.") from error
 
 
-def garage_toml(plan: Plan, options: Options, is_joined: bool) -> str:
+def garage_toml(plan: SetupPlan, options: ApplianceOptions, is_joined: bool) -> str:
     """Return the text of garage.toml, laid out as if written by hand.
 
     Paths are quoted as JSON strings, which are also TOML basic strings.
     """
     metadata_dir, data_dir = f"{plan.path}/{METADATA}", f"{plan.path}/{DATA}"
-    cluster = "" if is_joined else _own_cluster(f"{metadata_dir}/rpc_secret")
+    cluster = "" if is_joined else _new_cluster_settings(f"{metadata_dir}/rpc_secret")
     console = "".join(f"\n[console]\nbind_addr = {json.dumps(a)}\n" for a in options.console[1:2])
     return (
         "# Written by the setup wizard. You may change it; it is read when the node starts.\n"
@@ -374,7 +399,7 @@ def garage_toml(plan: Plan, options: Options, is_joined: bool) -> str:
     )
 
 
-def _own_cluster(secret_file: str) -> str:
+def _new_cluster_settings(secret_file: str) -> str:
     """Return the settings of a new cluster, which uses explicit admission.
 
     Later nodes join by invitation, which admits them on every node and passes this mode on. A

@@ -17,58 +17,58 @@ from garage_lite import __version__
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.lan.mdns import Surroundings
+from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.discovery.mdns import Neighbour, Offer
+from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
 from garage_lite.web.console.state.context import Console
 
 log = logging.getLogger("garage_lite.surroundings")
 
-SEEK_SECONDS: Final = 10.0
+RECONNECT_SECONDS: Final = 10.0
 """Interval between searches for disconnected peers."""
 HOST_NAME: Final = "garage"
-_HERE_ALONE: Final = ("127.", "[::1]", "localhost", "/")
+_LOCAL_ONLY_PREFIXES: Final = ("127.", "[::1]", "localhost", "/")
 
 
 @contextlib.asynccontextmanager
-async def found_nearby(
+async def advertising_mdns(
     console: Console, machine: str, ports: Iterable[tuple[str, int]]
 ) -> AsyncIterator[None]:
     """Run the mDNS responder and the search for peers while the context is active.
 
     `machine` is the host name. `ports` pairs each configured console address with its port.
     """
-    open_ports = [port for address, port in ports if not address.startswith(_HERE_ALONE)]
+    open_ports = [port for address, port in ports if not address.startswith(_LOCAL_ONLY_PREFIXES)]
     if not open_ports:
         yield
         return
     port = 80 if 80 in open_ports else open_ports[0]
-    instance = f"garage-lite {console.adoption.id.hex()[:8]}"
+    instance = f"garage-lite {console.pairing.id.hex()[:8]}"
 
-    def offer() -> Offer:
+    def offer() -> ServiceInfo:
         node = console.node
         facts = {"v": __version__, "st": "new" if console.is_new else "ok"}
         if node is not None:
-            facts |= mesh_facts(node.admin.mesh)
-        return Offer(instance, port, facts, tuple(machine_hosts(console.files)))
+            facts |= mesh_attributes(node.admin.mesh)
+        return ServiceInfo(instance, port, facts, tuple(machine_hosts(console.files)))
 
     # A user who named the machine garage-attic will look for that name. Any other machine is
     # advertised as garage.
     name = machine if machine.startswith(HOST_NAME) else HOST_NAME
-    console.surroundings = Surroundings(name, offer, console.clock)
-    await console.surroundings.start()
-    seeking = asyncio.create_task(_seek(console, console.surroundings))
+    console.mdns = MdnsResponder(name, offer, console.clock)
+    await console.mdns.start()
+    reconnect_task = asyncio.create_task(_reconnect_loop(console, console.mdns))
     try:
         yield
     finally:
-        seeking.cancel()
-        await asyncio.gather(seeking, return_exceptions=True)
-        await console.surroundings.stop()
-        console.surroundings = None
+        reconnect_task.cancel()
+        await asyncio.gather(reconnect_task, return_exceptions=True)
+        await console.mdns.stop()
+        console.mdns = None
 
 
-def mesh_facts(mesh: Mesh | None) -> dict[str, str]:
+def mesh_attributes(mesh: Mesh | None) -> dict[str, str]:
     """Return the attributes that a node advertises so that `reconnect_peers` can find it."""
     if mesh is None:
         return {}
@@ -76,15 +76,15 @@ def mesh_facts(mesh: Mesh | None) -> dict[str, str]:
     return {"id": mesh.key.node.hex()[:8], "rpc": str(port)}
 
 
-async def _seek(console: Console, surroundings: Surroundings) -> None:
+async def _reconnect_loop(console: Console, responder: MdnsResponder) -> None:
     while True:
-        await asyncio.sleep(SEEK_SECONDS)
+        await asyncio.sleep(RECONNECT_SECONDS)
         mesh = console.node.admin.mesh if console.node is not None else None
         if mesh is not None:
-            await seek_lost(mesh, surroundings.around)
+            await reconnect_peers(mesh, responder.neighbours)
 
 
-async def seek_lost(mesh: Mesh, heard: Callable[[], list[Neighbour]]) -> None:
+async def reconnect_peers(mesh: Mesh, heard: Callable[[], list[Neighbour]]) -> None:
     """Dial disconnected cluster nodes at the addresses advertised for them on the local network.
 
     `neighbours` is not called if all nodes are connected.

@@ -14,7 +14,7 @@ from garage_lite.core.block.markers import MARKER_NAME, marker_node
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.limits import KIB
-from garage_lite.core.net.rpc.identity import key_from_seed, put_back_node_key
+from garage_lite.core.net.rpc.identity import key_from_seed, restore_node_key
 from garage_lite.core.ports import Files
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 
@@ -24,14 +24,14 @@ class NodeIsThere(Conflict):
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoreResult:
     node: str
     """The node's id in hex."""
     adopted: tuple[str, ...]
     """Data directories whose blocks the node keeps."""
 
 
-def restore_node(config: Config, kit: RecoveryKit, files: Files) -> Restored:
+def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResult:
     """Restore a node from its kit. The result is durable on return, and the node may then be
     started.
 
@@ -54,8 +54,8 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> Restored:
     if config.rpc_secret is None:
         mode = "restored" if kit.rpc_admission == "explicit" else kit.rpc_admission
         write_joined(directory, kit.rpc_secret, mode, kit.peers)
-    put_back_node_key(files, directory, kit.node_key)
-    return Restored(key.node.hex(), tuple(adopted))
+    restore_node_key(files, directory, kit.node_key)
+    return RestoreResult(key.node.hex(), tuple(adopted))
 
 
 def _adopt(files: Files, path: str, node: str) -> bool:

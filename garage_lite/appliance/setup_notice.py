@@ -21,11 +21,11 @@ from garage_lite.web.console.state.context import Console
 log = logging.getLogger("garage_lite.announcement")
 
 HOSTS_MAX: Final = 5
-LOOK_SECONDS: Final = 5.0
+POLL_SECONDS: Final = 5.0
 """Interval between checks of the machine's addresses and of whether it has been claimed."""
 
 
-def message(code: str, hosts: Sequence[str], port: int) -> str:
+def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
     """Return the instructions for a first-time user. `hosts` holds host names and IP addresses."""
     shown = "" if port == 80 else f":{port}"
     named = [f"[{host}]" if ":" in host else host for host in hosts[:HOSTS_MAX]]
@@ -39,7 +39,7 @@ def message(code: str, hosts: Sequence[str], port: int) -> str:
 
 
 @contextlib.asynccontextmanager
-async def announced(
+async def publishing_setup_notice(
     console: Console, files: Files, paths: Sequence[str], ports: Sequence[int]
 ) -> AsyncIterator[None]:
     """Keep the notice files up to date while the context is active.
@@ -47,14 +47,14 @@ async def announced(
     A file that cannot be written is logged once.
     """
     port = 80 if 80 in ports else ports[0]
-    complained: set[str] = set()
+    warned: set[str] = set()
 
-    def tell(before: str) -> str:
+    def refresh(before: str) -> str:
         code = console.account.setup_code()
         hosts = machine_hosts(files)
-        if console.surroundings is not None:
-            hosts.insert(0, console.surroundings.host or f"{console.surroundings.wanted}.local")
-        text = "" if code is None else message(code, hosts, port)
+        if console.mdns is not None:
+            hosts.insert(0, console.mdns.host or f"{console.mdns.wanted}.local")
+        text = "" if code is None else notice_text(code, hosts, port)
         if text == before:
             return text
         if text:
@@ -67,17 +67,17 @@ async def announced(
                 elif files.exists(path):
                     files.remove(path)
             except OSError as error:
-                if path not in complained:
+                if path not in warned:
                     log.warning("%s can't be written: %s", path, error.strerror)
-                complained.add(path)
+                warned.add(path)
         return text
 
     async def watch(text: str) -> None:
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
-            text = await asyncio.to_thread(tell, text)
+            await asyncio.sleep(POLL_SECONDS)
+            text = await asyncio.to_thread(refresh, text)
 
-    task = asyncio.create_task(watch(await asyncio.to_thread(tell, "")))
+    task = asyncio.create_task(watch(await asyncio.to_thread(refresh, "")))
     try:
         yield
     finally:

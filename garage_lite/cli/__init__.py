@@ -19,7 +19,7 @@ from typing import Final
 
 INTERRUPTED: Final = 130
 """The exit code that shells use for a command interrupted by Ctrl-C."""
-NODES: Final = (("server",), ("appliance",))
+SERVER_COMMANDS: Final = (("server",), ("appliance",))
 """Commands that run a node, and that are therefore handed to a pending new version of the
 program."""
 
@@ -44,15 +44,15 @@ def main(arguments: Sequence[str]) -> int:
 
 def _main(arguments: Sequence[str]) -> int:
     from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-    from garage_lite.cli.shell.parse import HelpWanted, UsageError, VersionWanted, parse
+    from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionRequested, parse
     from garage_lite.cli.shell.terminal import print_error
 
     try:
         command, values = parse(arguments, COMMANDS, GLOBAL_OPTIONS)
-    except HelpWanted as wanted:
-        print(wanted.text, file=sys.stdout if wanted.asked else sys.stderr)
-        return 0 if wanted.asked else 1
-    except VersionWanted:
+    except HelpRequested as wanted:
+        print(wanted.text, file=sys.stdout if wanted.explicit else sys.stderr)
+        return 0 if wanted.explicit else 1
+    except VersionRequested:
         from garage_lite import FEATURES, __version__
 
         print(f"garage-lite {__version__} [features: {', '.join(FEATURES)}]")
@@ -60,10 +60,10 @@ def _main(arguments: Sequence[str]) -> int:
     except UsageError as error:
         print_error(str(error))
         return 1
-    if command.path in NODES:
-        from garage_lite.updates.launcher import launched
+    if command.path in SERVER_COMMANDS:
+        from garage_lite.updates.launcher import launch_new_version
 
-        status = launched(arguments, os.environ)
+        status = launch_new_version(arguments, os.environ)
         if status is not None:
             return status
     from garage_lite.cli.shell.run import run

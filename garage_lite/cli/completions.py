@@ -69,8 +69,8 @@ def completions(context: Context) -> None:
 def words(context: Context) -> None:
     """Print the candidates for the last word, one per line. Print nothing if a file name is
     expected."""
-    line = _read(context.values["line"])
-    found = line.words if line.kind is None else _asked(line, context)
+    line = _parse_line(context.values["line"])
+    found = line.words if line.kind is None else _fetch_names(line, context)
     for word in found:
         if word.startswith(line.last):
             print(word)
@@ -89,7 +89,7 @@ class _Line:
     """The kind of name that comes next, if the candidates must be fetched from a node."""
 
 
-def _read(text: str) -> _Line:
+def _parse_line(text: str) -> _Line:
     typed = _split(text)[1:]
     last = typed.pop() if typed else ""
     line = _Line(last, {each.field: None for each in GLOBAL_OPTIONS})
@@ -115,7 +115,7 @@ def _read(text: str) -> _Line:
     elif last.startswith("-"):
         line.words = [name for name in (*_options(path), "--help") if name.startswith("--")]
     elif path in COMMANDS:
-        _argument(line, COMMANDS[path], placed)
+        _complete_positional(line, COMMANDS[path], placed)
     else:
         following = [
             p[len(path)] for p, c in COMMANDS.items() if p[: len(path)] == path and not c.hidden
@@ -139,7 +139,7 @@ def _options(path: tuple[str, ...]) -> dict[str, Option]:
     return known | {n: o for o in (command.options if command else ()) for n in o.names}
 
 
-def _argument(line: _Line, command: Command, placed: int) -> None:
+def _complete_positional(line: _Line, command: Command, placed: int) -> None:
     """Set the candidates for the next positional argument."""
     if command.positionals:
         last = command.positionals[-1]
@@ -151,22 +151,22 @@ def _argument(line: _Line, command: Command, placed: int) -> None:
         line.words = list(last.choices)
 
 
-def _asked(line: _Line, context: Context) -> Sequence[str]:
+def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
     """Fetch the names of the expected kind from the node. Return none if it does not respond
     quickly."""
     if line.kind == "endpoint":
         from garage_lite.web.admin.operations import OPERATIONS
 
         return sorted(OPERATIONS)
-    ask = _SOURCES.get(line.kind or "")
-    if ask is None:
+    fetch = _SOURCES.get(line.kind or "")
+    if fetch is None:
         return ()
     fixed = {option.field: line.values[option.field] for option in GLOBAL_OPTIONS}
     if fixed["config"]:
         fixed["config"] = os.path.expanduser(fixed["config"])
 
     async def limited(inner: Context, api: Api) -> Sequence[str]:
-        return await asyncio.wait_for(ask(api), NODE_SECONDS)
+        return await asyncio.wait_for(fetch(api), NODE_SECONDS)
 
     with contextlib.suppress(CommandFailed, GarageLiteError, OSError, TimeoutError):
         found: Sequence[str] = asyncio.run(with_node(limited, Context(fixed, context.environ)))

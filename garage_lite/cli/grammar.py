@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, valued
+from garage_lite.cli.shell.command import Commands, Option, Positional, command, flag, value_option
 
 _YES: Final = flag("--yes", "Really do it")
-_LOCAL: Final = valued("--local", "KEY", "In the name space of this access key", kind="key")
-_EXPIRES: Final = valued("--expires-in", "DURATION", "Valid for this long, for example 90d")
+_LOCAL: Final = value_option("--local", "KEY", "In the name space of this access key", kind="key")
+_EXPIRES: Final = value_option("--expires-in", "DURATION", "Valid for this long, for example 90d")
 _NEVER: Final = flag("--never-expires", "Valid for ever")
-_SCOPE: Final = valued("--scope", "NAMES", "API endpoints it may use, separated by commas, or *")
+_SCOPE: Final = value_option(
+    "--scope", "NAMES", "API endpoints it may use, separated by commas, or *"
+)
 _PERMISSIONS: Final = (
     Option(("--key",), "Access key: id, name or unique prefix", "KEY", required=True, kind="key"),
     flag("--read", "Reading objects"),
@@ -63,8 +65,8 @@ BUCKETS: Final = (
         "Serve a bucket as a web site",
         flag("--allow", "Serve it"),
         flag("--deny", "Don't"),
-        valued("--index-document", "KEY", "For paths that end in / [index.html]", "-i"),
-        valued("--error-document", "KEY", "For errors", "-e"),
+        value_option("--index-document", "KEY", "For paths that end in / [index.html]", "-i"),
+        value_option("--error-document", "KEY", "For errors", "-e"),
         _BUCKET,
         run="remote.bucket:website",
     ),
@@ -72,14 +74,14 @@ BUCKETS: Final = (
         "bucket set-quotas",
         "Limit a bucket",
         _BUCKET,
-        valued("--max-size", "SIZE", "For example 30GiB, or none"),
-        valued("--max-objects", "N", "A number, or none"),
+        value_option("--max-size", "SIZE", "For example 30GiB, or none"),
+        value_option("--max-objects", "N", "A number, or none"),
         run="remote.bucket:set_quotas",
     ),
     command(
         "bucket cleanup-incomplete-uploads",
         "Abort old multipart uploads",
-        valued("--older-than", "DURATION", "At least this old [1d]"),
+        value_option("--older-than", "DURATION", "At least this old [1d]"),
         Positional("BUCKET", "Buckets", many=True, kind="bucket"),
         run="remote.bucket:cleanup_uploads",
     ),
@@ -139,7 +141,7 @@ KEYS: Final = (
         "key export-env",
         "Print a key as environment variables",
         _KEY,
-        valued("--prefix", "TEXT", "Before each name [AWS_]"),
+        value_option("--prefix", "TEXT", "Before each name [AWS_]"),
         run="remote.key:export_environment",
     ),
 )
@@ -169,7 +171,7 @@ TOKENS: Final = (
         _TOKEN,
         _EXPIRES,
         _NEVER,
-        valued("--scope", "NAMES", "What it may use, or +NAMES to add, -NAMES to take away"),
+        value_option("--scope", "NAMES", "What it may use, or +NAMES to add, -NAMES to take away"),
         run="remote.admin_token:set_token",
     ),
     command("admin-token delete", "Delete a token", _TOKEN, _YES, run="remote.admin_token:delete"),
@@ -183,22 +185,24 @@ TOKENS: Final = (
 
 
 GLOBAL_OPTIONS: Final = (
-    valued(
+    value_option(
         "--config",
         "FILE",
         "Configuration file [GARAGE_CONFIG_FILE, /etc/garage.toml]",
         "-c",
         "file",
     ),
-    valued("--rpc-host", "ID@HOST:PORT", "Node to talk to [GARAGE_RPC_HOST]", "-h"),
-    valued("--rpc-secret", "HEX", "The cluster's secret [GARAGE_RPC_SECRET]", "-s"),
-    valued("--rpc-secret-file", "FILE", "File that holds it [GARAGE_RPC_SECRET_FILE]", kind="file"),
-    valued("--admin-token", "TOKEN", "Admin API token [GARAGE_ADMIN_TOKEN]"),
-    valued(
+    value_option("--rpc-host", "ID@HOST:PORT", "Node to talk to [GARAGE_RPC_HOST]", "-h"),
+    value_option("--rpc-secret", "HEX", "The cluster's secret [GARAGE_RPC_SECRET]", "-s"),
+    value_option(
+        "--rpc-secret-file", "FILE", "File that holds it [GARAGE_RPC_SECRET_FILE]", kind="file"
+    ),
+    value_option("--admin-token", "TOKEN", "Admin API token [GARAGE_ADMIN_TOKEN]"),
+    value_option(
         "--admin-token-file", "FILE", "File that holds it [GARAGE_ADMIN_TOKEN_FILE]", kind="file"
     ),
-    valued("--metrics-token", "TOKEN", "Metrics token [GARAGE_METRICS_TOKEN]"),
-    valued(
+    value_option("--metrics-token", "TOKEN", "Metrics token [GARAGE_METRICS_TOKEN]"),
+    value_option(
         "--metrics-token-file",
         "FILE",
         "File that holds it [GARAGE_METRICS_TOKEN_FILE]",
@@ -207,8 +211,10 @@ GLOBAL_OPTIONS: Final = (
     flag("--allow-world-readable-secrets", "Accept secret files that others can read"),
 )
 
-_ALL: Final = flag("--all-nodes", "On all nodes of the cluster", "-a")
-_ON: Final = valued("--node", "NODE", "On this node: its id, or a unique prefix", kind="node")
+_ALL_NODES: Final = flag("--all-nodes", "On all nodes of the cluster", "-a")
+_NODE_OPTION: Final = value_option(
+    "--node", "NODE", "On this node: its id, or a unique prefix", kind="node"
+)
 _NODE: Final = Positional("NODE", "Node id, or a unique prefix", kind="node")
 _FOLLOW: Final = flag("--follow", "Stay and show how it goes, until it is done", "-f")
 
@@ -231,12 +237,14 @@ _NODE_COMMANDS: Final = (
     command(
         "appliance",
         "Run a box that is set up in the browser",
-        valued("--directory", "DIR", "Where it keeps its settings [/var/lib/garage-lite]", "-d"),
+        value_option(
+            "--directory", "DIR", "Where it keeps its settings [/var/lib/garage-lite]", "-d"
+        ),
         Option(("--console",), "Address of the console; may be repeated", "ADDRESS", True),
-        valued("--s3", "ADDRESS", "Of the S3 API [[::]:3900]"),
-        valued("--rpc", "ADDRESS", "For other nodes [[::]:3901]"),
-        valued("--web", "ADDRESS", "Of the websites [[::]:3902]"),
-        valued(
+        value_option("--s3", "ADDRESS", "Of the S3 API [[::]:3900]"),
+        value_option("--rpc", "ADDRESS", "For other nodes [[::]:3901]"),
+        value_option("--web", "ADDRESS", "Of the websites [[::]:3902]"),
+        value_option(
             "--caretaker",
             "SOCKET",
             "Where root takes requests [/run/garage-lite-caretaker.socket]",
@@ -249,7 +257,7 @@ _NODE_COMMANDS: Final = (
             True,
             kind="file",
         ),
-        valued(
+        value_option(
             "--card",
             "DIR",
             "The memory card's first partition: garage-lite.toml there may hold the setup code",
@@ -260,13 +268,13 @@ _NODE_COMMANDS: Final = (
     command(
         "setup-code",
         "Print the code with which the console's first password is set",
-        valued("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
+        value_option("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
         run="local.appliance:setup_code",
     ),
     command(
         "reset-admin",
         "Forget the console's password, and print a code to set a new one",
-        valued("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
+        value_option("--directory", "DIR", "The appliance's settings [/var/lib/garage-lite]", "-d"),
         run="local.appliance:reset_admin",
     ),
     command(
@@ -301,7 +309,7 @@ _NODE_COMMANDS: Final = (
     command(
         "node invite",
         "Make a join string, with which one new node can join the cluster",
-        valued("--expires-in", "DURATION", "Valid for this long [24h]"),
+        value_option("--expires-in", "DURATION", "Valid for this long [24h]"),
         flag("--quiet", "Print the join string alone", "-q"),
         run="remote.nodes:invite",
     ),
@@ -347,7 +355,7 @@ _NODE_COMMANDS: Final = (
     command(
         "recovery-kit create",
         "Save this node's key and place in a file that six words open",
-        valued("--output", "FILE", "Where to write it", "-o", "file"),
+        value_option("--output", "FILE", "Where to write it", "-o", "file"),
         run="local.recovery:create",
     ),
     command(
@@ -357,36 +365,40 @@ _NODE_COMMANDS: Final = (
         run="local.recovery:restore",
     ),
     command(
-        "stats", "Statistics of the node and the cluster", _ALL, _ON, run="remote.status:stats"
+        "stats",
+        "Statistics of the node and the cluster",
+        _ALL_NODES,
+        _NODE_OPTION,
+        run="remote.status:stats",
     ),
     command(
         "worker list",
         "Background workers",
         flag("--busy", "Only those at work", "-b"),
         flag("--errors", "Only those with errors", "-e"),
-        _ON,
+        _NODE_OPTION,
         run="remote.maintenance:worker_list",
     ),
     command(
         "worker info",
         "One worker in detail",
         Positional("TID", "Task id", kind="worker"),
-        _ON,
+        _NODE_OPTION,
         run="remote.maintenance:worker_info",
     ),
     command(
         "worker get",
         "Show the workers' variables",
-        _ALL,
-        _ON,
+        _ALL_NODES,
+        _NODE_OPTION,
         Positional("VARIABLE", "Which; all if left out", required=False, kind="variable"),
         run="remote.maintenance:worker_get",
     ),
     command(
         "worker set",
         "Set a variable",
-        _ALL,
-        _ON,
+        _ALL_NODES,
+        _NODE_OPTION,
         Positional("VARIABLE", "Which", kind="variable"),
         Positional("VALUE", "To what"),
         run="remote.maintenance:worker_set",
@@ -394,7 +406,7 @@ _NODE_COMMANDS: Final = (
     command(
         "block list-errors",
         "Blocks that could not be synced",
-        _ON,
+        _NODE_OPTION,
         run="remote.blocks:block_errors",
     ),
     command(
@@ -407,7 +419,7 @@ _NODE_COMMANDS: Final = (
         "block retry-now",
         "Sync blocks again now",
         flag("--all", "All that had errors"),
-        _ON,
+        _NODE_OPTION,
         Positional("HASH", "Hashes", required=False, many=True),
         run="remote.blocks:block_retry",
     ),
@@ -422,7 +434,7 @@ _NODE_COMMANDS: Final = (
         "meta snapshot",
         "Take a snapshot of the metadata",
         flag("--all", "On all nodes of the cluster", "-a"),
-        _ON,
+        _NODE_OPTION,
         run="remote.maintenance:snapshot",
     ),
     command(
@@ -432,7 +444,7 @@ _NODE_COMMANDS: Final = (
         Option(("-a",), "Input engine", "ENGINE", required=True),
         Option(("-o",), "Output path", "PATH", required=True),
         Option(("-b",), "Output engine", "ENGINE", required=True),
-        valued("--lmdb-map-size", "SIZE", "Accepted, without effect"),
+        value_option("--lmdb-map-size", "SIZE", "Accepted, without effect"),
         run="local.unsupported:convert_db",
     ),
     command(
@@ -451,7 +463,7 @@ _NODE_COMMANDS: Final = (
     command(
         "caretaker",
         "Do as root what an appliance's node asks for; systemd runs it",
-        valued("--user", "NAME", "Whom the node runs as [garage-lite]"),
+        value_option("--user", "NAME", "Whom the node runs as [garage-lite]"),
         hidden=True,
         run="local.privileged:caretaker",
     ),
@@ -497,8 +509,8 @@ _REPAIRS: Final = (
     command(
         "repair",
         "Check and mend what is stored",
-        _ALL,
-        _ON,
+        _ALL_NODES,
+        _NODE_OPTION,
         _YES,
         _FOLLOW,
         Positional("WHAT", "One of", choices=REPAIRS),
@@ -515,10 +527,12 @@ _REPAIRS: Final = (
     command(
         "doctor",
         "Check (and mend) what a stopped node has on its disks",
-        valued("--report", "FILE", "Write what is found as JSON to this new file", kind="file"),
+        value_option(
+            "--report", "FILE", "Write what is found as JSON to this new file", kind="file"
+        ),
         flag("--repair", "Mend it: adds and sets aside, deletes nothing"),
         flag("--blocks", "Read and verify every block, too"),
-        valued("--metadata-dir", "DIR", "In place of that of the configuration", kind="file"),
+        value_option("--metadata-dir", "DIR", "In place of that of the configuration", kind="file"),
         Option(("--data-dir",), "The same; may be repeated", "DIR", True, kind="file"),
         run="local.doctor:doctor",
     ),
@@ -529,8 +543,8 @@ _LAYOUT: Final = (
         "layout assign",
         "Give nodes a role",
         Positional("NODE", "Node ids, or unique prefixes", many=True, kind="node"),
-        valued("--zone", "ZONE", "Zone the node is in", "-z"),
-        valued("--capacity", "SIZE", "Space it gives, for example 500G", "-c"),
+        value_option("--zone", "ZONE", "Zone the node is in", "-z"),
+        value_option("--capacity", "SIZE", "Space it gives, for example 500G", "-c"),
         flag("--gateway", "It stores nothing", "-g"),
         Option(("-t", "--tag"), "A tag; may be repeated", "TAG", many=True),
         Option(("--replace",), "Node it replaces; may be repeated", "NODE", True, kind="node"),
@@ -540,14 +554,14 @@ _LAYOUT: Final = (
     command(
         "layout config",
         "Set parameters of the layout",
-        valued("--redundancy", "N|none|max", "Zones that must hold each object", "-r"),
+        value_option("--redundancy", "N|none|max", "Zones that must hold each object", "-r"),
         run="remote.layout:configure",
     ),
     command("layout show", "Show the layout and what is staged", run="remote.layout:show"),
     command(
         "layout apply",
         "Apply what is staged",
-        valued("--version", "N", "The new version's number, as a check"),
+        value_option("--version", "N", "The new version's number, as a check"),
         run="remote.layout:apply",
     ),
     command("layout revert", "Forget what is staged", _YES, run="remote.layout:revert"),

@@ -28,9 +28,9 @@ from garage_lite.config.schema import (
     ADMIN_KEYS,
     CONSOLE_KEYS,
     CONSUL_KEYS,
+    DB_ENGINE_KEYS,
     K2V_API_KEYS,
     KUBERNETES_KEYS,
-    MEANINGLESS_KEYS,
     ROOT_KEYS,
     S3_API_KEYS,
     S3_WEB_KEYS,
@@ -41,7 +41,7 @@ from garage_lite.config.schema import (
 )
 from garage_lite.config.secret_files import (
     RPC_SECRET_BYTES,
-    Flags,
+    GlobalFlags,
     choose_secret,
     parse_rpc_secret,
     read_secret,
@@ -181,7 +181,7 @@ class Config:
     """Warnings to log at startup."""
 
 
-def find_config_file(flags: Flags) -> str | None:
+def find_config_file(flags: GlobalFlags) -> str | None:
     """Return the configuration file to read, or None if there is none.
 
     The file named in `flags` comes first, then /etc/garage.toml, then the appliance's file.
@@ -192,7 +192,7 @@ def find_config_file(flags: Flags) -> str | None:
     return next((path for path in usual if os.path.exists(path)), None)
 
 
-def load(path: str, flags: Flags) -> Config:
+def load(path: str, flags: GlobalFlags) -> Config:
     """Read a garage.toml. `flags` must already include the environment. Raises ConfigError."""
     try:
         with open(path, "rb") as file:
@@ -204,7 +204,7 @@ def load(path: str, flags: Flags) -> Config:
     return from_table(table, path, flags)
 
 
-def from_table(table: Mapping[str, Any], source: str | None, flags: Flags) -> Config:
+def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags) -> Config:
     """Build a `Config` from parsed TOML. Relative paths are resolved against the working
     directory."""
     where = source or "the configuration"
@@ -243,7 +243,7 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: Flags) -> Co
         values = joined | values
     values["rpc_secret"] = None if secret is None else parse_rpc_secret(secret)
     values.pop("rpc_secret_file", None)
-    values = {name: value for name, value in values.items() if name not in MEANINGLESS_KEYS}
+    values = {name: value for name, value in values.items() if name not in DB_ENGINE_KEYS}
     return Config(**values, source=source, warnings=_warnings(table, where))
 
 
@@ -267,7 +267,7 @@ def embedded_directory(environ: Mapping[str, str]) -> str:
     return os.path.join(data_home, "garage-lite")
 
 
-def embedded(environ: Mapping[str, str], flags: Flags, entropy: Entropy | None) -> Config:
+def embedded(environ: Mapping[str, str], flags: GlobalFlags, entropy: Entropy | None) -> Config:
     """Return the built-in default configuration: a single node on loopback, in one directory.
 
     A server passes `entropy`, and the RPC secret is then generated on first use. A client passes

@@ -28,7 +28,7 @@ BLOCK_BYTES_MIN: Final = 4 * KIB
 BLOCK_BYTES_MAX: Final = 16 * MIB
 """Garage recommends up to 10M. Above this limit a few uploads would fill a small machine's
 memory."""
-MISSPELT: Final = 0.8
+TYPO_SIMILARITY: Final = 0.8
 """Similarity to a known key at which an unknown key counts as a typo. `kubernetes_namespace`, from
 old Garage versions, is less similar than this to `kubernetes_discovery`."""
 
@@ -77,7 +77,7 @@ def parse_section(
 
 def ignored_keys(table: Mapping[str, Any]) -> list[str]:
     """Return the unknown keys that `parse_section` skips, and Garage's database engine keys."""
-    found = [name for name in MEANINGLESS_KEYS if name in table]
+    found = [name for name in DB_ENGINE_KEYS if name in table]
     found += [name for name in table if name not in ROOT_KEYS and name not in SECTIONS]
     for section, keys in SECTIONS.items():
         found += [f"{section}.{name}" for name in table.get(section, ()) if name not in keys]
@@ -87,7 +87,7 @@ def ignored_keys(table: Mapping[str, Any]) -> list[str]:
 def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
     """Return a suggestion for an unknown key, or "" if it resembles no known key."""
     known = [*keys, *(() if section else SECTIONS)]
-    close = difflib.get_close_matches(name, known, n=1, cutoff=MISSPELT)
+    close = difflib.get_close_matches(name, known, n=1, cutoff=TYPO_SIMILARITY)
     homes = [home for home, others in SECTIONS.items() if name in others]
     if section and name in ROOT_KEYS:
         return f"{name} belongs at the top of the file, before the first section"
@@ -357,5 +357,5 @@ SECTIONS: Final[Mapping[str, Mapping[str, Key]]] = {
     "kubernetes_discovery": KUBERNETES_KEYS,
 }
 
-MEANINGLESS_KEYS: Final = ("db_engine", "lmdb_map_size", "fjall_block_cache_size")
+DB_ENGINE_KEYS: Final = ("db_engine", "lmdb_map_size", "fjall_block_cache_size")
 """Settings for Garage's database engines. They are allowed in `garage.toml` but have no effect."""

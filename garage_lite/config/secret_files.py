@@ -20,7 +20,7 @@ _SECRET_FILE_BYTES_MAX: Final = 64 * 1024
 
 
 @dataclass(frozen=True)
-class Flags:
+class GlobalFlags:
     """The global command-line options. A field is None if its option was not given."""
 
     config_file: str | None = None
@@ -33,7 +33,7 @@ class Flags:
     metrics_token_file: str | None = None
     allow_world_readable_secrets: bool | None = None
 
-    def with_environment(self, environ: Mapping[str, str]) -> Flags:
+    def with_environment(self, environ: Mapping[str, str]) -> GlobalFlags:
         """Return a copy with unset fields filled in from the GARAGE_* variables.
 
         A secret given on the command line, as a value or as a file, overrides both environment
@@ -59,7 +59,7 @@ class Flags:
                 allow = parse_flag(text)
             except ValueError as error:
                 raise ConfigError(f"GARAGE_{variable}: {error}") from error
-        return Flags(**found, allow_world_readable_secrets=allow)
+        return GlobalFlags(**found, allow_world_readable_secrets=allow)
 
 
 def parse_rpc_secret(text: str) -> bytes:
@@ -75,7 +75,7 @@ def parse_rpc_secret(text: str) -> bytes:
 
 
 def choose_secret(
-    values: Mapping[str, Any], name: str, shown: str, flags: Flags, allow: bool, where: str
+    values: Mapping[str, Any], name: str, shown: str, flags: GlobalFlags, allow: bool, where: str
 ) -> str | None:
     """Return a secret from the flags (including the environment), or else from the configuration.
 

@@ -24,25 +24,25 @@ def _order(value: Any) -> bytes:
 class Lww(Generic[T]):
     """A last-writer-wins register. The value with the highest timestamp (microseconds) wins."""
 
-    stamp_us: int
+    timestamp_us: int
     value: T
 
     def merge(self, other: Lww[T]) -> Lww[T]:
-        if self.stamp_us != other.stamp_us:
-            return self if self.stamp_us > other.stamp_us else other
+        if self.timestamp_us != other.timestamp_us:
+            return self if self.timestamp_us > other.timestamp_us else other
         return self if _order(self.value) >= _order(other.value) else other
 
     def set(self, value: T, now_us: int) -> Lww[T]:
         """Return the register after a write at `now_us`. Its timestamp always increases."""
-        return Lww(max(now_us, self.stamp_us + 1), value)
+        return Lww(max(now_us, self.timestamp_us + 1), value)
 
     def pack(self) -> list[Any]:
-        return [self.stamp_us, canonical(self.value)]
+        return [self.timestamp_us, canonical(self.value)]
 
     @classmethod
     def unpack(cls, data: list[Any]) -> Lww[T]:
-        stamp, value = data
-        return cls(stamp, value)
+        timestamp, value = data
+        return cls(timestamp, value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,4 +79,4 @@ class LwwMap(Generic[T]):
 
     @classmethod
     def unpack(cls, data: list[Any]) -> LwwMap[T]:
-        return cls({key: Lww(stamp, value) for key, stamp, value in data})
+        return cls({key: Lww(timestamp, value) for key, timestamp, value in data})

@@ -21,7 +21,7 @@ T = TypeVar("T")
 Job = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
-class Threads(Executor):
+class ThreadPool(Executor):
     """A pool of `count` threads, started by the first job. Jobs start in submission order."""
 
     def __init__(self, count: int, name: str) -> None:
@@ -31,7 +31,7 @@ class Threads(Executor):
         self._threads: list[threading.Thread] = []
         self._closed = False
         # Stop the threads even if the owner never calls shutdown().
-        weakref.finalize(self, _end, self._jobs, count)
+        weakref.finalize(self, _stop_threads, self._jobs, count)
 
     def submit(  # type: ignore[override]
         self, job: Callable[..., T], /, *args: Any
@@ -64,7 +64,7 @@ class Threads(Executor):
         """Stop accepting jobs. With `wait`, return once the submitted jobs have finished."""
         if not self._closed:
             self._closed = True
-            _end(self._jobs, self._count)
+            _stop_threads(self._jobs, self._count)
         if wait:
             for thread in self._threads:
                 thread.join()
@@ -76,7 +76,7 @@ class _Results:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._done: deque[tuple[asyncio.Future[Any], Any, BaseException | None]] = deque()
-        self._told = False
+        self._scheduled = False
         """Whether a delivery is scheduled on the loop.
 
         Both sides may write the flag concurrently, which at worst causes one extra delivery. A
@@ -87,13 +87,13 @@ class _Results:
     def put(self, future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
         """Queue a result. Called from a worker thread."""
         self._done.append((future, result, error))
-        if not self._told:
-            self._told = True
+        if not self._scheduled:
+            self._scheduled = True
             if not self._loop.is_closed():
                 self._loop.call_soon_threadsafe(self._deliver)
 
     def _deliver(self) -> None:
-        self._told = False
+        self._scheduled = False
         while self._done:
             future, result, error = self._done.popleft()
             if future.done():
@@ -116,6 +116,6 @@ def _work(jobs: SimpleQueue[Job | None], results: _Results) -> None:
         del taken, future, job, args
 
 
-def _end(jobs: SimpleQueue[Job | None], count: int) -> None:
+def _stop_threads(jobs: SimpleQueue[Job | None], count: int) -> None:
     for _ in range(count):
         jobs.put(None)

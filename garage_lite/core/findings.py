@@ -13,14 +13,14 @@ FINDINGS_MAX: Final = 1_000
 """Maximum findings per check that are reported individually. Further ones are only counted."""
 
 
-class Gravity(Enum):
+class Severity(Enum):
     NOTE = "note"
     """Harmless, or expected after a power failure."""
     DAMAGE = "damage"
 
 
 class Finding(NamedTuple):
-    gravity: Gravity
+    severity: Severity
     check: str
     """One-word name of the check that produced the finding."""
     where: str
@@ -32,22 +32,22 @@ class Findings:
     """A bounded collection of findings."""
 
     def __init__(self) -> None:
-        self.told: list[Finding] = []
+        self.reported: list[Finding] = []
         self.counts: Counter[tuple[str, str]] = Counter()
         """Number of findings by check and severity."""
 
     def note(self, check: str, where: str, text: str) -> None:
-        self._add(Finding(Gravity.NOTE, check, where, text))
+        self._add(Finding(Severity.NOTE, check, where, text))
 
     def damage(self, check: str, where: str, text: str) -> None:
-        self._add(Finding(Gravity.DAMAGE, check, where, text))
+        self._add(Finding(Severity.DAMAGE, check, where, text))
 
     def _add(self, finding: Finding) -> None:
-        group = (finding.check, finding.gravity.value)
+        group = (finding.check, finding.severity.value)
         self.counts[group] += 1
         if self.counts[group] <= FINDINGS_MAX:
-            self.told.append(finding)
+            self.reported.append(finding)
 
     @property
     def sound(self) -> bool:
-        return not any(gravity == Gravity.DAMAGE.value for _, gravity in self.counts)
+        return not any(severity == Severity.DAMAGE.value for _, severity in self.counts)

@@ -33,10 +33,10 @@ class HybridClock:
         self.newest = max(now_us, self.newest + 1, above + 1)
         return self.newest
 
-    def observe(self, stamp: int) -> None:
-        self.newest = max(self.newest, stamp)
+    def observe(self, timestamp: int) -> None:
+        self.newest = max(self.newest, timestamp)
 
 
-def too_far_ahead(stamp: int, now_us: int) -> bool:
+def too_far_ahead(timestamp: int, now_us: int) -> bool:
     """Return whether the timestamp is too far in the future to advance this node's clock to."""
-    return stamp > now_us + MAX_LEAD_US
+    return timestamp > now_us + MAX_LEAD_US

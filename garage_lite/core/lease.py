@@ -45,15 +45,15 @@ class Lease(Generic[N]):
     """The holder's side of a lease."""
 
     def __init__(self) -> None:
-        self._asked: dict[N, int] = {}
+        self._requested: dict[N, int] = {}
 
-    def granted(self, by: N, asked_us: int) -> None:
+    def granted(self, by: N, requested_us: int) -> None:
         """Record a grant from `by` that was requested at `requested_us`.
 
         The caller must have applied all rows in the response. A node also grants to itself, unless
         it may have lost writes that it had applied.
         """
-        self._asked[by] = max(asked_us, self._asked.get(by, NEVER))
+        self._requested[by] = max(requested_us, self._requested.get(by, NEVER))
 
     def until(self, readers: Iterable[Quorum[N]]) -> int:
         """Return the time at which the lease expires. It needs a read quorum of each of
@@ -61,12 +61,12 @@ class Lease(Generic[N]):
         return min([self._until(nodes, needed) for nodes, needed in readers], default=NEVER)
 
     def _until(self, nodes: Collection[N], needed: int) -> int:
-        lapse = sorted((self._lapse(node) for node in nodes), reverse=True)
+        lapse = sorted((self._expiry(node) for node in nodes), reverse=True)
         return lapse[needed - 1] if len(lapse) >= needed else NEVER
 
-    def _lapse(self, node: N) -> int:
-        asked = self._asked.get(node)
-        return NEVER if asked is None else asked + HOLD_US
+    def _expiry(self, node: N) -> int:
+        requested = self._requested.get(node)
+        return NEVER if requested is None else requested + HOLD_US
 
 
 class Outstanding(NamedTuple, Generic[N]):
@@ -98,7 +98,7 @@ class Grants(Generic[N]):
         return Outstanding(max(0, self._anybody_until - now_us), named)
 
 
-class Lapsing(Generic[N]):
+class LeaseExpiry(Generic[N]):
     """The writer's side: tracks how long a lease holder may still read without seeing a write."""
 
     def __init__(self, writers: Iterable[Quorum[N]], written_us: int) -> None:
@@ -109,30 +109,30 @@ class Lapsing(Generic[N]):
         """
         self._writers = list(writers)
         self._latest = written_us + GRANT_US
-        self._told: dict[N, tuple[int, Outstanding[N]]] = {}
+        self._reported: dict[N, tuple[int, Outstanding[N]]] = {}
 
     def applied(self, by: N, outstanding: Outstanding[N], now_us: int) -> None:
         """Record that `by` has applied the write, and which earlier grants it reported."""
-        self._told[by] = (now_us, outstanding)
+        self._reported[by] = (now_us, outstanding)
 
-    def over_us(self) -> int:
+    def complete_at_us(self) -> int:
         """Return the time from which no node that lacks the write can read under a lease.
 
         Return NEVER if all nodes have applied the write. The time is at most one lease duration
         away, and each call of `applied` may make it earlier.
         """
         holders = {node for nodes, _ in self._writers for node in nodes}
-        for _, outstanding in self._told.values():
+        for _, outstanding in self._reported.values():
             holders.update(outstanding.named)
         lapses = [
-            self._lapse(holder, nodes, needed)
-            for holder in holders - self._told.keys()
+            self._expiry(holder, nodes, needed)
+            for holder in holders - self._reported.keys()
             for nodes, needed in self._writers
         ]
         return min(self._latest, max(lapses, default=NEVER))
 
-    def _lapse(self, holder: N, nodes: Collection[N], needed: int) -> int:
+    def _expiry(self, holder: N, nodes: Collection[N], needed: int) -> int:
         """Return when enough grants from `nodes` to `holder` expire that no read quorum remains."""
-        told = [self._told[node] for node in nodes if node in self._told]
-        lapses = sorted(now_us + outstanding.by(holder) for now_us, outstanding in told)
+        reported = [self._reported[node] for node in nodes if node in self._reported]
+        lapses = sorted(now_us + outstanding.by(holder) for now_us, outstanding in reported)
         return lapses[needed - 1] if len(lapses) >= needed else self._latest

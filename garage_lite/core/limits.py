@@ -64,9 +64,9 @@ K2V_ITEM_BYTES_MAX: Final = 512 * KIB
 """Maximum size of an item with all its values, checked when another value would be added."""
 K2V_JSON_BYTES_MAX: Final = 2 * MIB
 """Maximum size of a request body."""
-K2V_ANSWER_BYTES_MAX: Final = 8 * MIB
+K2V_RESPONSE_BYTES_MAX: Final = 8 * MIB
 """Maximum size of the items in one response. A client that needs more must paginate with limits."""
-K2V_ANSWERS_BYTES_MAX: Final = 12 * MIB
+K2V_RESPONSES_TOTAL_BYTES_MAX: Final = 12 * MIB
 """Maximum total size of the responses being built. Most are small, and large ones are
 short-lived."""
 K2V_POLLS_MAX: Final = 512
@@ -94,7 +94,7 @@ COMMIT_QUEUE_BYTES_MAX: Final = 4 * MIB
 LINGERING_BYTES_MAX: Final = MIB
 """Maximum size of the writes still in flight to one node after they have reached their quorum.
 Above it, that node receives the remaining writes by anti-entropy."""
-ROWS_ANSWER_BYTES_MAX: Final = 512 * KIB
+ROWS_RESPONSE_BYTES_MAX: Final = 512 * KIB
 """Approximate maximum size of the rows in one range-read response. A page of 1,000 keys fits."""
 READ_LEASES_MAX: Final = 4096
 """Maximum read leases that a node holds for long reads by its peers, about 300 bytes each."""

@@ -100,7 +100,7 @@ class Histogram:
             yield values, row[:_SUM], row[_SUM]
 
 
-class Requests:
+class RequestMetrics:
     """The request durations, errors and body sizes of one kind of listener."""
 
     __slots__ = ("_status_text", "durations", "errors", "received_bytes", "sent_bytes")
@@ -114,7 +114,7 @@ class Requests:
         """Body bytes only."""
         self._status_text = status_text
 
-    def ended(self, values: Labels, status: int, took_us: int) -> None:
+    def record(self, values: Labels, status: int, took_us: int) -> None:
         self.durations.observe(took_us, values)
         if status >= 400:
             self.errors.add((*values, self._status_text(status)))

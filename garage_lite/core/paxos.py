@@ -21,7 +21,7 @@ The model test has a mutant for each of these rules:
   that writer as unknown.
 
 This module does no I/O. It knows neither what rows mean (the change function does) nor how requests
-are sent. `deciding` is a generator that yields requests and receives their responses.
+are sent. `decide_steps` is a generator that yields requests and receives their responses.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class Acceptor:
     """The accepted proposal, or `NOTHING` once it is known to be chosen or void."""
     notes: tuple[tuple[bytes, int], ...] = ()
     """Newest first."""
-    forgot: int = 0
+    dropped_clock: int = 0
     """Highest clock value among the notes that had to be dropped."""
 
     def prepare(self, ballot: Ballot) -> Acceptor | None:
@@ -107,18 +107,18 @@ class Acceptor:
         saw."""
         if ballot < self.promised:
             return None
-        return replace(self, promised=ballot, accepted=ballot, proposal=proposal)._noting(notes)
+        return replace(self, promised=ballot, accepted=ballot, proposal=proposal)._with_notes(notes)
 
     def learn(self, ballot: Ballot, names: Iterable[bytes] = ()) -> Acceptor:
         """Return the state after learning that the proposal at `ballot` is chosen and settles
         `names`."""
-        known = self._noting(dict.fromkeys(names, ballot.clock))
+        known = self._with_notes(dict.fromkeys(names, ballot.clock))
         if ballot < self.accepted:
             return known
         promised = max(self.promised, ballot)
         return replace(known, promised=promised, accepted=ballot, proposal=NOTHING)
 
-    def met(self, name: bytes, ballot: Ballot) -> Acceptor:
+    def observe_chosen(self, name: bytes, ballot: Ballot) -> Acceptor:
         """Return the state after a chosen row arrived by anti-entropy or carried by a request.
 
         `ballot` is the ballot at which the row was first proposed. It is a lower bound for the
@@ -134,37 +134,43 @@ class Acceptor:
         if (other.accepted, not other.undecided) > (self.accepted, not self.undecided):
             later, earlier = other, self
         promised = max(self.promised, other.promised)
-        forgot = max(self.forgot, other.forgot)
-        return replace(later, promised=promised, forgot=forgot)._noting(dict(earlier.notes))
+        dropped_clock = max(self.dropped_clock, other.dropped_clock)
+        return replace(later, promised=promised, dropped_clock=dropped_clock)._with_notes(
+            dict(earlier.notes)
+        )
 
     @property
     def undecided(self) -> bool:
         """Whether this replica has accepted a proposal whose outcome it does not know."""
         return self.proposal != NOTHING
 
-    def _noting(self, new: Notes) -> Acceptor:
+    def _with_notes(self, new: Notes) -> Acceptor:
         if not new:
             return self
         notes = {**new, **dict(self.notes)}
         newest = sorted(notes.items(), key=lambda note: (-note[1], note[0]))
         dropped = [clock for _, clock in newest[NOTES_MAX:]]
-        return replace(self, notes=tuple(newest[:NOTES_MAX]), forgot=max(self.forgot, *dropped, 0))
+        return replace(
+            self,
+            notes=tuple(newest[:NOTES_MAX]),
+            dropped_clock=max(self.dropped_clock, *dropped, 0),
+        )
 
     def encode(self) -> bytes:
         proposal = pack_proposal(self.proposal)
-        return encode(TAG, [self.promised, self.accepted, proposal, self.notes, self.forgot])
+        return encode(TAG, [self.promised, self.accepted, proposal, self.notes, self.dropped_clock])
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> Acceptor:
         """Decode an acceptor row. Raises StorageFailed."""
-        promised, accepted, proposal, notes, forgot = decode(data, TAG)
+        promised, accepted, proposal, notes, dropped_clock = decode(data, TAG)
         return cls(
             Ballot(*promised),
             Ballot(*accepted),
             unpack_proposal(proposal),
             tuple((name, clock) for name, clock in notes),
-            forgot,
+            dropped_clock,
         )
 
 
@@ -196,7 +202,7 @@ class Promise(NamedTuple):
     accepted: Ballot
     proposal: Proposal
     notes: Notes
-    forgot: int
+    dropped_clock: int
 
 
 class Slot(NamedTuple):
@@ -207,7 +213,7 @@ class Slot(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class QuorumState:
     """The register state obtained by combining the promises of a quorum."""
 
     rows: Mapping[bytes, bytes]
@@ -216,26 +222,26 @@ class Known:
     chosen."""
     notes: Notes
     """Writes that were settled, although their rows may have been pruned since."""
-    forgot: int
+    dropped_clock: int
     """Writes that were settled up to this clock value may have lost their notes."""
     newest: Ballot
     """Highest ballot at which anything was accepted."""
     ended: Proposal | None
     """A chosen or void proposal that some replica still considers undecided."""
-    uneven: frozenset[bytes]
+    divergent: frozenset[bytes]
     """Keys of the rows for which some replica of the quorum differs from `rows`."""
 
 
-class Rules(NamedTuple):
+class RegisterRules(NamedTuple):
     """The row handling for one kind of register."""
 
     merge: Merge
-    carried: Callable[[Known], Rows]
+    carried: Callable[[QuorumState], Rows]
     """Selects the divergent rows that an accept must carry: those that the decision was based
     on."""
 
 
-def union(promises: Sequence[Promise], merge: Merge) -> Known:
+def combine_promises(promises: Sequence[Promise], merge: Merge) -> QuorumState:
     rows: dict[bytes, bytes] = {}
     notes: dict[bytes, int] = {}
     for promise in promises:
@@ -243,7 +249,7 @@ def union(promises: Sequence[Promise], merge: Merge) -> Known:
         for key, value in promise.rows.items():
             rows[key] = merge(key, rows.get(key), value)
     slots = [Slot(promise.accepted, promise.proposal) for promise in promises]
-    undecided, chosen_slot = decided(slots, rows, merge)
+    undecided, chosen_slot = classify_slots(slots, rows, merge)
     newest = max(slot.ballot for slot in slots)
     ended = None
     if chosen_slot is not None:
@@ -251,14 +257,14 @@ def union(promises: Sequence[Promise], merge: Merge) -> Known:
         notes.update(dict.fromkeys(names_of(ended), newest.clock))
     elif undecided is None and any(slot.proposal != NOTHING for slot in slots):
         ended = NOTHING
-    uneven = frozenset(
+    divergent = frozenset(
         key for key, value in rows.items() if any(p.rows.get(key) != value for p in promises)
     )
-    forgot = max(promise.forgot for promise in promises)
-    return Known(rows, undecided, notes, forgot, newest, ended, uneven)
+    dropped_clock = max(promise.dropped_clock for promise in promises)
+    return QuorumState(rows, undecided, notes, dropped_clock, newest, ended, divergent)
 
 
-def decided(
+def classify_slots(
     slots: Sequence[Slot], rows: Mapping[bytes, bytes], merge: Merge
 ) -> tuple[Proposal | None, Slot | None]:
     """Classify a quorum's accepted proposals. Return (undecided proposal, slot known to be chosen).
@@ -271,12 +277,12 @@ def decided(
     if not found:
         return None, None
     ended = any(slot == (newest, NOTHING) for slot in slots)
-    if ended or is_among(found[0].proposal, rows, merge):
+    if ended or is_applied(found[0].proposal, rows, merge):
         return None, found[0]
     return found[0].proposal, None
 
 
-def is_among(proposal: Proposal, rows: Mapping[bytes, bytes], merge: Merge) -> bool:
+def is_applied(proposal: Proposal, rows: Mapping[bytes, bytes], merge: Merge) -> bool:
     """Return whether the proposal's own row is already in `rows`, which proves that it was
     chosen."""
     if not proposal.rows:
@@ -366,7 +372,7 @@ class Accepted:
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class Nack:
     """The response when no quorum promised or accepted."""
 
     above: Ballot = NEVER
@@ -375,13 +381,13 @@ class Refused:
     """Whether a quorum has given up the proposal, so that it never was and never will be chosen."""
 
 
-Request = Prepare | Accept | Learn | Pause
-Answer = Promises | Accepted | Refused | None
-Steps = Generator[Request, Answer, T]
+PaxosRequest = Prepare | Accept | Learn | Pause
+PaxosResponse = Promises | Accepted | Nack | None
+Steps = Generator[PaxosRequest, PaxosResponse, T]
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict(Generic[T]):
+class PaxosResult(Generic[T]):
     """The result of applying a change function to a quorum's state."""
 
     result: T
@@ -394,10 +400,12 @@ class Verdict(Generic[T]):
     voiding."""
 
 
-Judge = Callable[[Known, Ballot], Verdict[T]]
+ChangeFunction = Callable[[QuorumState, Ballot], PaxosResult[T]]
 
 
-def deciding(judge: Judge[T], next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[T]:
+def decide_steps(
+    change: ChangeFunction[T], next_ballot: Callable[[Ballot], Ballot], rules: RegisterRules
+) -> Steps[T]:
     """Run CASPaxos on a register, and return the change function's result once it is final.
 
     `next_ballot(above)` returns a new ballot greater than `above`. The change function receives the
@@ -409,101 +417,105 @@ def deciding(judge: Judge[T], next_ballot: Callable[[Ballot], Ballot], rules: Ru
     learnt: Chosen | None = None
     proposed: Ballot | None = None
     above, attempt = NEVER, 0
-    void: set[bytes] = set()
+    cancelled: set[bytes] = set()
     while True:
         ballot = next_ballot(above)
-        answer = yield Prepare(ballot, learnt)
-        if isinstance(answer, Promises):
-            known = _without(void, union(answer.promises, rules.merge))
+        response = yield Prepare(ballot, learnt)
+        if isinstance(response, Promises):
+            known = _without_cancelled(cancelled, combine_promises(response.promises, rules.merge))
             if known.undecided is not None:
-                answer = yield finishing(known, known.undecided, ballot, rules)
-                if isinstance(answer, Accepted):
-                    learnt = finished(known.undecided, ballot)
+                response = yield recovery_accept(known, known.undecided, ballot, rules)
+                if isinstance(response, Accepted):
+                    learnt = chosen_for_other(known.undecided, ballot)
                     continue
-                if isinstance(answer, Refused) and answer.void:
-                    void.add(known.undecided.name)
+                if isinstance(response, Nack) and response.void:
+                    cancelled.add(known.undecided.name)
                     continue
             else:
-                if proposed is not None and known.forgot >= proposed.clock:
+                if proposed is not None and known.dropped_clock >= proposed.clock:
                     raise Unavailable("It is unknown whether this took effect. Look, then retry.")
-                verdict = judge(known, ballot)
+                verdict = change(known, ballot)
                 if verdict.chosen or (verdict.proposal == NOTHING and proposed is None):
                     return verdict.result
                 proposed = proposed or ballot
-                answer = yield proposing(known, verdict, ballot, rules)
-                if isinstance(answer, Accepted):
+                response = yield proposal_accept(known, verdict, ballot, rules)
+                if isinstance(response, Accepted):
                     if verdict.proposal != NOTHING:
                         yield Learn(chosen(verdict, ballot))
                     return verdict.result
-                if isinstance(answer, Refused) and answer.void:
+                if isinstance(response, Nack) and response.void:
                     raise OperationAborted
-        if isinstance(answer, Refused):
-            above = max(above, answer.above)
+        if isinstance(response, Nack):
+            above = max(above, response.above)
         attempt += 1
         yield Pause(attempt)
 
 
-def settling(next_ballot: Callable[[Ballot], Ballot], rules: Rules) -> Steps[None]:
+def settle_steps(next_ballot: Callable[[Ballot], Ballot], rules: RegisterRules) -> Steps[None]:
     """Complete an undecided proposal, or send the chosen value to the replicas that lack it.
 
     No new value is proposed.
     """
     above, attempt = NEVER, 0
-    void: bytes | None = None
+    cancelled: bytes | None = None
     while True:
         ballot = next_ballot(above)
-        answer = yield Prepare(ballot, None)
-        if isinstance(answer, Promises):
-            known = union(answer.promises, rules.merge)
-            if known.undecided is None and (void is None or known.ended is not None):
+        response = yield Prepare(ballot, None)
+        if isinstance(response, Promises):
+            known = combine_promises(response.promises, rules.merge)
+            if known.undecided is None and (cancelled is None or known.ended is not None):
                 carry = rules.carried(known)
                 if known.ended is not None or carry:
-                    yield Learn(repeated(known, carry))
+                    yield Learn(previously_chosen(known, carry))
                 return
             # A replica outside this quorum may still hold a void proposal, so end that one too.
             proposal = known.undecided or NOTHING
-            end = NOTHING if proposal.name == void else proposal
-            answer = yield finishing(known, end, ballot, rules)
-            if isinstance(answer, Accepted):
-                yield Learn(finished(end, ballot))
+            end = NOTHING if proposal.name == cancelled else proposal
+            response = yield recovery_accept(known, end, ballot, rules)
+            if isinstance(response, Accepted):
+                yield Learn(chosen_for_other(end, ballot))
                 return
-            if isinstance(answer, Refused) and answer.void:
-                void = end.name
+            if isinstance(response, Nack) and response.void:
+                cancelled = end.name
                 continue
-        if isinstance(answer, Refused):
-            above = max(above, answer.above)
+        if isinstance(response, Nack):
+            above = max(above, response.above)
         attempt += 1
         yield Pause(attempt)
 
 
-def _without(void: set[bytes], known: Known) -> Known:
+def _without_cancelled(cancelled: set[bytes], known: QuorumState) -> QuorumState:
     """Return the state without its undecided proposal if that proposal is void."""
-    if known.undecided is None or known.undecided.name not in void:
+    if known.undecided is None or known.undecided.name not in cancelled:
         return known
     return replace(known, undecided=None)
 
 
-def finishing(known: Known, proposal: Proposal, ballot: Ballot, rules: Rules) -> Accept:
+def recovery_accept(
+    known: QuorumState, proposal: Proposal, ballot: Ballot, rules: RegisterRules
+) -> Accept:
     """Return an accept for another proposer's proposal under the caller's ballot."""
     return Accept(ballot, proposal, rules.carried(known), known.notes)
 
 
-def repeated(known: Known, carry: Rows) -> Chosen:
+def previously_chosen(known: QuorumState, carry: Rows) -> Chosen:
     """Return the previously chosen value, for the replicas that have not learned it."""
     ended = known.ended or NOTHING
     return Chosen(known.newest, ended.rows + carry, names_of(ended))
 
 
-def finished(proposal: Proposal, ballot: Ballot) -> Chosen:
+def chosen_for_other(proposal: Proposal, ballot: Ballot) -> Chosen:
     """Return another proposer's proposal as chosen, with a note because that proposer is
     unaware."""
     return Chosen(ballot, proposal.rows, names_of(proposal))
 
 
-def proposing(known: Known, verdict: Verdict[Any], ballot: Ballot, rules: Rules) -> Accept:
+def proposal_accept(
+    known: QuorumState, verdict: PaxosResult[Any], ballot: Ballot, rules: RegisterRules
+) -> Accept:
     return Accept(ballot, verdict.proposal, rules.carried(known), known.notes)
 
 
-def chosen(verdict: Verdict[Any], ballot: Ballot) -> Chosen:
+def chosen(verdict: PaxosResult[Any], ballot: Ballot) -> Chosen:
     rows = verdict.proposal.rows + verdict.confirms
     return Chosen(ballot, rows, verdict.proposal.settles)

@@ -38,16 +38,16 @@ def quorums(replication_factor: int, mode: Consistency) -> Quorums:
     return Quorums(replication_factor, read, write)
 
 
-class Verdict(Enum):
+class QuorumResult(Enum):
     WAIT = "wait"
     DONE = "done"
     IMPOSSIBLE = "impossible"
 
 
-def verdict(needed: int, asked: int, succeeded: int, failed: int) -> Verdict:
+def quorum_result(needed: int, contacted: int, succeeded: int, failed: int) -> QuorumResult:
     """Return whether a quorum of `needed` out of `contacted` is reached, pending or impossible."""
     if succeeded >= needed:
-        return Verdict.DONE
-    if asked - failed < needed:
-        return Verdict.IMPOSSIBLE
-    return Verdict.WAIT
+        return QuorumResult.DONE
+    if contacted - failed < needed:
+        return QuorumResult.IMPOSSIBLE
+    return QuorumResult.WAIT

@@ -8,11 +8,11 @@ from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
-AT_ONCE: Final = 32
+CONCURRENCY_MAX: Final = 32
 """Low enough to leave most of a link's RPC slots to other callers."""
 
 
-async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
+async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, None]]) -> None:
     """Run all coroutines concurrently. On the first error, cancel the others and raise it.
 
     This does not use TaskGroup. Before Python 3.13, a failed TaskGroup leaves a pending
@@ -33,15 +33,15 @@ async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def side_by_side(
+async def map_bounded(
     work: Callable[..., Coroutine[Any, Any, T]], arguments: Sequence[tuple[Any, ...]]
 ) -> AsyncIterator[T]:
     """Yield `work(*each)` for each of `arguments`, in order, running them in concurrent batches.
 
     The first error is raised after the rest of its batch has finished, so no work is left running.
     """
-    for at in range(0, len(arguments), AT_ONCE):
-        begun = [work(*each) for each in arguments[at : at + AT_ONCE]]
+    for at in range(0, len(arguments), CONCURRENCY_MAX):
+        begun = [work(*each) for each in arguments[at : at + CONCURRENCY_MAX]]
         for outcome in await asyncio.gather(*begun, return_exceptions=True):
             if isinstance(outcome, BaseException):
                 raise outcome

@@ -34,7 +34,7 @@ class Span:
     id: bytes
     parent: bytes | None
     name: str
-    begun_us: int
+    started_us: int
     ended_us: int = 0
     attributes: dict[str, str | int] = field(default_factory=dict)
     failed: bool = False
@@ -57,7 +57,7 @@ def current() -> Span | None:
     return _current.get()
 
 
-def current_place() -> bytes:
+def current_span_context() -> bytes:
     """Return the trace and span ids of `current()` to propagate in an RPC, or b"" if there is
     none."""
     span = _current.get()
@@ -120,18 +120,20 @@ class Tracer:
         if caller is not None and not caller.sampled:
             _current.set(None)
             return None
-        place = (caller.trace, caller.span) if caller is not None else (None, None)
-        return self._serving(self.span(name, attributes, *place))
+        span_context = (caller.trace, caller.span) if caller is not None else (None, None)
+        return self._serving(self.span(name, attributes, *span_context))
 
-    def asked(self, name: str, attributes: Mapping[str, str | int], place: bytes) -> Span:
+    def rpc_request(
+        self, name: str, attributes: Mapping[str, str | int], span_context: bytes
+    ) -> Span:
         """Like `request`, for an RPC from a node whose `current_span_context()` was `span_context`.
 
         Raises ValueError if `span_context` is malformed.
         """
-        if len(place) != TRACE_BYTES + SPAN_BYTES:
+        if len(span_context) != TRACE_BYTES + SPAN_BYTES:
             raise ValueError("a place in a trace is a trace and a span")
-        place_in = (place[:TRACE_BYTES], place[TRACE_BYTES:])
-        return self._serving(self.span(name, attributes, *place_in))
+        parent_ids = (span_context[:TRACE_BYTES], span_context[TRACE_BYTES:])
+        return self._serving(self.span(name, attributes, *parent_ids))
 
     def _serving(self, span: Span) -> Span:
         span.served = True

@@ -6,48 +6,48 @@ import asyncio
 from typing import Any, Final
 
 from garage_lite.privileged.protocol import (
-    ANSWER_BYTES_MAX,
+    RESPONSE_BYTES_MAX,
     SOCKET,
-    Disk,
+    HostDisk,
     Refused,
-    read_answer,
-    written,
+    encode_line,
+    read_response,
 )
 
-ANSWER_SECONDS_MAX: Final = 900.0
+RESPONSE_SECONDS_MAX: Final = 900.0
 """Formatting a large, slow disk takes minutes."""
 
 
-class Caretaker:
+class PrivilegedClient:
     """Requests operations that need root. If the service is missing, every request is refused as
     `absent`."""
 
     def __init__(self, path: str = SOCKET) -> None:
         self.path = path
 
-    async def ask(self, verb: str, **arguments: object) -> Any:
+    async def call(self, operation: str, **arguments: object) -> Any:
         """Run an operation (see protocol.py) and return its result. Raises Refused."""
         try:
-            reader, writer = await asyncio.open_unix_connection(self.path, limit=ANSWER_BYTES_MAX)
+            reader, writer = await asyncio.open_unix_connection(self.path, limit=RESPONSE_BYTES_MAX)
         except OSError as error:
             raise Refused("absent", f"no caretaker at {self.path}: {error.strerror}") from error
         try:
-            async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                writer.write(written({"verb": verb, **arguments}))
+            async with asyncio.timeout(RESPONSE_SECONDS_MAX):
+                writer.write(encode_line({"verb": operation, **arguments}))
                 await writer.drain()
-                return read_answer(await reader.readline())
+                return read_response(await reader.readline())
         except TimeoutError as error:
-            raise Refused("failed", f"{verb} takes too long") from error
+            raise Refused("failed", f"{operation} takes too long") from error
         except (OSError, ValueError) as error:  # ValueError: the line exceeds the limit
             raise Refused("failed", f"the caretaker went away: {error}") from error
         finally:
             writer.close()
 
-    async def disks(self) -> list[Disk]:
+    async def disks(self) -> list[HostDisk]:
         """Return the machine's disks, or an empty list if the service is missing. Raises
         Refused."""
         try:
-            return [Disk(**told) for told in await self.ask("list_disks")]
+            return [HostDisk(**fields) for fields in await self.call("list_disks")]
         except Refused as refused:
             if refused.code != "absent":
                 raise

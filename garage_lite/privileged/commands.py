@@ -14,16 +14,16 @@ from garage_lite.privileged.protocol import Refused
 _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Ran(NamedTuple):
+class CommandResult(NamedTuple):
     """The exit status, standard output and standard error of a finished command."""
 
     status: int
     output: str
-    complaint: str
+    stderr: str
 
 
-class World(Protocol):
-    def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
+class HostSystem(Protocol):
+    def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
         """Run a command to completion without a shell. `given` is its standard input.
 
         Raises Refused with code `missing` if the program does not exist, or `failed` if it times
@@ -56,7 +56,7 @@ class World(Protocol):
         """
         ...
 
-    def beginning(self, device: str, length: int) -> bytes:
+    def read_start(self, device: str, length: int) -> bytes:
         """Return the first `length` bytes of a block device. Raises OSError."""
         ...
 
@@ -67,10 +67,10 @@ class World(Protocol):
     def new_uuid(self) -> str: ...
 
 
-class RealWorld:
+class LocalSystem:
     """The `HostSystem` of this machine."""
 
-    def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
+    def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
         try:
             done = subprocess.run(
                 words,
@@ -86,7 +86,7 @@ class RealWorld:
             raise Refused("missing", f"{words[0]} is not installed") from error
         except subprocess.TimeoutExpired as error:
             raise Refused("failed", f"{words[0]} took longer than {seconds:.0f} s") from error
-        return Ran(done.returncode, done.stdout, done.stderr.strip())
+        return CommandResult(done.returncode, done.stdout, done.stderr.strip())
 
     def read(self, path: str) -> str:
         try:
@@ -124,7 +124,7 @@ class RealWorld:
             return False
         return True
 
-    def beginning(self, device: str, length: int) -> bytes:
+    def read_start(self, device: str, length: int) -> bytes:
         with open(device, "rb", buffering=0) as file:
             return file.read(length)
 

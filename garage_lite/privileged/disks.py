@@ -13,15 +13,15 @@ from collections.abc import Iterator, Mapping
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
-from garage_lite.privileged.commands import World
-from garage_lite.privileged.protocol import Disk, Refused
+from garage_lite.privileged.commands import HostSystem
+from garage_lite.privileged.protocol import HostDisk, Refused
 
 log = logging.getLogger("garage_lite.caretaker.disks")
 
 _COLUMNS: Final = "NAME,TYPE,SIZE,MODEL,SERIAL,WWN,TRAN,RM,RO,FSTYPE,LABEL,UUID,MOUNTPOINTS"
 _NAMES: Final = re.compile(r"[hsv]d[a-z]{1,3}|xvd[a-z]|nvme\d{1,3}n\d{1,3}|mmcblk\d{1,2}")
 """Names of real disks. Floppy, RAM and composite devices are excluded."""
-LOOKED_AT: Final = 1024 * 1024
+EMPTY_CHECK_BYTES: Final = 1024 * 1024
 """Number of bytes at the start of a disk that must be zero for it to count as empty."""
 FORMAT_SECONDS_MAX: Final = 600
 MOUNT_SECONDS_MAX: Final = 90
@@ -41,18 +41,18 @@ class Disks:
 
     def __init__(
         self,
-        world: World,
+        system: HostSystem,
         owner: Owner,
         names: re.Pattern[str] = _NAMES,
         mounts: str = "/srv",
     ) -> None:
         """`names` selects the disks to consider. `mounts` is the directory under which they are
         mounted."""
-        self._world, self._owner, self._names, self._mounts = world, owner, names, mounts
+        self._system, self._owner, self._names, self._mounts = system, owner, names, mounts
 
-    def all(self) -> list[Disk]:
+    def all(self) -> list[HostDisk]:
         """Return every disk that could hold data, including the system disk. Raises Refused."""
-        return [self._described(found) for found in self._found()]
+        return [self._describe(found) for found in self._list_devices()]
 
     def format(self, id: str, confirmation: str) -> str:
         """Create an ext4 file system on the whole disk, mount it persistently and return its path.
@@ -60,17 +60,17 @@ class Disks:
         This destroys all data on the disk. Raises Refused, or OSError if the mount unit cannot be
         written.
         """
-        found = self._free(id)
+        found = self._require_unused(id)
         name = found["name"]
         if found["ro"]:
             raise Refused("read_only", f"{name} can't be written to")
         if confirmation != name and not self._is_empty(found):
             raise Refused("unconfirmed", f"{name} holds something; its name was not given")
         log.warning("Formatting %s: %s, %d bytes", name, found["model"] or "?", found["size"])
-        uuid = self._world.new_uuid()
-        self._do("wipefs", "--all", "--quiet", f"/dev/{name}")
+        uuid = self._system.new_uuid()
+        self._run_checked("wipefs", "--all", "--quiet", f"/dev/{name}")
         owner = f"root_owner={self._owner.uid}:{self._owner.gid}"
-        self._do(
+        self._run_checked(
             *("mkfs.ext4", "-q", "-m", "0", "-L", LABEL, "-U", uuid),
             *("-E", f"nodiscard,{owner}", f"/dev/{name}"),
             seconds=FORMAT_SECONDS_MAX,
@@ -83,23 +83,23 @@ class Disks:
 
         Raises Refused, or OSError if the mount unit cannot be written.
         """
-        found = self._free(id)
+        found = self._require_unused(id)
         if not _is_ours(found):
             raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
-        for other in self._found():
+        for other in self._list_devices():
             if other["uuid"] == found["uuid"] and other["name"] != found["name"]:
                 raise Refused("copy", f"{found['name']} is a copy of {other['name']}")
         path = self._mount(found["uuid"])
-        if self._world.owner(path) != self._owner.uid:  # user ids differ between installations
+        if self._system.owner(path) != self._owner.uid:  # user ids differ between installations
             log.info("Giving what is in %s to user %d", path, self._owner.uid)
             owner = f"{self._owner.uid}:{self._owner.gid}"
-            words = ("chown", "--recursive", "--no-dereference", owner, path)
-            self._do(*words, seconds=FORMAT_SECONDS_MAX)
+            argv = ("chown", "--recursive", "--no-dereference", owner, path)
+            self._run_checked(*argv, seconds=FORMAT_SECONDS_MAX)
         return path
 
-    def _free(self, id: str) -> Mapping[str, Any]:
+    def _require_unused(self, id: str) -> Mapping[str, Any]:
         """Return the disk if it is still present and unused. Raises Refused otherwise."""
-        found = next((each for each in self._found() if _id(each) == id), None)
+        found = next((each for each in self._list_devices() if _id(each) == id), None)
         if found is None:
             raise Refused("changed", f"there is no disk {id} any more")
         if self._is_used(found):
@@ -108,33 +108,33 @@ class Disks:
 
     def _mount(self, uuid: str) -> str:
         path = f"{self._mounts}/disk-{uuid[:8]}"
-        unit = f"{escaped(path)}.mount"
-        self._world.replace(f"{UNITS}/{unit}", mount_unit(path, uuid))
+        unit = f"{systemd_escape(path)}.mount"
+        self._system.replace(f"{UNITS}/{unit}", mount_unit(path, uuid))
         try:
-            self._do("systemctl", "daemon-reload")
-            self._do("systemctl", "enable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
+            self._run_checked("systemctl", "daemon-reload")
+            self._run_checked("systemctl", "enable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
         except Refused:
-            self._world.run("systemctl", "disable", "--now", unit)
-            self._world.remove(f"{UNITS}/{unit}")
+            self._system.run("systemctl", "disable", "--now", unit)
+            self._system.remove(f"{UNITS}/{unit}")
             raise
         return path
 
-    def _do(self, *words: str, seconds: float = 60) -> str:
+    def _run_checked(self, *argv: str, seconds: float = 60) -> str:
         """Run a command and return its output. Raises Refused if it fails."""
-        ran = self._world.run(*words, seconds=seconds)
-        if ran.status:
-            raise Refused("failed", f"{words[0]}: status {ran.status}: {ran.complaint[-500:]}")
-        return ran.output
+        result = self._system.run(*argv, seconds=seconds)
+        if result.status:
+            raise Refused("failed", f"{argv[0]}: status {result.status}: {result.stderr[-500:]}")
+        return result.output
 
-    def _found(self) -> list[dict[str, Any]]:
-        text = self._do("lsblk", "--json", "--bytes", "--output", _COLUMNS)
+    def _list_devices(self) -> list[dict[str, Any]]:
+        text = self._run_checked("lsblk", "--json", "--bytes", "--output", _COLUMNS)
         return [
             each
             for each in json.loads(text)["blockdevices"]
             if self._names.fullmatch(each["name"]) and int(each["size"] or 0) > 0
         ]
 
-    def _described(self, found: Mapping[str, Any]) -> Disk:
+    def _describe(self, found: Mapping[str, Any]) -> HostDisk:
         name = found["name"]
         if self._is_used(found):
             state = "in_use"
@@ -149,7 +149,7 @@ class Disks:
             if part["fstype"]
         )
         health, celsius = self._health(name)
-        return Disk(
+        return HostDisk(
             id=_id(found),
             name=name,
             model=(found["model"] or "").strip(),
@@ -164,7 +164,9 @@ class Disks:
     def _is_used(self, found: Mapping[str, Any]) -> bool:
         if any(path for part in _tree(found) for path in part["mountpoints"] or ()):
             return True
-        return not all(self._world.is_free(f"/dev/{part['name']}") for part in _plain_parts(found))
+        return not all(
+            self._system.is_free(f"/dev/{part['name']}") for part in _disk_and_partitions(found)
+        )
 
     def _is_empty(self, found: Mapping[str, Any]) -> bool:
         """Return whether the disk has no partitions, no file system signature and only zeros at its
@@ -175,46 +177,46 @@ class Disks:
         device = f"/dev/{found['name']}"
         if found.get("children") or found["fstype"]:
             return False
-        traces = self._world.run("wipefs", "--no-act", "--noheadings", device)
+        traces = self._system.run("wipefs", "--no-act", "--noheadings", device)
         if traces.status or traces.output.strip():
             return False
         try:
-            return not any(self._world.beginning(device, LOOKED_AT))
+            return not any(self._system.read_start(device, EMPTY_CHECK_BYTES))
         except OSError:
             return False
 
     def _health(self, name: str) -> tuple[str, int | None]:
         """Return the SMART health and temperature, or ("", None) if unavailable. A sleeping disk is
         not woken."""
-        asked = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
+        flags = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
         try:
-            ran = self._world.run("smartctl", *asked, f"/dev/{name}", seconds=20)
-            told = json.loads(ran.output)
+            result = self._system.run("smartctl", *flags, f"/dev/{name}", seconds=20)
+            report = json.loads(result.output)
         except (Refused, ValueError) as error:
             log.debug("No health of %s: %s", name, error)
             return "", None
-        return judged(told)
+        return parse_smart_report(report)
 
 
-def judged(told: Mapping[str, Any]) -> tuple[str, int | None]:
+def parse_smart_report(report: Mapping[str, Any]) -> tuple[str, int | None]:
     """Extract health and temperature from smartctl's JSON output."""
-    celsius = told.get("temperature", {}).get("current")
-    match told.get("smart_status"):
+    celsius = report.get("temperature", {}).get("current")
+    match report.get("smart_status"):
         case {"passed": False}:
             return "failing", celsius
         case {"passed": True}:
-            return "worn" if _is_worn(told) else "good", celsius
+            return "worn" if _is_worn(report) else "good", celsius
     return "", celsius
 
 
-def _is_worn(told: Mapping[str, Any]) -> bool:
+def _is_worn(report: Mapping[str, Any]) -> bool:
     """Return whether the disk has had unreadable sectors or has used up its rated write
     endurance."""
     raw = {
         each["id"]: each["raw"]["value"]
-        for each in told.get("ata_smart_attributes", {}).get("table", ())
+        for each in report.get("ata_smart_attributes", {}).get("table", ())
     }
-    used = told.get("nvme_smart_health_information_log", {}).get("percentage_used", 0)
+    used = report.get("nvme_smart_health_information_log", {}).get("percentage_used", 0)
     return bool(raw.get(5) or raw.get(197) or raw.get(198)) or used >= 100
 
 
@@ -225,7 +227,7 @@ def _tree(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
         yield from _tree(child)
 
 
-def _plain_parts(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def _disk_and_partitions(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     """Yield a disk and its partitions. Any device built on them makes them busy."""
     yield found
     yield from (child for child in found.get("children", ()) if child["type"] == "part")
@@ -242,14 +244,14 @@ def _id(found: Mapping[str, Any]) -> str:
     A confirmation for one disk therefore does not apply to an identical model without a serial
     number, nor to the same disk after its contents have changed.
     """
-    told = [found[name] for name in ("serial", "wwn", "model")]
-    told += [
+    report = [found[name] for name in ("serial", "wwn", "model")]
+    report += [
         part[name] for part in _tree(found) for name in ("name", "size", "fstype", "label", "uuid")
     ]
-    return f"{found['name']}-{blake2b(json.dumps(told).encode(), digest_size=8).hexdigest()}"
+    return f"{found['name']}-{blake2b(json.dumps(report).encode(), digest_size=8).hexdigest()}"
 
 
-def escaped(path: str) -> str:
+def systemd_escape(path: str) -> str:
     """Escape a path for use in a systemd unit name."""
     kept = re.sub(r"[^A-Za-z0-9:_./]", lambda match: f"\\x{ord(match[0]):02x}", path.strip("/"))
     return kept.replace("/", "-")
@@ -262,7 +264,7 @@ def mount_unit(path: str, uuid: str) -> str:
     missing.
     """
     device = f"/dev/disk/by-uuid/{uuid}"
-    check = f"systemd-fsck@{escaped(device)}.service"
+    check = f"systemd-fsck@{systemd_escape(device)}.service"
     return (
         "# Made by Garage Lite for a disk that was chosen in its setup.\n"
         f"[Unit]\nDescription=Data disk of Garage Lite\nJobTimeoutSec={MOUNT_SECONDS_MAX - 30}\n"

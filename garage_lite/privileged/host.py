@@ -7,12 +7,12 @@ import logging
 import re
 from typing import Final
 
-from garage_lite.privileged.commands import World
+from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.protocol import Refused
 
 log = logging.getLogger("garage_lite.caretaker.board")
 
-OTHER_TOOL: Final = "NetworkManager.service"
+NETWORK_MANAGER_UNIT: Final = "NetworkManager.service"
 """If NetworkManager is running, it would undo the Wi-Fi changes made here."""
 SUPPLICANT: Final = "/etc/wpa_supplicant/wpa_supplicant-{}.conf"
 NETWORKS_MAX: Final = 8
@@ -20,16 +20,16 @@ _BLOCK: Final = re.compile(r"^network=\{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
 _COUNTRY: Final = re.compile(r"^country=.*\n", re.MULTILINE)
 
 
-class Board:
+class HostControl:
     """The clock, Wi-Fi and power of one machine."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, system: HostSystem) -> None:
+        self._system = system
 
     def is_synchronised(self) -> bool:
         """Return whether the clock is synchronised with time servers. Raises Refused."""
-        words = ("timedatectl", "show", "--property=NTPSynchronized", "--value")
-        return self._do(*words).strip() == "yes"
+        argv = ("timedatectl", "show", "--property=NTPSynchronized", "--value")
+        return self._run_checked(*argv).strip() == "yes"
 
     def set_clock(self, seconds: int) -> None:
         """Set the clock manually on a machine that has no time source.
@@ -41,15 +41,15 @@ class Board:
             raise Refused("synchronised", "the clock is kept by time servers already")
         # Running `date` through systemd needs no capability in this process and works while NTP is
         # enabled.
-        words = ("systemd-run", "--quiet", "--collect", "--wait", "date", f"--set=@{seconds}")
-        self._do(*words)
-        ran = self._world.run("timedatectl", "set-ntp", "true")
-        if ran.status:
-            log.warning("No program here asks time servers: %s", ran.complaint[-500:])
+        argv = ("systemd-run", "--quiet", "--collect", "--wait", "date", f"--set=@{seconds}")
+        self._run_checked(*argv)
+        result = self._system.run("timedatectl", "set-ntp", "true")
+        if result.status:
+            log.warning("No program here asks time servers: %s", result.stderr[-500:])
 
-    def wireless(self) -> str:
+    def wifi_interface(self) -> str:
         """Return the name of the first Wi-Fi interface, or "" if there is none."""
-        names = self._world.names("/sys/class/net")
+        names = self._system.names("/sys/class/net")
         return next((name for name in names if name.startswith("wl")), "")
 
     def join_wifi(self, network: str, passphrase: str, country: str) -> None:
@@ -58,29 +58,29 @@ class Board:
         If the passphrase is wrong, the machine stays on its current network. Raises Refused, or
         OSError if the configuration cannot be written.
         """
-        interface = self.wireless()
+        interface = self.wifi_interface()
         if not interface:
             raise Refused("no_wifi", "this box has no Wi-Fi")
-        if not self._world.run("systemctl", "is-active", "--quiet", OTHER_TOOL).status:
+        if not self._system.run("systemctl", "is-active", "--quiet", NETWORK_MANAGER_UNIT).status:
             raise Refused("other_tool", "NetworkManager looks after the Wi-Fi of this box")
         path = SUPPLICANT.format(interface)
-        text = with_network(self._world.read(path), network, passphrase, country)
-        self._world.replace(path, text, 0o600)
+        text = with_network(self._system.read(path), network, passphrase, country)
+        self._system.replace(path, text, 0o600)
         unit = f"wpa_supplicant@{interface}.service"
-        for verb in ("enable", "restart"):
-            self._do("systemctl", verb, unit)
+        for action in ("enable", "restart"):
+            self._run_checked("systemctl", action, unit)
 
-    def end(self, verb: str) -> None:
+    def shut_down(self, action: str) -> None:
         """Shut down in order, stopping services first. `action` is "reboot" or "poweroff". Raises
         Refused."""
-        self._do("systemctl", "--no-block", verb)
+        self._run_checked("systemctl", "--no-block", action)
 
-    def _do(self, *words: str) -> str:
+    def _run_checked(self, *argv: str) -> str:
         """Run a command and return its output. Raises Refused if it fails."""
-        ran = self._world.run(*words)
-        if ran.status:
-            raise Refused("failed", f"{' '.join(words)}: {ran.complaint[-500:]}")
-        return ran.output
+        result = self._system.run(*argv)
+        if result.status:
+            raise Refused("failed", f"{' '.join(argv)}: {result.stderr[-500:]}")
+        return result.output
 
 
 def with_network(text: str, network: str, passphrase: str, country: str) -> str:

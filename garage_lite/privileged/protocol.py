@@ -21,7 +21,7 @@ from garage_lite.core.limits import KIB
 
 SOCKET: Final = "/run/garage-lite-caretaker.socket"
 REQUEST_BYTES_MAX: Final = 4 * KIB
-ANSWER_BYTES_MAX: Final = 256 * KIB
+RESPONSE_BYTES_MAX: Final = 256 * KIB
 
 
 class Refused(NodeError):
@@ -34,10 +34,10 @@ class Refused(NodeError):
         self.code = code
 
 
-Rule = Callable[[object], bool]
+ArgumentValidator = Callable[[object], bool]
 
 
-def _text(pattern: str) -> Rule:
+def _text(pattern: str) -> ArgumentValidator:
     whole = re.compile(pattern)
     return lambda value: isinstance(value, str) and whole.fullmatch(value) is not None
 
@@ -57,7 +57,7 @@ _NOW_MIN: Final = 1_767_225_600
 _NOW_MAX: Final = 4_102_444_800
 """The first second of 2100."""
 _DISK: Final = _text(r"[a-z0-9]{3,16}-[0-9a-f]{16}")
-VERBS: Final[Mapping[str, Mapping[str, Rule]]] = {
+OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
     "list_disks": {},
     "format_disk": {
         "disk": _DISK,
@@ -77,11 +77,11 @@ VERBS: Final[Mapping[str, Mapping[str, Rule]]] = {
     "switch_off": {},
 }
 """The arguments of each operation, with their validators. All arguments are required."""
-SECRET: Final = frozenset({"passphrase"})
+SECRET_ARGUMENTS: Final = frozenset({"passphrase"})
 """Arguments that are redacted in the log."""
 
 
-class Disk(NamedTuple):
+class HostDisk(NamedTuple):
     """A whole disk, as reported by `list_disks`."""
 
     id: str
@@ -103,17 +103,17 @@ class Disk(NamedTuple):
     celsius: int | None
 
 
-class Request(NamedTuple):
-    verb: str
+class PrivilegedRequest(NamedTuple):
+    operation: str
     arguments: Mapping[str, Any]
 
-    def shown(self) -> str:
+    def redacted(self) -> str:
         """Format the request for the log, with secrets redacted."""
-        told = (f" {n}={'…' if n in SECRET else v!r}" for n, v in self.arguments.items())
-        return self.verb + "".join(told)
+        pairs = (f" {n}={'…' if n in SECRET_ARGUMENTS else v!r}" for n, v in self.arguments.items())
+        return self.operation + "".join(pairs)
 
 
-def read_request(line: bytes) -> Request:
+def read_request(line: bytes) -> PrivilegedRequest:
     """Parse a request. Raises Refused unless it is a known operation with exactly its valid
     arguments."""
     if len(line) > REQUEST_BYTES_MAX or not line.endswith(b"\n"):
@@ -124,24 +124,24 @@ def read_request(line: bytes) -> Request:
         raise Refused("malformed", "no valid JSON") from error
     if not isinstance(found, dict):
         raise Refused("malformed", "no JSON object")
-    verb = found.pop("verb", None)
-    rules = VERBS.get(verb) if isinstance(verb, str) else None
-    if rules is None:
+    operation = found.pop("verb", None)
+    validators = OPERATIONS.get(operation) if isinstance(operation, str) else None
+    if validators is None:
         raise Refused("malformed", "no such verb")
-    if found.keys() != rules.keys():
-        raise Refused("malformed", f"{verb} takes: {', '.join(rules) or 'nothing'}")
-    wrong = [name for name, allowed in rules.items() if not allowed(found[name])]
+    if found.keys() != validators.keys():
+        raise Refused("malformed", f"{operation} takes: {', '.join(validators) or 'nothing'}")
+    wrong = [name for name, allowed in validators.items() if not allowed(found[name])]
     if wrong:
-        raise Refused("malformed", f"{verb}: {', '.join(wrong)} can't be that")
-    return Request(str(verb), found)
+        raise Refused("malformed", f"{operation}: {', '.join(wrong)} can't be that")
+    return PrivilegedRequest(str(operation), found)
 
 
-def written(message: Mapping[str, Any]) -> bytes:
+def encode_line(message: Mapping[str, Any]) -> bytes:
     """Encode a message as one line of JSON."""
     return json.dumps(message, separators=(",", ":")).encode() + b"\n"
 
 
-def read_answer(line: bytes) -> Any:
+def read_response(line: bytes) -> Any:
     """Parse a response and return the operation's result. Raises Refused."""
     try:
         match json.loads(line):

@@ -14,100 +14,107 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from garage_lite.privileged.disks import Disks
-from garage_lite.privileged.host import Board
+from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import (
     REQUEST_BYTES_MAX,
+    PrivilegedRequest,
     Refused,
-    Request,
+    encode_line,
     read_request,
-    written,
 )
-from garage_lite.privileged.upgrade import Packages
+from garage_lite.privileged.upgrade import PackageUpgrader
 
 log = logging.getLogger("garage_lite.caretaker.desk")
 
 IDLE_SECONDS: Final = 60.0
 TALK_SECONDS_MAX: Final = 5.0
 """Socket timeout for receiving a request and for sending its response."""
-PIECES_MAX: Final = 8
+READS_MAX: Final = 8
 """Maximum reads per request. A request normally needs one, and a client that sends it byte by byte
 must not block other clients."""
 _CREDENTIALS: Final = struct.Struct("=iII")
 """`struct ucred` from socket(7): process, user and group ids."""
 
-Verb = Callable[..., Any]
+OperationHandler = Callable[..., Any]
 
 
-def verbs(disks: Disks, board: Board, packages: Packages) -> Mapping[str, Verb]:
+def operation_handlers(
+    disks: Disks, host: HostControl, upgrader: PackageUpgrader
+) -> Mapping[str, OperationHandler]:
     """Return the handler for each operation in protocol.OPERATIONS."""
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],
         "format_disk": lambda disk, confirmation: {"path": disks.format(disk, confirmation)},
         "mount_disk": lambda disk: {"path": disks.mount(disk)},
-        "ask_clock": lambda: {"synchronised": board.is_synchronised()},
-        "set_clock": lambda seconds: board.set_clock(seconds),
-        "ask_wifi": lambda: {"interface": board.wireless()},
-        "join_wifi": lambda **asked: board.join_wifi(**asked),
-        "install_update": lambda: {"version": packages.install()},
-        "restart_box": lambda: board.end("reboot"),
-        "switch_off": lambda: board.end("poweroff"),
+        "ask_clock": lambda: {"synchronised": host.is_synchronised()},
+        "set_clock": lambda seconds: host.set_clock(seconds),
+        "ask_wifi": lambda: {"interface": host.wifi_interface()},
+        "join_wifi": lambda **arguments: host.join_wifi(**arguments),
+        "install_update": lambda: {"version": upgrader.install()},
+        "restart_box": lambda: host.shut_down("reboot"),
+        "switch_off": lambda: host.shut_down("poweroff"),
     }
 
 
-class Desk:
+class PrivilegedServer:
     """Serves requests on one listening socket."""
 
-    def __init__(self, listening: socket.socket, users: Collection[int], done: Mapping[str, Verb]):
+    def __init__(
+        self,
+        listening: socket.socket,
+        users: Collection[int],
+        handlers: Mapping[str, OperationHandler],
+    ):
         """`users` holds the ids of the users whose requests are accepted."""
-        self._listening, self._users, self._done = listening, users, done
+        self._listening, self._users, self._handlers = listening, users, handlers
 
     def serve(self, idle_seconds: float | None = IDLE_SECONDS) -> None:
         """Serve requests until no client has connected for `idle_seconds`."""
         self._listening.settimeout(idle_seconds)
         while True:
             try:
-                visitor, _ = self._listening.accept()
+                client, _ = self._listening.accept()
             except TimeoutError:
                 return
-            with visitor:
+            with client:
                 try:
-                    self._serve_one(visitor)
+                    self._serve_one(client)
                 except OSError as error:
                     log.warning("A visitor went away: %s", error)
 
-    def _serve_one(self, visitor: socket.socket) -> None:
-        visitor.settimeout(TALK_SECONDS_MAX)
+    def _serve_one(self, client: socket.socket) -> None:
+        client.settimeout(TALK_SECONDS_MAX)
         size = _CREDENTIALS.size
-        found = visitor.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
+        found = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
         process, user, _ = _CREDENTIALS.unpack(found)
         # also read from rejected clients, which would otherwise miss the response
-        line = _line(visitor)
+        line = _read_line(client)
         try:
             if user not in self._users:
                 raise Refused("forbidden", "not one of the node's users")
             request = read_request(line)
-            log.info("User %d, process %d: %s", user, process, request.shown())
-            answer = {"done": self._do(request)}
+            log.info("User %d, process %d: %s", user, process, request.redacted())
+            response = {"done": self._dispatch(request)}
         except Refused as refused:
             log.warning("User %d, process %d: refused: %s", user, process, refused.message)
-            answer = {"refused": refused.code, "why": refused.message}
-        visitor.sendall(written(answer))
+            response = {"refused": refused.code, "why": refused.message}
+        client.sendall(encode_line(response))
 
-    def _do(self, request: Request) -> Any:
+    def _dispatch(self, request: PrivilegedRequest) -> Any:
         try:
-            return self._done[request.verb](**request.arguments)
+            return self._handlers[request.operation](**request.arguments)
         except Refused:
             raise
         except Exception as error:
-            log.exception("%s failed", request.verb)
-            raise Refused("failed", f"{request.verb}: {error}") from error
+            log.exception("%s failed", request.operation)
+            raise Refused("failed", f"{request.operation}: {error}") from error
 
 
-def _line(visitor: socket.socket) -> bytes:
+def _read_line(client: socket.socket) -> bytes:
     """Read up to the end of a line, or to just past the size limit. Raises OSError."""
     found = b""
-    for _ in range(PIECES_MAX):
-        part = visitor.recv(REQUEST_BYTES_MAX + 1 - len(found))
+    for _ in range(READS_MAX):
+        part = client.recv(REQUEST_BYTES_MAX + 1 - len(found))
         found += part
         if not part or found.endswith(b"\n") or len(found) > REQUEST_BYTES_MAX:
             break

@@ -23,7 +23,7 @@ RETRY_SECONDS: Final = 2.0
 
 
 @contextlib.asynccontextmanager
-async def defaults_made(
+async def ensure_defaults(
     node: Node, bucket_name: str | None, access_key: tuple[str, str] | None
 ) -> AsyncIterator[None]:
     """Create the default key and bucket, retrying in the background while the cluster is
@@ -36,13 +36,13 @@ async def defaults_made(
         yield
         return
     try:
-        await _make(node, bucket_name, *access_key)
+        await _create(node, bucket_name, *access_key)
     except Unavailable as error:
         log.warning("The default access key and bucket are made later: %s", error)
     else:
         yield
         return
-    later = asyncio.create_task(_make_later(node, bucket_name, *access_key))
+    later = asyncio.create_task(_retry_create(node, bucket_name, *access_key))
     try:
         yield
     finally:
@@ -50,11 +50,11 @@ async def defaults_made(
         await asyncio.gather(later, return_exceptions=True)
 
 
-async def _make_later(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+async def _retry_create(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
     while True:
         await asyncio.sleep(RETRY_SECONDS)
         try:
-            await _make(node, bucket_name, key_id, secret)
+            await _create(node, bucket_name, key_id, secret)
         except Unavailable as error:
             log.debug("The default access key and bucket are made later: %s", error)
         except GarageLiteError as error:
@@ -65,8 +65,8 @@ async def _make_later(node: Node, bucket_name: str | None, key_id: str, secret: 
             return
 
 
-async def _make(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
-    await node.directory.look()
+async def _create(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:
+    await node.directory.fetch_latest()
     if node.directory.key(key_id) is None:
         await node.keys.import_key(key_id, secret, "default access key")
         await node.keys.allow_create_bucket(key_id, True)

@@ -43,7 +43,7 @@ log = logging.getLogger("garage_lite.discovery")
 ROUND_SECONDS: Final = 60.0
 CALL_SECONDS: Final = 10.0
 STOP_SECONDS: Final = 3.0
-ANSWER_BYTES_MAX: Final = MIB
+RESPONSE_BYTES_MAX: Final = MIB
 TOKEN_BYTES_MAX: Final = 64 * KIB
 
 
@@ -51,7 +51,7 @@ class DirectoryFailed(NodeError):
     """Consul or Kubernetes could not be asked; the message says why."""
 
 
-class PeerDirectory(Protocol):
+class PeerRegistry(Protocol):
     """A service registry in which nodes publish their addresses."""
 
     async def nodes(self) -> list[Peer]:
@@ -75,7 +75,7 @@ class HttpClient:
     context: ssl.SSLContext | None = None
     headers: Callable[[], dict[str, str]] = dict
 
-    async def call(self, wanted: HttpCall, may_miss: bool = False) -> Any:
+    async def call(self, request: HttpCall, allow_404: bool = False) -> Any:
         """Send a request and return the response's JSON.
 
         Return None if the body is empty, or if the status is 404 and `allow_404` is set.
@@ -85,35 +85,35 @@ class HttpClient:
         timeout = aiohttp.ClientTimeout(total=CALL_SECONDS)
         try:
             async with aiohttp.ClientSession(timeout=timeout, headers=self.headers()) as session:
-                return await self._call(session, wanted, may_miss)
+                return await self._call(session, request, allow_404)
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
             raise DirectoryFailed(f"{self.url}: {str(error) or type(error).__name__}") from error
 
-    async def _call(self, session: ClientSession, wanted: HttpCall, may_miss: bool) -> Any:
-        body = None if wanted.body is None else json.dumps(wanted.body).encode()
-        headers = {} if body is None else {"Content-Type": wanted.content_type}
+    async def _call(self, session: ClientSession, request: HttpCall, allow_404: bool) -> Any:
+        body = None if request.body is None else json.dumps(request.body).encode()
+        headers = {} if body is None else {"Content-Type": request.content_type}
         async with session.request(
-            wanted.method,
-            self.url + wanted.path,
+            request.method,
+            self.url + request.path,
             data=body,
             headers=headers,
             ssl=True if self.context is None else self.context,
             allow_redirects=False,
         ) as response:
-            answer = await response.content.read(ANSWER_BYTES_MAX + 1)
-            while len(answer) <= ANSWER_BYTES_MAX and (more := await response.content.readany()):
-                answer += more
-            if response.status == 404 and may_miss:
+            content = await response.content.read(RESPONSE_BYTES_MAX + 1)
+            while len(content) <= RESPONSE_BYTES_MAX and (more := await response.content.readany()):
+                content += more
+            if response.status == 404 and allow_404:
                 return None
             if not 200 <= response.status < 300:
-                said = answer[:200].decode("utf-8", "replace")
-                raise DirectoryFailed(f"{self.url}{wanted.path}: {response.status} {said}")
-            if len(answer) > ANSWER_BYTES_MAX:
-                raise DirectoryFailed(f"{self.url}{wanted.path}: the answer is too long")
-            return json.loads(answer) if answer.strip() else None
+                excerpt = content[:200].decode("utf-8", "replace")
+                raise DirectoryFailed(f"{self.url}{request.path}: {response.status} {excerpt}")
+            if len(content) > RESPONSE_BYTES_MAX:
+                raise DirectoryFailed(f"{self.url}{request.path}: the answer is too long")
+            return json.loads(content) if content.strip() else None
 
 
-class ConsulDirectory:
+class ConsulRegistry:
     """The Consul catalog, written through either the catalog API or the agent API."""
 
     def __init__(self, config: ConsulConfig) -> None:
@@ -134,8 +134,8 @@ class ConsulDirectory:
         )
 
     async def nodes(self) -> list[Peer]:
-        answers = [await self._http.call(query) for query in self._consul.queries()]
-        return [peer for answer in answers for peer in read_consul(answer)]
+        responses = [await self._http.call(query) for query in self._consul.queries()]
+        return [peer for content in responses for peer in read_consul(content)]
 
     async def publish(self, own: Advertisement) -> None:
         await self._http.call(self._consul.register(own))
@@ -144,24 +144,24 @@ class ConsulDirectory:
         await self._http.call(self._consul.deregister(node))
 
 
-class KubernetesDirectory:
+class KubernetesRegistry:
     """A registry of GarageNode custom resources. It creates their definition unless `skip_crd` is
     set."""
 
     def __init__(self, config: KubernetesConfig, api: KubernetesApi) -> None:
         """Raise ConfigError if the CA certificate is unusable."""
         self._kubernetes = Kubernetes(config.namespace, config.service_name)
-        self._kind_is_known = config.skip_crd
+        self._crd_exists = config.skip_crd
         self._http = HttpClient(api.url, _tls(api.ca_file), lambda: _bearer(api.token_file))
 
     async def nodes(self) -> list[Peer]:
         return read_kubernetes(await self._http.call(self._kubernetes.query()))
 
     async def publish(self, own: Advertisement) -> None:
-        if not self._kind_is_known:
+        if not self._crd_exists:
             await self._http.call(make_crd())
-            self._kind_is_known = True
-        found = await self._http.call(self._kubernetes.lookup(own.node), may_miss=True)
+            self._crd_exists = True
+        found = await self._http.call(self._kubernetes.lookup(own.node), allow_404=True)
         await self._http.call(self._kubernetes.publish(own, found))
 
     async def withdraw(self, node: NodeId) -> None:
@@ -202,27 +202,27 @@ def _tls(
     return context
 
 
-def directories(config: Config) -> list[PeerDirectory]:
+def configured_registries(config: Config) -> list[PeerRegistry]:
     """Return the configured registries. Raises ConfigError."""
-    found: list[PeerDirectory] = []
+    found: list[PeerRegistry] = []
     if config.consul_discovery is not None:
-        found.append(ConsulDirectory(config.consul_discovery))
+        found.append(ConsulRegistry(config.consul_discovery))
     if config.kubernetes_discovery is not None:
-        found.append(KubernetesDirectory(config.kubernetes_discovery, kubernetes_api()))
+        found.append(KubernetesRegistry(config.kubernetes_discovery, kubernetes_api()))
     return found
 
 
 class Discovery:
     """Polls the registries for as long as the node runs."""
 
-    def __init__(self, mesh: Mesh, directories: list[PeerDirectory], hostname: str) -> None:
+    def __init__(self, mesh: Mesh, registries: list[PeerRegistry], hostname: str) -> None:
         self._mesh = mesh
-        self._directories = directories
+        self._registries = registries
         self._hostname = hostname
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        if self._directories:
+        if self._registries:
             self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
@@ -231,26 +231,26 @@ class Discovery:
             return
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
-        for directory in self._directories:
+        for registry in self._registries:
             try:
                 async with asyncio.timeout(STOP_SECONDS):
-                    await directory.withdraw(self._mesh.key.node)
+                    await registry.withdraw(self._mesh.key.node)
             except (NodeError, TimeoutError) as error:
                 log.warning("Can't withdraw from discovery: %s", error)
 
     async def _run(self) -> None:
         while True:
-            for directory in self._directories:
+            for registry in self._registries:
                 try:
-                    await self._ask(directory)
+                    await self._poll(registry)
                 except NodeError as error:
-                    self._mesh.complaints.say(f"Discovery fails: {error}")
+                    self._mesh.warnings.log_once(f"Discovery fails: {error}")
             await asyncio.sleep(ROUND_SECONDS)
 
-    async def _ask(self, directory: PeerDirectory) -> None:
+    async def _poll(self, registry: PeerRegistry) -> None:
         own = self._mesh.published_addresses()
         if own:
             key = self._mesh.key.node
-            await directory.publish(Advertisement(key, self._hostname, own[0]))
-        for peer in await directory.nodes():
+            await registry.publish(Advertisement(key, self._hostname, own[0]))
+        for peer in await registry.nodes():
             self._mesh.discovered(peer)

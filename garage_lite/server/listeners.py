@@ -22,35 +22,35 @@ from garage_lite.config import Config
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.core.metrics import Counter
-from garage_lite.core.net.lan.port_mapping import PortKeeper, Router
+from garage_lite.core.net.lan.port_mapping import PortMapper, Router
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import JSON_API, operations_handler
-from garage_lite.core.store.admin_tokens import Tokens
-from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.store.admin_tokens import AdminTokens
+from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.loop_lag import LoopLag
-from garage_lite.core.workers.registry import Background
-from garage_lite.logs import gathering_handler
+from garage_lite.core.workers.registry import Workers
+from garage_lite.logs import batching_handler
 from garage_lite.node import Node
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.system import anonymous_bytes
-from garage_lite.systemd import Supervisor
-from garage_lite.web.admin.handlers.cluster import FACT, health, told_to_peers
+from garage_lite.systemd import SystemdNotifier
+from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.health import network
-from garage_lite.web.admin.health.monitor import Watcher
-from garage_lite.web.admin.metrics import Measured, metrics_text
+from garage_lite.web.admin.health.monitor import HealthMonitor
+from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.auth import Access
-from garage_lite.web.admin.protocol.context import AdminContext, NodeFacts, Space
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
+from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.admin.service import AdminEndpoint
-from garage_lite.web.console.listener import Entrance
-from garage_lite.web.console.state.context import RunningNode
-from garage_lite.web.console.state.traffic_history import History
-from garage_lite.web.http.server import Door, split_address
-from garage_lite.web.http.tls import Certificate, keep_fresh
+from garage_lite.web.console.listener import ConsoleListeners
+from garage_lite.web.console.state.context import AttachedNode
+from garage_lite.web.console.state.traffic_history import TrafficHistory
+from garage_lite.web.http.server import HttpListener, split_address
+from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
@@ -59,18 +59,18 @@ from garage_lite.web.site.service import SiteContext, serve_sites
 
 log = logging.getLogger("garage_lite.doors")
 
-Told = Callable[[], Mapping[str, Any]]
+StatusSource = Callable[[], Mapping[str, Any]]
 _TITLES: Final = {"api_admin": "Admin API", "api_s3": "S3 API", "api_k2v": "K2V API", "web": "Web"}
 """Span title for each listener, keyed by the prefix of its metrics."""
 DRAIN_SECONDS: Final = 5.0
 QUORUM_SECONDS_MAX: Final = 5.0
-TOLD_SECONDS: Final = 10.0
+STATUS_REFRESH_SECONDS: Final = 10.0
 """Interval between refreshes of the node status sent to peers, which includes disk usage."""
 
 
 @contextlib.asynccontextmanager
-async def open_doors(
-    node: Node, mesh: Mesh, supervisor: Supervisor, entrance: Entrance
+async def open_listeners(
+    node: Node, mesh: Mesh, notifier: SystemdNotifier, console_listeners: ConsoleListeners
 ) -> AsyncIterator[None]:
     """Start serving admin operations over RPC, the Admin API with the console, S3, websites and
     K2V.
@@ -80,79 +80,81 @@ async def open_doors(
     config = node.config
     admin = _admin_context(node, mesh)
     async with contextlib.AsyncExitStack() as stop:
-        certificates = await stop.enter_async_context(_certificates(config, supervisor))
+        certificates = await stop.enter_async_context(_certificates(config, notifier))
         operations = operations_handler(bound_operations(admin))
         node.cluster.endpoints.serve(JSON_API, operations)
-        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh).answer)
-        told = await stop.enter_async_context(_telling(mesh, admin))
-        name, world = node.key.node.hex()[:16], node.world
+        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh).handle)
+        node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
+        name, node_platform = node.key.node.hex()[:16], node.platform
         spans = await stop.enter_async_context(
-            tracing(config.admin.trace_sink, name, world.clock, world.entropy)
+            tracing(config.admin.trace_sink, name, node_platform.clock, node_platform.entropy)
         )
         if spans is not None:
-            node.cluster.endpoints.trace_by(spans.tracer)
-        measured = _measured(node, told, spans)
+            node.cluster.endpoints.enable_tracing(spans.tracer)
+        measured = _measured(node, node_status, spans)
         context = replace(admin, metrics_text=partial(metrics_text, admin, measured))
         api = AdminEndpoint(context)
-        _watch(api, "api_admin", measured, spans)
-        history = History(node.world.clock, measured.doors.values)
+        _instrument(api, "api_admin", measured, spans)
+        history = TrafficHistory(node.platform.clock, measured.listeners.values)
         node.background.runner.add(history, at_once=True)
-        slow_hash = admin.access.tokens.slow_hash
-        behind = RunningNode(api, context, _s3_context(node), slow_hash, history)
-        stop.enter_context(entrance.console.running(behind))
+        slow_hash = admin.access.tokens.hasher
+        console_backend = AttachedNode(api, context, _s3_context(node), slow_hash, history)
+        stop.enter_context(console_listeners.console.running(console_backend))
         for name, address in _console_addresses(config):
-            await stop.enter_async_context(entrance.opened(address, certificates.get(name)))
-        await _quorum(admin, mesh)
-        doors: list[Door] = []
-        stop.push_async_callback(close_together, doors, node.background)
+            await stop.enter_async_context(
+                console_listeners.listen(address, certificates.get(name))
+            )
+        await _wait_for_quorum(admin, mesh)
+        listeners: list[HttpListener] = []
+        stop.push_async_callback(drain_concurrently, listeners, node.background)
         if config.s3_api.api_bind_addr is not None:
             s3_server = await serve_s3(
                 _s3_context(node),
                 [str(config.s3_api.api_bind_addr)],
                 certificate=certificates.get("s3_api"),
             )
-            doors.append(s3_server)
-            _watch(s3_server, "api_s3", measured, spans)
+            listeners.append(s3_server)
+            _instrument(s3_server, "api_s3", measured, spans)
             log.info("S3 API listens on %s", config.s3_api.api_bind_addr)
         if config.s3_web is not None:
-            site_door = await serve_sites(
+            site_listener = await serve_sites(
                 _site_context(node),
                 [str(config.s3_web.bind_addr)],
                 certificate=certificates.get("s3_web"),
             )
-            doors.append(site_door)
-            _watch(site_door, "web", measured, spans)
+            listeners.append(site_listener)
+            _instrument(site_listener, "web", measured, spans)
             log.info("Websites are served on %s", config.s3_web.bind_addr)
         if config.k2v_api is not None:
-            k2v_door = await serve_k2v(
+            k2v_listener = await serve_k2v(
                 _k2v_context(node),
                 [str(config.k2v_api.api_bind_addr)],
                 certificate=certificates.get("k2v_api"),
             )
-            doors.append(k2v_door)
-            _watch(k2v_door, "api_k2v", measured, spans)
+            listeners.append(k2v_listener)
+            _instrument(k2v_listener, "api_k2v", measured, spans)
             stop.callback(node.k2v.end_polls)
             log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
         if admin.port_keeper is not None:
-            admin.port_keeper.start(partial(network.is_wanted, admin))
+            admin.port_keeper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_keeper.stop)
-        watcher = Watcher(admin)
+        watcher = HealthMonitor(admin)
         watcher.start()
         stop.push_async_callback(watcher.stop)
         yield
 
 
-async def close_together(doors: Iterable[Door], background: Background) -> None:
+async def drain_concurrently(listeners: Iterable[HttpListener], background: Workers) -> None:
     """Drain all listeners and stop the workers concurrently, within one DRAIN_SECONDS period.
 
     If they were drained in sequence, a few stalled clients could make shutdown take several times
     as long.
     """
-    ends = [door.stop(DRAIN_SECONDS) for door in doors]
+    ends = [listener.stop(DRAIN_SECONDS) for listener in listeners]
     await asyncio.gather(background.stop(), *ends)
 
 
-async def _quorum(admin: AdminContext, mesh: Mesh) -> None:
+async def _wait_for_quorum(admin: AdminContext, mesh: Mesh) -> None:
     """Wait until requests can reach a quorum, or until every known peer has been tried.
 
     While a restarting node is not yet listening, its clients fail over to another node. They would
@@ -168,7 +170,7 @@ async def _quorum(admin: AdminContext, mesh: Mesh) -> None:
 
 @contextlib.asynccontextmanager
 async def _certificates(
-    config: Config, supervisor: Supervisor
+    config: Config, notifier: SystemdNotifier
 ) -> AsyncIterator[dict[str, Certificate]]:
     """Load the certificates of the TLS listeners, keyed by configuration section.
 
@@ -187,11 +189,11 @@ async def _certificates(
     wake = asyncio.Event()
 
     def reload() -> None:
-        supervisor.reloading()
+        notifier.reloading()
         wake.set()
 
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload)
-    task = asyncio.create_task(keep_fresh(certificates.values(), wake, supervisor.ready))
+    task = asyncio.create_task(watch_certificates(certificates.values(), wake, notifier.ready))
     try:
         yield certificates
     finally:
@@ -200,23 +202,23 @@ async def _certificates(
 
 
 @contextlib.asynccontextmanager
-async def _telling(mesh: Mesh, admin: AdminContext) -> AsyncIterator[Told]:
+async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[StatusSource]:
     """Publish this node's status to peers, and yield a function that returns the same status.
 
     The status is refreshed in the background, so a disk that hangs blocks no caller.
     """
-    told = await told_to_peers(admin)
+    node_status = await status_for_peers(admin)
 
     async def refresh() -> None:
-        nonlocal told
+        nonlocal node_status
         while True:
-            await asyncio.sleep(TOLD_SECONDS)
-            told = await told_to_peers(admin)
+            await asyncio.sleep(STATUS_REFRESH_SECONDS)
+            node_status = await status_for_peers(admin)
 
-    mesh.tell(FACT, lambda: told)
+    mesh.publish_fact(STATUS_FACT, lambda: node_status)
     task = asyncio.create_task(refresh())
     try:
-        yield lambda: told
+        yield lambda: node_status
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
@@ -239,12 +241,12 @@ def _console_addresses(config: Config) -> list[tuple[str, str]]:
 
 
 def _site_context(node: Node) -> SiteContext:
-    handler = gathering_handler()
+    handler = batching_handler()
     return SiteContext(
         directory=node.directory,
         objects=node.objects,
-        clock=node.world.clock,
-        entropy=node.world.entropy,
+        clock=node.platform.clock,
+        entropy=node.platform.entropy,
         root_domain=node.config.s3_web.root_domain if node.config.s3_web else None,
         host_in_metrics=node.config.s3_web is not None and node.config.s3_web.add_host_to_metrics,
         has_layout=lambda: node.layout.ready,
@@ -254,7 +256,7 @@ def _site_context(node: Node) -> SiteContext:
 
 def _s3_context(node: Node) -> S3Context:
     s3 = node.config.s3_api
-    handler = gathering_handler()
+    handler = batching_handler()
     return S3Context(
         directory=node.directory,
         objects=node.objects,
@@ -262,8 +264,8 @@ def _s3_context(node: Node) -> S3Context:
         copies=node.copies,
         listing=node.listing,
         buckets=node.buckets,
-        clock=node.world.clock,
-        entropy=node.world.entropy,
+        clock=node.platform.clock,
+        entropy=node.platform.entropy,
         settings=S3Settings(
             region=s3.s3_region,
             root_domain=s3.root_domain,
@@ -279,59 +281,62 @@ def _s3_context(node: Node) -> S3Context:
 
 
 def _k2v_context(node: Node) -> K2vContext:
-    handler = gathering_handler()
+    handler = batching_handler()
     return K2vContext(
         directory=node.directory,
         k2v=node.k2v,
-        clock=node.world.clock,
-        entropy=node.world.entropy,
+        clock=node.platform.clock,
+        entropy=node.platform.entropy,
         region=node.config.s3_api.s3_region,
         has_layout=lambda: node.layout.ready,
         log_event=handler.event if handler is not None else None,
     )
 
 
-def _port_keeper(node: Node, mesh: Mesh) -> PortKeeper | None:
+def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
     bound = mesh.bound
     if not isinstance(bound, TcpAddress):
         return None
-    nonce = node.world.entropy.token(NONCE_BYTES)
+    nonce = node.platform.entropy.token(NONCE_BYTES)
 
     def router() -> Router | None:
-        host = gateway(node.world.files)
+        host = gateway(node.platform.files)
         return None if host is None else Router(host, nonce)
 
-    return PortKeeper(router, lambda: bound.port)
+    return PortMapper(router, lambda: bound.port)
 
 
-def _access(node: Node) -> Access:
+def _access(node: Node) -> TokenAuthorizer:
     storage, admin = node.storage, node.config.admin
-    return Access(
-        Tokens(storage.tables, node.directory, SlowHash(storage.budget)),
-        node.world.clock,
+    return TokenAuthorizer(
+        AdminTokens(storage.tables, node.directory, PasswordHasher(storage.budget)),
+        node.platform.clock,
         admin_token=admin.admin_token,
         metrics_token=admin.metrics_token,
         metrics_require_token=admin.metrics_require_token,
     )
 
 
-def _watch(
-    door: Door | AdminEndpoint, name: str, measured: Measured, spans: SpanExporter | None
+def _instrument(
+    listener: HttpListener | AdminEndpoint,
+    name: str,
+    measured: MetricSources,
+    spans: SpanExporter | None,
 ) -> None:
     """Export a listener's metrics and, if tracing is enabled, trace its requests."""
-    measured.doors[name] = door.counts
+    measured.listeners[name] = listener.counts
     if spans is not None:
-        door.trace_by(spans.tracer, _TITLES[name])
+        listener.enable_tracing(spans.tracer, _TITLES[name])
 
 
-def _measured(node: Node, told: Told, spans: SpanExporter | None) -> Measured:
+def _measured(node: Node, node_status: StatusSource, spans: SpanExporter | None) -> MetricSources:
     lag = LoopLag()
     node.background.runner.add(lag, at_once=True)
     config = node.config
-    return Measured(
+    return MetricSources(
         replication_factor=config.replication_factor or node.layout.history.current.copies,
         compression_level=config.compression_level,
-        told=told,
+        peer_status=node_status,
         loop_lag=lag.lags,
         memory_bytes=anonymous_bytes,
         dropped_spans=spans.dropped if spans is not None else Counter("why"),
@@ -339,11 +344,11 @@ def _measured(node: Node, told: Told, spans: SpanExporter | None) -> Measured:
 
 
 def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
-    config, files = node.config, node.world.files
+    config, files = node.config, node.platform.files
 
-    def metadata_space() -> Space:
+    def metadata_space() -> DiskSpace:
         directory = config.metadata_dir
-        return Space(files.free_bytes(directory), files.total_bytes(directory))
+        return DiskSpace(files.free_bytes(directory), files.total_bytes(directory))
 
     def config_text() -> str:
         source = config.source
@@ -369,8 +374,8 @@ def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
             site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
             site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
         ),
-        clock=node.world.clock,
-        directory=node.directory,
+        clock=node.platform.clock,
+        catalog=node.directory,
         buckets=node.buckets,
         keys=node.keys,
         uploads=node.uploads,
@@ -391,6 +396,6 @@ def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
         access=_access(node),
         mesh=mesh,
         port_keeper=_port_keeper(node, mesh),
-        started_us=node.world.clock.monotonic_us(),
+        started_us=node.platform.clock.monotonic_us(),
         config_text=config_text,
     )

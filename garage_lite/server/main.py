@@ -22,44 +22,44 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
-from garage_lite.core.disk.block.files import SmallBlocks
+from garage_lite.core.disk.block.files import SmallBlockCache
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.limits import KIB, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
-from garage_lite.core.net.mesh.clock_monitor import Clocks
+from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
 from garage_lite.core.net.mesh.mesh import PING_TIMEOUT_SECONDS, Mesh, MeshSettings
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.net.rpc.transport import cipher_in_threads
 from garage_lite.core.wire.address import parse_tcp_address
-from garage_lite.core.wire.members import Mode
-from garage_lite.node import Node, World, running_node
-from garage_lite.server.default_bucket import defaults_made
-from garage_lite.server.discovery import Discovery, PeerDirectory, directories
-from garage_lite.server.listeners import open_doors
+from garage_lite.core.wire.members import AdmissionMode
+from garage_lite.node import Node, Platform, running_node
+from garage_lite.server.default_bucket import ensure_defaults
+from garage_lite.server.discovery import Discovery, PeerRegistry, configured_registries
+from garage_lite.server.listeners import open_listeners
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
-    allow_open_files,
     anonymous_bytes,
+    exit_now,
     give_back_free_memory,
-    leave,
     pause,
+    raise_open_files_limit,
     share_one_heap,
-    started_by,
+    systemd_notifier,
     usable_cores,
 )
-from garage_lite.systemd import Supervisor
+from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import (
     RESTART_SIGNAL,
     START_AGAIN,
-    Form,
+    InstallKind,
     installed_as,
-    tell_launcher,
+    notify_launcher,
 )
-from garage_lite.web.console.auth.origin_check import Guard
-from garage_lite.web.console.listener import Entrance
+from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
 
 log = logging.getLogger("garage_lite.server")
@@ -71,10 +71,10 @@ HEAP_SECONDS: Final = 5.0
 COLLECT_SECONDS: Final = 60.0
 STOP_SECONDS_MAX: Final = 9.5
 """Maximum time from the stop signal to process exit."""
-CORES_TO_SPARE: Final = 4
+THREADED_CIPHER_CORES_MIN: Final = 4
 """With at least this many cores, one core can encrypt peer traffic while another serves
 requests."""
-OLDER_THAN_THIS_PROGRAM_US: Final = 1_735_689_600_000_000
+CLOCK_FLOOR_US: Final = 1_735_689_600_000_000
 """2025-01-01, which predates this program. A clock that shows an earlier time was never set."""
 
 
@@ -89,15 +89,15 @@ def run_server(
     stderr."""
     for warning in config.warnings:
         log.warning("%s", warning)
-    tune()
+    tune_interpreter()
     try:
         return asyncio.run(_serve(config, single_node, default_bucket, default_access_key))
     except GarageLiteError as error:
-        sys.stderr.write(f"Error: {advised(error)}\n")
+        sys.stderr.write(f"Error: {startup_error_message(error)}\n")
         return 1
 
 
-def advised(error: GarageLiteError) -> str:
+def startup_error_message(error: GarageLiteError) -> str:
     """Return the message for a startup error, with repair advice if the metadata is damaged."""
     if isinstance(error, StorageFailed):
         return (
@@ -107,10 +107,10 @@ def advised(error: GarageLiteError) -> str:
     return error.message
 
 
-def tune() -> None:
+def tune_interpreter() -> None:
     """Adjust interpreter defaults that are too slow or use too much memory on a small board."""
     share_one_heap()
-    allow_open_files()
+    raise_open_files_limit()
     # Switch threads often, so that a busy background thread does not delay requests.
     sys.setswitchinterval(0.0005)
     gc.set_threshold(50_000, 20, 50)
@@ -119,7 +119,7 @@ def tune() -> None:
     selector_events._SelectorTransport.max_size = RECEIVE_BYTES  # type: ignore[attr-defined]
     # With asyncio's default of 256 KiB, 100 clients would use 25 MiB.
     sslproto.SSLProtocol.max_size = TLS_RECEIVE_BYTES
-    cipher_in_threads(usable_cores() >= CORES_TO_SPARE)
+    cipher_in_threads(usable_cores() >= THREADED_CIPHER_CORES_MIN)
 
 
 async def _serve(
@@ -128,29 +128,31 @@ async def _serve(
     default_bucket: str | None,
     default_access_key: tuple[str, str] | None,
 ) -> int:
-    stopping = stop_signal()
-    supervisor = started_by()
+    stopping = install_signal_handlers()
+    notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     with locked(config.metadata_dir):
-        guard = Guard([socket.gethostname()], config.console.public_url)
+        guard = OriginCheck([socket.gethostname()], config.console.public_url)
         console = Console(files, config.metadata_dir, clock, entropy, guard)
         console.account.setup_code()
-        defaults = partial(defaults_made, bucket_name=default_bucket, access_key=default_access_key)
-        entrance = Entrance(console)
+        defaults = partial(
+            ensure_defaults, bucket_name=default_bucket, access_key=default_access_key
+        )
+        console_listeners = ConsoleListeners(console)
         async with (
-            entrance.all_opened(supervisor.handed_over),
-            serving(config, entrance, supervisor, single_node, defaults),
+            console_listeners.listen_all(notifier.inherited_sockets),
+            serving(config, console_listeners, notifier, single_node, defaults),
         ):
-            supervisor.ready()
-            tell_launcher()
+            notifier.ready()
+            notify_launcher()
             await stopping.wait()
             log.info("Stopping")
-            supervisor.stopping()
+            notifier.stopping()
     log.info("Stopped")
     return stopping.status
 
 
-class Ending(asyncio.Event):
+class ShutdownEvent(asyncio.Event):
     """An event that is set when this process is asked to shut down."""
 
     status = 0
@@ -158,40 +160,40 @@ class Ending(asyncio.Event):
 
     def set(self) -> None:
         if not self.is_set():
-            signal.signal(signal.SIGALRM, self._leave)
+            signal.signal(signal.SIGALRM, self._force_exit)
             signal.setitimer(signal.ITIMER_REAL, STOP_SECONDS_MAX)
         super().set()
 
-    def _leave(self, *_: object) -> None:
+    def _force_exit(self, *_: object) -> None:
         """Exit after the shutdown deadline. Nothing is lost, because acknowledged writes are
         already durable."""
         try:
             log.warning("The node did not stop in time: the process ends without it")
         finally:
-            leave(self.status)
+            exit_now(self.status)
 
-    def start_again(self) -> None:
+    def restart(self) -> None:
         """Shut down with the status that makes a new version of the program start."""
         self.status = START_AGAIN
         self.set()
 
 
-def stop_signal() -> Ending:
+def install_signal_handlers() -> ShutdownEvent:
     """Install the signal handlers and return the event that they set."""
-    ending = Ending()
+    shutdown = ShutdownEvent()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, ending.set)
-    if installed_as() is Form.ONE_FILE:
-        loop.add_signal_handler(RESTART_SIGNAL, ending.start_again)
-    return ending
+        loop.add_signal_handler(number, shutdown.set)
+    if installed_as() is InstallKind.ONE_FILE:
+        loop.add_signal_handler(RESTART_SIGNAL, shutdown.restart)
+    return shutdown
 
 
 @contextlib.asynccontextmanager
 async def serving(
     config: Config,
-    entrance: Entrance,
-    supervisor: Supervisor,
+    console_listeners: ConsoleListeners,
+    notifier: SystemdNotifier,
     single_node: bool = False,
     prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
 ) -> AsyncIterator[Node]:
@@ -202,20 +204,20 @@ async def serving(
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     mesh = Mesh(mesh_settings(config), clock, entropy, partial(machine_hosts, files))
-    found_by = directories(config)
-    world = World(files, clock, entropy, pause, mesh.serve)
-    key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
-    async with running_node(config, key, world) as node:
-        node.storage.blocks.store.files.small = SmallBlocks(MEMORY_SMALL_BLOCKS)
+    registries = configured_registries(config)
+    platform = Platform(files, clock, entropy, pause, mesh.serve)
+    key = load_or_create_node_key(platform.files, config.metadata_dir, platform.entropy)
+    async with running_node(config, key, platform) as node:
+        node.storage.blocks.store.files.small_cache = SmallBlockCache(MEMORY_SMALL_BLOCKS)
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))
         async with (
             prepared(node),
             _trusted_clock(node, mesh),
             _bounded_heap(),
-            open_doors(node, mesh, supervisor, entrance),
-            _found(mesh, found_by),
-            supervisor.watching(node.metadata.is_alive),
+            open_listeners(node, mesh, notifier, console_listeners),
+            _peer_discovery(mesh, registries),
+            notifier.watchdog(node.metadata.is_alive),
         ):
             gc.collect()
             gc.freeze()
@@ -226,10 +228,10 @@ async def serving(
 @contextlib.asynccontextmanager
 async def _trusted_clock(node: Node, mesh: Mesh) -> AsyncIterator[None]:
     """Hold back writes while this node's clock cannot be trusted."""
-    floor_us = max(OLDER_THAN_THIS_PROGRAM_US, node.tables.newest_stamp)
-    clocks = Clocks(mesh, node.world.clock, floor_us)
+    floor_us = max(CLOCK_FLOOR_US, node.tables.newest_timestamp)
+    clocks = ClockMonitor(mesh, node.platform.clock, floor_us)
     node.cluster.clock_is_sane = clocks.is_sane
-    node.lifecycle.trust(clocks.shared_us)
+    node.lifecycle.set_wall_clock(clocks.shared_us)
     clocks.start()
     try:
         yield
@@ -244,7 +246,7 @@ async def _bounded_heap() -> AsyncIterator[None]:
     If that is not enough, run the cyclic garbage collector, which pauses all threads.
     """
 
-    async def look() -> None:
+    async def refresh() -> None:
         loop = asyncio.get_running_loop()
         collect_at = 0.0
         while True:
@@ -256,7 +258,7 @@ async def _bounded_heap() -> AsyncIterator[None]:
                 gc.collect()
                 collect_at = loop.time() + COLLECT_SECONDS
 
-    task = asyncio.create_task(look())
+    task = asyncio.create_task(refresh())
     try:
         yield
     finally:
@@ -265,9 +267,9 @@ async def _bounded_heap() -> AsyncIterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def _found(mesh: Mesh, found_by: list[PeerDirectory]) -> AsyncIterator[None]:
+async def _peer_discovery(mesh: Mesh, registries: list[PeerRegistry]) -> AsyncIterator[None]:
     """Advertise this node and discover its peers through Consul or Kubernetes."""
-    discovery = Discovery(mesh, found_by, socket.gethostname())
+    discovery = Discovery(mesh, registries, socket.gethostname())
     discovery.start()
     try:
         yield
@@ -286,7 +288,7 @@ def mesh_settings(config: Config) -> MeshSettings:
         subnet=config.rpc_public_addr_subnet,
         bind_outgoing=config.rpc_bind_outgoing,
         bootstrap=config.bootstrap_peers,
-        mode=Mode(config.rpc_admission),
+        mode=AdmissionMode(config.rpc_admission),
         ping_seconds=PING_TIMEOUT_SECONDS if ping_ms is None else ping_ms / 1000,
         call_seconds_max=None if call_ms is None else call_ms / 1000,
     )
@@ -298,7 +300,7 @@ def _capacity(config: Config, node: Node) -> int:
     if configured:
         return sum(configured)
     return sum(
-        node.world.files.total_bytes(directory.path)
+        node.platform.files.total_bytes(directory.path)
         for directory in config.data_dir
         if not directory.read_only
     )

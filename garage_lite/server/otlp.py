@@ -63,7 +63,7 @@ class SpanExporter:
         self._queue: deque[Span] = deque()
         self._task: asyncio.Task[None] | None = None
         self._full = asyncio.Event()
-        self._reached = True
+        self._reachable = True
 
     def add(self, span: Span) -> None:
         if len(self._queue) >= QUEUE_SPANS:
@@ -85,7 +85,7 @@ class SpanExporter:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SEND_SECONDS_MAX):
                     while self._queue:
-                        await self._send_some(session)
+                        await self._send_batch(session)
         if self._queue:
             self.dropped.add(("unsent",), len(self._queue))
 
@@ -102,27 +102,27 @@ class SpanExporter:
                     pass
                 self._full.clear()
                 while len(self._queue) >= BATCH_SPANS:
-                    await self._send_some(session)
-                await self._send_some(session)
+                    await self._send_batch(session)
+                await self._send_batch(session)
 
-    async def _send_some(self, session: aiohttp.ClientSession) -> None:
+    async def _send_batch(self, session: aiohttp.ClientSession) -> None:
         spans = [self._queue.popleft() for _ in range(min(BATCH_SPANS, len(self._queue)))]
         if not spans:
             return
         try:
             body = request_json(self._resource, spans)
-            async with session.post(self._url, json=body) as answer:
-                answer.raise_for_status()
+            async with session.post(self._url, json=body) as response:
+                response.raise_for_status()
         except asyncio.CancelledError:
             self._queue.extendleft(reversed(spans))
             raise
         except (aiohttp.ClientError, TimeoutError) as error:
             self.dropped.add(("unsent",), len(spans))
-            if self._reached:
+            if self._reachable:
                 log.warning("the collector of traces at %s can't be reached: %s", self._url, error)
-            self._reached = False
+            self._reachable = False
         else:
-            self._reached = True
+            self._reachable = True
 
 
 @asynccontextmanager
@@ -170,7 +170,7 @@ def _span(span: Span) -> dict[str, Any]:
         "spanId": span.id.hex(),
         "name": span.name,
         "kind": _SERVER if span.served else _INTERNAL,
-        "startTimeUnixNano": str(span.begun_us * 1000),
+        "startTimeUnixNano": str(span.started_us * 1000),
         "endTimeUnixNano": str(span.ended_us * 1000),
         "attributes": _attributes(span.attributes),
     }

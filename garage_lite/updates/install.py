@@ -14,17 +14,17 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
-from garage_lite.updates.plan import RECORD_BYTES, Record, decode, encode
+from garage_lite.updates.plan import RECORD_BYTES, UpdateRecord, decode, encode
 
 if TYPE_CHECKING:
-    from garage_lite.updates.manifest import Product  # a launcher verifies no signatures
+    from garage_lite.updates.manifest import Artifact  # a launcher verifies no signatures
 
 SPARE_BYTES: Final = 16 * MIB
 """Space that must remain free after the new program is written."""
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 
-class Place:
+class Installation:
     """The files of an installed single-file program: the program, its versions and the update
     record."""
 
@@ -43,16 +43,16 @@ class Place:
 
     # --- the update record
 
-    def record(self) -> Record | None:
+    def record(self) -> UpdateRecord | None:
         """Return the record of the latest update, if any. Raises OSError."""
         return decode(read_whole(self.files, self.record_path, RECORD_BYTES) or b"")
 
-    def begin(self, record: Record) -> None:
+    def create_record(self, record: UpdateRecord) -> None:
         """Create the update record, which makes the update visible to later starts. Raises
         OSError."""
         replace_whole(self.files, self.directory, f"{self.name}.update", encode(record))
 
-    def note(self, record: Record) -> None:
+    def write_record(self, record: UpdateRecord) -> None:
         """Overwrite the update record in place. It is durable on return. Raises OSError."""
         file = self.files.open(self.record_path, OpenMode.UPDATE)
         try:
@@ -63,7 +63,7 @@ class Place:
 
     # --- promotion and cleanup
 
-    def finish(self, version: str) -> None:
+    def promote(self, version: str) -> None:
         """Move a working version to the program's path and keep the previous program as a backup.
 
         It is safe to repeat this after an interruption. Raises OSError.
@@ -89,14 +89,14 @@ class Place:
 
     def _link(self, source: str, target: str) -> None:
         """Hard-link `source` to `target`, replacing `target` if it exists."""
-        beside = f"{target}.part"
-        if self.files.exists(beside):
-            self.files.remove(beside)
-        self.files.link(source, beside)
-        self.files.rename(beside, target)
+        temporary = f"{target}.part"
+        if self.files.exists(temporary):
+            self.files.remove(temporary)
+        self.files.link(source, temporary)
+        self.files.rename(temporary, target)
         # rename(2) keeps both names if they already refer to the same file
-        if self.files.exists(beside):
-            self.files.remove(beside)
+        if self.files.exists(temporary):
+            self.files.remove(temporary)
 
     def _versions(self) -> list[str]:
         """Return the paths of all version files, complete or partial."""
@@ -105,22 +105,22 @@ class Place:
 
     # --- download
 
-    def take(self, product: Product, version: str, in_use: str = "") -> Taking:
+    def start_download(self, product: Artifact, version: str, in_use: str = "") -> UpdateDownload:
         """Remove leftovers and start downloading a new version. See `clear` for `in_use`.
 
         Raises UpdateRefused or OSError.
         """
         self.clear(in_use)
-        return Taking(self.files, product, self.path(version), self._make_executable)
+        return UpdateDownload(self.files, product, self.path(version), self._make_executable)
 
 
-class Taking:
+class UpdateDownload:
     """A file being received. It gets its final name only once it is verified and durable."""
 
     def __init__(
         self,
         files: Files,
-        product: Product,
+        product: Artifact,
         target: str,
         make_executable: Callable[[str], None] = lambda _: None,
     ) -> None:
@@ -157,7 +157,7 @@ class Taking:
         self._written += len(data)
         self._hash.update(data)
 
-    def end(self) -> str:
+    def finish(self) -> str:
         """Verify the complete file, move it into place and return its path. Raises UpdateRefused or
         OSError."""
         product, files = self._product, self._files

@@ -26,20 +26,20 @@ from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
 
 MAGIC: Final = b"garage-lite update 1\n"
-HEAD_BYTES_MAX: Final = 16 * KIB
+HEADER_BYTES_MAX: Final = 16 * KIB
 MANIFEST_NAME: Final = "garage-lite.update"
 """Name of the header-only update file in a directory that holds the release's files."""
 PROGRAM: Final = "program"
 """The `form` of a single-file program."""
 PACKAGE: Final = "deb"
-_HEAD_LINES: Final = 4
+_HEADER_LINES: Final = 4
 _VERSION: Final = re.compile(r"(\d+(?:\.\d+)*)(?:\.?(dev|a|b|rc)(\d+))?")
-_BEFORE: Final = ("dev", "a", "b", "rc", None)
+_PRERELEASE_ORDER: Final = ("dev", "a", "b", "rc", None)
 """Pre-release labels in ascending order. None stands for the final release."""
 
 
 @dataclass(frozen=True, slots=True)
-class Product:
+class Artifact:
     """One file of a release."""
 
     name: str
@@ -51,7 +51,7 @@ class Product:
 
 
 @dataclass(frozen=True, slots=True)
-class Manifest:
+class ReleaseManifest:
     version: str
     date: str
     """The release date, such as 2026-12-31."""
@@ -61,21 +61,21 @@ class Manifest:
     """The oldest data format that this version can read."""
     since: str
     """The oldest version that can be updated to this one."""
-    products: tuple[Product, ...]
+    products: tuple[Artifact, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class UpdateHeader:
     """The parsed header of an update file."""
 
-    manifest: Manifest
-    carried: str
+    manifest: ReleaseManifest
+    embedded_name: str
     """Name of the file that follows the header, or "" if there is none."""
     length: int
 
 
 @dataclass(frozen=True, slots=True)
-class Installed:
+class InstalledVersion:
     """The installed program that an update would replace."""
 
     version: str
@@ -84,7 +84,7 @@ class Installed:
     form: str = PROGRAM
 
 
-def ordered(version: str) -> tuple[list[int], int, int]:
+def version_key(version: str) -> tuple[list[int], int, int]:
     """Return the sort key of a version: 1.2.dev4 < 1.2rc1 < 1.2 = 1.2.0 < 1.10.
 
     Raises UpdateRefused for an invalid version.
@@ -95,27 +95,27 @@ def ordered(version: str) -> tuple[list[int], int, int]:
     numbers = [int(number) for number in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()
-    return numbers, _BEFORE.index(match[2]), int(match[3] or 0)
+    return numbers, _PRERELEASE_ORDER.index(match[2]), int(match[3] or 0)
 
 
-def signed(manifest: Manifest, key: SigningKey, carried: str = "") -> bytes:
+def signed_header(manifest: ReleaseManifest, key: SigningKey, carried: str = "") -> bytes:
     """Sign a manifest and return the header of an update file."""
     text = json.dumps(asdict(manifest), sort_keys=True, separators=(",", ":")).encode()
     signature = key.sign(MAGIC + text).signature.hex().encode()
     return MAGIC + signature + b"\n" + text + b"\n" + carried.encode() + b"\n"
 
 
-def is_whole(beginning: bytes) -> bool:
+def is_header_complete(beginning: bytes) -> bool:
     """Return whether enough has been read: the header is complete, or the data cannot be a
     header."""
     return (
-        beginning.count(b"\n") >= _HEAD_LINES
-        or len(beginning) >= HEAD_BYTES_MAX
+        beginning.count(b"\n") >= _HEADER_LINES
+        or len(beginning) >= HEADER_BYTES_MAX
         or not beginning.startswith(MAGIC[: len(beginning)])
     )
 
 
-def read_head(beginning: bytes, public_key: str) -> Head:
+def read_header(beginning: bytes, public_key: str) -> UpdateHeader:
     """Parse the header at the start of an update file. Raises UpdateRefused unless `public_key`
     verifies it."""
     if not public_key:
@@ -123,8 +123,8 @@ def read_head(beginning: bytes, public_key: str) -> Head:
             "This build of Garage Lite takes no updates: it was built without a key to check"
             " them by. Install the new version by hand"
         )
-    lines = beginning[:HEAD_BYTES_MAX].split(b"\n", _HEAD_LINES)
-    if not beginning.startswith(MAGIC) or len(lines) <= _HEAD_LINES:
+    lines = beginning[:HEADER_BYTES_MAX].split(b"\n", _HEADER_LINES)
+    if not beginning.startswith(MAGIC) or len(lines) <= _HEADER_LINES:
         raise UpdateRefused("That is no update of Garage Lite, or only the beginning of one")
     _, signature, text, carried, _ = lines
     try:
@@ -134,26 +134,30 @@ def read_head(beginning: bytes, public_key: str) -> Head:
             "The update's signature is wrong: it was changed, or is not from those who made"
             " this program"
         ) from error
-    length = sum(len(line) + 1 for line in lines[:_HEAD_LINES])
-    return Head(_manifest(text), carried.decode("utf-8", "replace"), length)
+    length = sum(len(line) + 1 for line in lines[:_HEADER_LINES])
+    return UpdateHeader(_manifest(text), carried.decode("utf-8", "replace"), length)
 
 
-def _manifest(text: bytes) -> Manifest:
+def _manifest(text: bytes) -> ReleaseManifest:
     """Parse a verified manifest. One that cannot be parsed is assumed to come from a later
     version."""
     try:
         found: dict[str, Any] = json.loads(text)
-        products = tuple(Product(**each) for each in found.pop("products"))
-        manifest = Manifest(products=products, **found)
+        products = tuple(Artifact(**each) for each in found.pop("products"))
+        manifest = ReleaseManifest(products=products, **found)
     except (ValueError, TypeError, KeyError) as error:
         raise UpdateRefused("The update is made for a newer version: update in steps") from error
-    ordered(manifest.version)
+    version_key(manifest.version)
     return manifest
 
 
-def chosen(
-    head: Head, installed: Installed, *, downgrade: bool = False, no_way_back: bool = False
-) -> Product:
+def select_artifact(
+    head: UpdateHeader,
+    installed: InstalledVersion,
+    *,
+    downgrade: bool = False,
+    no_way_back: bool = False,
+) -> Artifact:
     """Return the file to install. Raises UpdateRefused if the update is incompatible.
 
     `downgrade` confirms an older version. `no_way_back` confirms an irreversible change of the data
@@ -168,20 +172,22 @@ def chosen(
             " then update with --no-way-back"
         )
     of_this_form = [each for each in manifest.products if each.form == installed.form]
-    carried = next((each for each in manifest.products if each.name == head.carried), None)
+    carried = next((each for each in manifest.products if each.name == head.embedded_name), None)
     if carried is not None and carried.arch != installed.arch:
         raise UpdateRefused(f"This update is for {carried.arch}; this node needs {installed.arch}")
     if carried is not None and carried.form != installed.form:
         raise UpdateRefused(f"{carried.name} is of another form than the program installed here")
     for product in of_this_form:
-        if product.arch == installed.arch and head.carried in ("", product.name):
+        if product.arch == installed.arch and head.embedded_name in ("", product.name):
             return product
     there = ", ".join(sorted(each.arch for each in of_this_form)) or "nothing of this form"
     raise UpdateRefused(f"This update has no file for {installed.arch}: it has {there}")
 
 
-def _check_versions(manifest: Manifest, installed: Installed, downgrade: bool) -> None:
-    ours, theirs = ordered(installed.version), ordered(manifest.version)
+def _check_versions(
+    manifest: ReleaseManifest, installed: InstalledVersion, downgrade: bool
+) -> None:
+    ours, theirs = version_key(installed.version), version_key(manifest.version)
     if theirs == ours:
         raise UpdateRefused(f"Version {manifest.version} is installed already")
     if theirs < ours and not downgrade:
@@ -194,7 +200,7 @@ def _check_versions(manifest: Manifest, installed: Installed, downgrade: bool) -
             f"Version {manifest.version} can't read this node's data, which have format"
             f" {installed.format}: there is no way back to it"
         )
-    if manifest.reads > installed.format or ours < ordered(manifest.since) and theirs > ours:
+    if manifest.reads > installed.format or ours < version_key(manifest.since) and theirs > ours:
         raise UpdateRefused(
             f"Version {manifest.version} takes over from version {manifest.since} or newer;"
             f" this is {installed.version}: update in steps"

@@ -15,61 +15,67 @@ from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
-from garage_lite.updates.install import Taking
-from garage_lite.updates.manifest import HEAD_BYTES_MAX, Installed, Product, chosen, read_head
+from garage_lite.updates.install import UpdateDownload
+from garage_lite.updates.manifest import (
+    HEADER_BYTES_MAX,
+    Artifact,
+    InstalledVersion,
+    read_header,
+    select_artifact,
+)
 
-HEAD: Final = "package.update"
+HEADER_FILE: Final = "package.update"
 """File that holds the update's signed header. The package is a separate file in the same
 directory."""
 PACKAGE_FILE: Final = "package.deb"
 _PIECE_BYTES: Final = 256 * KIB
 
 
-class Offer:
+class StagedPackage:
     """The node's staging area, which holds one update at a time."""
 
     def __init__(self, files: Files, directory: str) -> None:
         self._files, self._directory = files, directory
 
-    def take(self, product: Product) -> Taking:
+    def start_download(self, product: Artifact) -> UpdateDownload:
         """Start receiving a package. Raises UpdateRefused if there is not enough space, or
         OSError."""
-        return Taking(self._files, product, f"{self._directory}/{PACKAGE_FILE}")
+        return UpdateDownload(self._files, product, f"{self._directory}/{PACKAGE_FILE}")
 
     def complete(self, head: bytes) -> None:
         """Store the signed header after the package has been received. Raises OSError."""
-        replace_whole(self._files, self._directory, HEAD, head)
+        replace_whole(self._files, self._directory, HEADER_FILE, head)
 
-    def withdraw(self) -> None:
+    def discard(self) -> None:
         """Remove the staged update, if any. Raises OSError."""
-        for name in (HEAD, PACKAGE_FILE):
+        for name in (HEADER_FILE, PACKAGE_FILE):
             if self._files.exists(f"{self._directory}/{name}"):
                 self._files.remove(f"{self._directory}/{name}")
 
 
-def taken_over(
-    files: Files, offered: str, target: str, installed: Installed, public_key: str
+def copy_verified(
+    files: Files, staging_dir: str, target: str, installed: InstalledVersion, public_key: str
 ) -> str:
     """Verify the update in `staging_dir`, copy it to `target` and return its version.
 
     Raises UpdateRefused if the update is invalid, or OSError.
     """
-    with _opened(f"{offered}/{HEAD}") as stream:
-        head = read_head(stream.read(HEAD_BYTES_MAX), public_key)
+    with _open_regular_file(f"{staging_dir}/{HEADER_FILE}") as stream:
+        head = read_header(stream.read(HEADER_BYTES_MAX), public_key)
     # The package manager cannot roll back in any case, whatever the data format.
-    product = chosen(head, installed, no_way_back=True)
-    with _opened(f"{offered}/{PACKAGE_FILE}") as stream:
-        taking = Taking(files, product, target)
+    product = select_artifact(head, installed, no_way_back=True)
+    with _open_regular_file(f"{staging_dir}/{PACKAGE_FILE}") as stream:
+        download = UpdateDownload(files, product, target)
         try:
             while piece := stream.read(_PIECE_BYTES):
-                taking.write(piece)
-            taking.end()
+                download.write(piece)
+            download.finish()
         finally:
-            taking.close()
+            download.close()
     return head.manifest.version
 
 
-def _opened(path: str) -> IO[bytes]:
+def _open_regular_file(path: str) -> IO[bytes]:
     """Open a regular file without following a symbolic link. Raises UpdateRefused.
 
     A link would let the node choose which file root opens, and a pipe would block forever.

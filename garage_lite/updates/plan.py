@@ -23,28 +23,28 @@ RECORD_BYTES: Final = 512
 _WHY_CHARS_MAX: Final = 200
 
 
-class Stage(Enum):
+class UpdateStage(Enum):
     WAITING = "waiting"
     TRIED = "tried"
     WORKS = "works"
     FAILED = "failed"
 
 
-class Step(Enum):
+class StartupAction(Enum):
     """The action that the program takes when it is started from its regular path."""
 
-    RUN_ITSELF = "run itself"
-    FORGET = "forget"
+    RUN_CURRENT = "run itself"
+    CLEAN_UP = "forget"
     """The record describes the running version: remove the leftovers and run."""
     GIVE_UP = "give up"
     TRY = "try"
-    RUN_THE_NEW = "run the new"
+    RUN_NEW = "run the new"
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class UpdateRecord:
     version: str
-    stage: Stage = Stage.WAITING
+    stage: UpdateStage = UpdateStage.WAITING
     tries: int = 0
     why: str = ""
     """The reason why the update failed."""
@@ -52,33 +52,33 @@ class Record:
     """Whether an `update` command, run by a user other than the node's, waits to promote the new
     version."""
 
-    def tried(self) -> Record:
-        return replace(self, stage=Stage.TRIED, tries=self.tries + 1)
+    def tried(self) -> UpdateRecord:
+        return replace(self, stage=UpdateStage.TRIED, tries=self.tries + 1)
 
-    def untried(self) -> Record:
+    def untried(self) -> UpdateRecord:
         """Return the record without the current trial, which was stopped on request and proves
         nothing."""
-        return replace(self, stage=Stage.WAITING, tries=self.tries - 1)
+        return replace(self, stage=UpdateStage.WAITING, tries=self.tries - 1)
 
-    def works(self) -> Record:
-        return replace(self, stage=Stage.WORKS)
+    def works(self) -> UpdateRecord:
+        return replace(self, stage=UpdateStage.WORKS)
 
-    def failed(self, why: str) -> Record:
-        return replace(self, stage=Stage.FAILED, why=why)
+    def failed(self, why: str) -> UpdateRecord:
+        return replace(self, stage=UpdateStage.FAILED, why=why)
 
 
-def next_step(record: Record | None, version: str) -> Step:
+def startup_action(record: UpdateRecord | None, version: str) -> StartupAction:
     """Return the action for a start of the program with this version, given the stored record."""
-    if record is None or record.stage is Stage.FAILED:
-        return Step.RUN_ITSELF
+    if record is None or record.stage is UpdateStage.FAILED:
+        return StartupAction.RUN_CURRENT
     if record.version == version:
-        return Step.FORGET
-    if record.stage is Stage.WORKS:
-        return Step.RUN_THE_NEW
-    return Step.TRY if record.tries < TRIES_MAX else Step.GIVE_UP
+        return StartupAction.CLEAN_UP
+    if record.stage is UpdateStage.WORKS:
+        return StartupAction.RUN_NEW
+    return StartupAction.TRY if record.tries < TRIES_MAX else StartupAction.GIVE_UP
 
 
-def encode(record: Record) -> bytes:
+def encode(record: UpdateRecord) -> bytes:
     """Encode a record as one sector."""
     fields = asdict(record) | {"stage": record.stage.value, "why": record.why[:_WHY_CHARS_MAX]}
     text = json.dumps(fields).encode()
@@ -88,10 +88,10 @@ def encode(record: Record) -> bytes:
     return text.ljust(RECORD_BYTES - 1) + b"\n"
 
 
-def decode(data: bytes) -> Record | None:
+def decode(data: bytes) -> UpdateRecord | None:
     """Decode a record. Return None if it is missing or invalid."""
     try:
         fields = json.loads(data)
-        return Record(**(fields | {"stage": Stage(fields["stage"])}))
+        return UpdateRecord(**(fields | {"stage": UpdateStage(fields["stage"])}))
     except (ValueError, TypeError, KeyError):
         return None

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import UpdateRefused
-from garage_lite.updates.install import Place
+from garage_lite.updates.install import Installation
 
 START_AGAIN: Final = 86
 """Exit status that restarts a single-file program from the file that is then at its path.
@@ -25,24 +25,24 @@ path>"."""
 _ARCHIVE: Final = "_PYI_ARCHIVE_FILE"
 """Environment variable in which PyInstaller passes a single-file program's path to its
 processes."""
-WELL: Final = b"well\n"
+HEALTHY: Final = b"well\n"
 START_SECONDS: Final = 120
 """Allows time to unpack a program on a slow memory card."""
 
 
-class Form(Enum):
+class InstallKind(Enum):
     ONE_FILE = "one file"
     FOLDER = "folder"
     """Installed from a package or a disk image."""
     PYTHON = "Python"
 
 
-def installed_as() -> Form:
+def installed_as() -> InstallKind:
     """Return how the running program is installed."""
     if not getattr(sys, "frozen", False):
-        return Form.PYTHON
+        return InstallKind.PYTHON
     unpacked = str(getattr(sys, "_MEIPASS", ""))
-    return Form.FOLDER if os.path.basename(unpacked) == "_internal" else Form.ONE_FILE
+    return InstallKind.FOLDER if os.path.basename(unpacked) == "_internal" else InstallKind.ONE_FILE
 
 
 def program_path(environ: Mapping[str, str]) -> str:
@@ -64,17 +64,17 @@ def require_one_file() -> None:
     """Unless this is a single-file program, raise an UpdateRefused that explains how to update
     it."""
     match installed_as():
-        case Form.FOLDER:
+        case InstallKind.FOLDER:
             raise UpdateRefused(
                 "Garage Lite is installed here as a package, which the system updates: run"
                 " apt install ./garage-lite_<version>_<architecture>.deb with the new package"
             )
-        case Form.PYTHON:
+        case InstallKind.PYTHON:
             raise UpdateRefused(
                 "Garage Lite is installed here as a Python package, which pip updates: run"
                 " pip install --upgrade in the new source tree, then restart the node"
             )
-        case Form.ONE_FILE:
+        case InstallKind.ONE_FILE:
             pass
 
 
@@ -92,28 +92,28 @@ def own_architecture() -> str:
     return architecture(os.uname().machine, 8 if sys.maxsize > 2**32 else 4)
 
 
-def place_of(program: str) -> Place:
+def installation_of(program: str) -> Installation:
     """Return the installation of `program`. New versions inherit the program's owner and
     permissions."""
 
     def make_executable(path: str) -> None:
-        facts = os.stat(program)
+        program_stat = os.stat(program)
         if os.geteuid() == 0:
-            os.chown(path, facts.st_uid, facts.st_gid)
-        os.chmod(path, facts.st_mode & 0o777)
+            os.chown(path, program_stat.st_uid, program_stat.st_gid)
+        os.chmod(path, program_stat.st_mode & 0o777)
 
-    return Place(LocalFiles(), program, make_executable)
+    return Installation(LocalFiles(), program, make_executable)
 
 
-def tell_launcher(trouble: str = "") -> None:
+def notify_launcher(failure: str = "") -> None:
     """Report to the launcher, if there is one, that this version is serving or why it is not."""
     descriptor = os.environ.get(LAUNCHER, "").partition(":")[0]
     if descriptor:
         with contextlib.suppress(BrokenPipeError):  # the launcher was killed
-            os.write(int(descriptor), trouble.encode()[:200] + b"\n" if trouble else WELL)
+            os.write(int(descriptor), failure.encode()[:200] + b"\n" if failure else HEALTHY)
 
 
-def own_environment(environ: Mapping[str, str]) -> dict[str, str]:
+def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the environment for another program, without the changes that PyInstaller made for
     this one."""
     settings = {name: value for name, value in environ.items() if not name.startswith("_PYI_")}
@@ -122,12 +122,12 @@ def own_environment(environ: Mapping[str, str]) -> dict[str, str]:
     return settings if before is None else {**settings, "LD_LIBRARY_PATH": before}
 
 
-def require_start(path: str, version: str) -> None:
+def require_runnable(path: str, version: str) -> None:
     """Check that this machine can run a new program by calling it with `--version`. Raises
     UpdateRefused."""
     import subprocess  # imported late: a launcher does not need it
 
-    settings = own_environment(os.environ)
+    settings = clean_environment(os.environ)
     settings.pop(LAUNCHER, None)
     try:
         done = subprocess.run(
@@ -136,21 +136,21 @@ def require_start(path: str, version: str) -> None:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise UpdateRefused(f"The new version does not start on this machine: {error}") from error
     if done.stdout.split()[:2] != ["garage-lite", version]:
-        told = (done.stderr or done.stdout).strip()[-300:]
-        raise UpdateRefused(f"The new version does not start on this machine: {told}")
+        output = (done.stderr or done.stdout).strip()[-300:]
+        raise UpdateRefused(f"The new version does not start on this machine: {output}")
 
 
-def own_place() -> Place:
+def own_installation() -> Installation:
     """Return the installation of the running program."""
-    return place_of(program_path(os.environ))
+    return installation_of(program_path(os.environ))
 
 
-def start_again() -> None:
+def request_restart() -> None:
     """Shut this node down cleanly, so that a new version of the program starts."""
     os.kill(os.getpid(), RESTART_SIGNAL)
 
 
-class RunningNode(NamedTuple):
+class NodeProcess(NamedTuple):
     process: int
     """The process to signal. If it is a launcher, it forwards RESTART_SIGNAL to the node."""
     user: int
@@ -158,12 +158,12 @@ class RunningNode(NamedTuple):
     """The file that the node runs from: the program, or a version stored next to it."""
 
 
-def running_node(program: str) -> RunningNode | None:
+def find_node_process(program: str) -> NodeProcess | None:
     """Find the node that was started from `program`, among the processes visible to this user.
 
     Raises UpdateRefused if there are several.
     """
-    found: dict[int, RunningNode] = {}
+    found: dict[int, NodeProcess] = {}
     parents: dict[int, int] = {}
     for name in filter(str.isdecimal, os.listdir("/proc")):
         try:
@@ -174,7 +174,7 @@ def running_node(program: str) -> RunningNode | None:
         listens = int(status.get("SigCgt", "0"), 16) >> (RESTART_SIGNAL - 1) & 1
         if listens and program in (environ.get(_ARCHIVE), _launched_by(environ)):
             parents[int(name)] = int(status["PPid"])
-            found[int(name)] = RunningNode(int(name), int(status["Uid"].split()[0]), archive)
+            found[int(name)] = NodeProcess(int(name), int(status["Uid"].split()[0]), archive)
     first = [node for process, node in found.items() if parents[process] not in found]
     if len(first) > 1:
         raise UpdateRefused(

@@ -12,23 +12,29 @@ from urllib.request import urlopen
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
-from garage_lite.updates.install import Taking
-from garage_lite.updates.manifest import HEAD_BYTES_MAX, MANIFEST_NAME, Head, Product, is_whole
+from garage_lite.updates.install import UpdateDownload
+from garage_lite.updates.manifest import (
+    HEADER_BYTES_MAX,
+    MANIFEST_NAME,
+    Artifact,
+    UpdateHeader,
+    is_header_complete,
+)
 
 READ_BYTES: Final = 256 * KIB
-SILENT_SECONDS_MAX: Final = 30
+SOCKET_TIMEOUT_SECONDS: Final = 30
 _SECURE: Final = "https://"
 
 
-class Source:
+class UpdateSource:
     """The location of an update, as given on the command line."""
 
     def __init__(self, name: str) -> None:
         """Raise UpdateRefused for a URL that is not HTTPS."""
         if "://" in name and not name.startswith(_SECURE):
             raise UpdateRefused("An update comes from a file, a folder or an https address")
-        whole = name.endswith("/") if "://" in name else os.path.isdir(name)
-        self._name = f"{name.rstrip('/')}/{MANIFEST_NAME}" if whole else name
+        is_directory = name.endswith("/") if "://" in name else os.path.isdir(name)
+        self._name = f"{name.rstrip('/')}/{MANIFEST_NAME}" if is_directory else name
 
     @contextlib.contextmanager
     def opened(self) -> Iterator[tuple[bytes, IO[bytes]]]:
@@ -39,32 +45,37 @@ class Source:
         """
         with _opened(self._name) as stream:
             beginning = b""
-            while not is_whole(beginning):
-                more = stream.read(HEAD_BYTES_MAX - len(beginning))
+            while not is_header_complete(beginning):
+                more = stream.read(HEADER_BYTES_MAX - len(beginning))
                 if not more:
                     break
                 beginning += more
             yield beginning, stream
 
     def copy(
-        self, head: Head, product: Product, beginning: bytes, rest: IO[bytes], taking: Taking
+        self,
+        head: UpdateHeader,
+        product: Artifact,
+        beginning: bytes,
+        rest: IO[bytes],
+        download: UpdateDownload,
     ) -> None:
         """Copy the artifact, which either follows the header or is a file in the same directory.
 
         Raises UpdateRefused or OSError.
         """
-        if head.carried:
-            taking.write(beginning[head.length :])
-            _copy(rest, taking)
+        if head.embedded_name:
+            download.write(beginning[head.length :])
+            _copy(rest, download)
         else:
             with _opened(f"{self._name.rpartition('/')[0] or '.'}/{product.name}") as stream:
-                _copy(stream, taking)
+                _copy(stream, download)
 
 
-def _copy(stream: IO[bytes], taking: Taking) -> None:
+def _copy(stream: IO[bytes], download: UpdateDownload) -> None:
     try:
         while data := stream.read(READ_BYTES):
-            taking.write(data)
+            download.write(data)
     except HTTPException as error:
         raise UpdateRefused(f"The download broke off: {error}") from error
 
@@ -75,12 +86,12 @@ def _opened(name: str) -> Iterator[IO[bytes]]:
     with contextlib.ExitStack() as stack:
         try:
             if name.startswith(_SECURE):
-                stream = stack.enter_context(urlopen(name, timeout=SILENT_SECONDS_MAX))
+                stream = stack.enter_context(urlopen(name, timeout=SOCKET_TIMEOUT_SECONDS))
             else:
                 stream = stack.enter_context(open(name, "rb"))
         except HTTPError as error:
             raise UpdateRefused(f"{name} was answered {error.code} {error.reason}") from error
         except (OSError, HTTPException) as error:
-            told = getattr(error, "strerror", None) or error
-            raise UpdateRefused(f"{name} can't be read: {told}") from error
+            reason = getattr(error, "strerror", None) or error
+            raise UpdateRefused(f"{name} can't be read: {reason}") from error
         yield stream

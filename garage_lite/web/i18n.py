@@ -29,16 +29,16 @@ def texts(language: str) -> Mapping[str, str]:
     return found
 
 
-def say(language: str, key: str, **values: object) -> str:
+def translate(language: str, key: str, **values: object) -> str:
     """Return the message for `key` with its placeholders filled. Raises KeyError if it is
     unknown."""
     known = texts(language)
     if f"{key}.other" in known:
-        key += ".one" if is_one(language, values["n"]) else ".other"
+        key += ".one" if is_singular(language, values["n"]) else ".other"
     return re.sub(r"\{(\w+)\}", lambda match: str(values[match[1]]), known[key])
 
 
-def is_one(language: str, n: object) -> bool:
+def is_singular(language: str, n: object) -> bool:
     """Return whether a count uses the singular form, by the CLDR rules."""
     return n == 1 or (language == "fr" and n == 0)
 

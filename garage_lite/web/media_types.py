@@ -88,9 +88,11 @@ application/vnd.ms-fontobject   eot
 """
 
 TYPES: Final = {
-    ending: line.split()[0] for line in _TABLE.strip().splitlines() for ending in line.split()[1:]
+    extension: line.split()[0]
+    for line in _TABLE.strip().splitlines()
+    for extension in line.split()[1:]
 }
-_PACKABLE: Final = frozenset(
+_COMPRESSIBLE: Final = frozenset(
     [
         "application/javascript",
         "application/json",
@@ -113,15 +115,15 @@ def media_type(stored: str | None, key: bytes) -> str:
     UTF-8."""
     if stored is not None and stored.strip().lower() not in PLACEHOLDERS:
         return stored
-    _, dot, ending = key.rpartition(b"/")[2].rpartition(b".")
-    found = TYPES.get(ending.decode("ascii", "replace").lower()) if dot else None
+    _, dot, extension = key.rpartition(b"/")[2].rpartition(b".")
+    found = TYPES.get(extension.decode("ascii", "replace").lower()) if dot else None
     if found is None:
         return UNKNOWN
     return f"{found}; charset=utf-8" if found.startswith("text/") else found
 
 
-def is_packable(content_type: str) -> bool:
+def is_compressible(content_type: str) -> bool:
     """Return whether this content type compresses well, so that a precompressed variant may
     exist."""
     kind = content_type.partition(";")[0].strip().lower()
-    return kind.startswith("text/") or kind.endswith(("+xml", "+json")) or kind in _PACKABLE
+    return kind.startswith("text/") or kind.endswith(("+xml", "+json")) or kind in _COMPRESSIBLE

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.appliance.data_locations import FREE_BYTES_MIN, described, suggested, tried
+from garage_lite.appliance.data_locations import (
+    FREE_BYTES_MIN,
+    describe_location,
+    probe_location,
+    suggest_locations,
+)
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.mounts import Mount, disk_of, parse_mounts
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
@@ -47,15 +52,15 @@ def test_mounts_are_those_of_disks_each_once() -> None:
 
 
 def test_the_best_comes_first_and_the_unfit_last(files: SimFiles) -> None:
-    disk, card, stick = suggested(files, "/var/lib/garage-lite")
+    disk, card, stick = suggest_locations(files, "/var/lib/garage-lite")
     assert (disk.path, disk.kind, disk.model) == ("/mnt/big disk/garage-lite", "disk", "Samsung T7")
     assert (card.path, card.kind) == ("/var/lib/garage-lite/storage", "sd")
-    assert (stick.kind, stick.trouble) == ("usb", "filesystem")
+    assert (stick.kind, stick.problem) == ("usb", "filesystem")
 
 
 def test_a_folder_is_tried_and_left_empty(files: SimFiles) -> None:
-    place = tried(files, "/mnt/big disk/mine", SimEntropy(), SystemClock())
-    assert not place.trouble and files.names(place.path) == []
+    place = probe_location(files, "/mnt/big disk/mine", SimEntropy(), SystemClock())
+    assert not place.problem and files.names(place.path) == []
 
 
 @pytest.mark.parametrize(("step_us", "mb", "speed"), [(40_000, 64, 104), (1_000_000, 16, 4)])
@@ -70,21 +75,24 @@ def test_how_fast_a_disk_writes(files: SimFiles, step_us: int, mb: int, speed: i
             return self.looks * step_us
 
     clock = Passing()
-    place = tried(files, "/mnt/big disk/mine", SimEntropy(), clock)
+    place = probe_location(files, "/mnt/big disk/mine", SimEntropy(), clock)
     assert (clock.looks * 4, place.speed // 1_000_000) == (mb, speed)
 
 
 def test_folders_that_are_refused(files: SimFiles) -> None:
     files.make_directory("/mnt/big disk/photos")
     replace_whole(files, "/mnt/big disk/photos", "cat.jpeg", b"x")
-    assert described(files, "/mnt/big disk/photos").trouble == "occupied"
-    assert described(files, "/media/old/data").trouble == "readonly"
-    assert tried(files, "/media/stick/data", SimEntropy(), SystemClock()).trouble == "filesystem"
+    assert describe_location(files, "/mnt/big disk/photos").problem == "occupied"
+    assert describe_location(files, "/media/old/data").problem == "readonly"
+    assert (
+        probe_location(files, "/media/stick/data", SimEntropy(), SystemClock()).problem
+        == "filesystem"
+    )
     files.capacity = FREE_BYTES_MIN // 2
-    assert described(files, "/mnt/big disk/mine").trouble == "small"
+    assert describe_location(files, "/mnt/big disk/mine").problem == "small"
 
 
 def test_a_node_s_own_data_are_recognised(files: SimFiles) -> None:
     key = load_or_create_node_key(files, "/mnt/big disk/garage-lite/meta", SimEntropy())
-    place = suggested(files, "/var/lib/garage-lite")[0]
-    assert place.holds == key.node.hex() and not place.trouble
+    place = suggest_locations(files, "/var/lib/garage-lite")[0]
+    assert place.existing_node == key.node.hex() and not place.problem

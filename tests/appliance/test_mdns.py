@@ -4,24 +4,24 @@ from __future__ import annotations
 
 import asyncio
 
-from garage_lite.appliance.mdns import mesh_facts, seek_lost
-from garage_lite.core.net.lan.mdns import Surroundings
-from garage_lite.core.wire.discovery.mdns import Neighbour, Offer
-from garage_lite.core.wire.members import Mode
+from garage_lite.appliance.mdns import mesh_attributes, reconnect_peers
+from garage_lite.core.net.lan.mdns import MdnsResponder
+from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
+from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.system import SystemClock
 from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes, until
 from tests.process import free_ports
 
 
-def around(node: MeshNode, port: int) -> Surroundings:
+def around(node: MeshNode, port: int) -> MdnsResponder:
     name = node.id.hex()[:8]
-    offer = Offer(name, 80, mesh_facts(node.running), ("127.0.0.9", "127.0.0.1"))
-    return Surroundings(f"garage-{name}", lambda: offer, SystemClock(), port)
+    offer = ServiceInfo(name, 80, mesh_attributes(node.running), ("127.0.0.9", "127.0.0.1"))
+    return MdnsResponder(f"garage-{name}", lambda: offer, SystemClock(), port)
 
 
 async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
     (port,) = free_ports(1)
-    async with nodes(3, mode=Mode.EXPLICIT) as members:
+    async with nodes(3, mode=AdmissionMode.EXPLICIT) as members:
         a, b, c = members
         for each in (b, c):
             await each.running.admission.admit(a.id)
@@ -36,9 +36,9 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
         for one in heard:
             await one.start()
         try:
-            await until(lambda: all(len(one.around()) == 3 for one in heard), 30)
+            await until(lambda: all(len(one.neighbours()) == 3 for one in heard), 30)
             assert not any(each.running.connected() for each in members)
-            await seek_lost(a.running, heard[0].around)
+            await reconnect_peers(a.running, heard[0].neighbours)
             await full_mesh(members)
         finally:
             for one in heard:
@@ -46,16 +46,16 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
 
 
 async def test_who_only_says_to_be_a_node_is_not_taken_for_it() -> None:
-    async with nodes(3, mode=Mode.EXPLICIT) as (a, b, liar):
+    async with nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, liar):
         await b.running.admission.admit(a.id)
         await a.running.connect_to(b.peer)
         await b.stop()
         await until(lambda: not a.running.connected())
-        facts = mesh_facts(liar.running) | {"id": b.id.hex()[:8]}
+        facts = mesh_attributes(liar.running) | {"id": b.id.hex()[:8]}
         said = [
             Neighbour("liar", "liar", 80, ("127.0.0.1",), facts | {"rpc": port}, 0)
             for port in (facts["rpc"], "70000", "x", "")
         ]
-        await seek_lost(a.running, lambda: said)
+        await reconnect_peers(a.running, lambda: said)
         assert not a.running.connected()
         assert not a.running.admission.admits(liar.id)

@@ -269,7 +269,7 @@ async def reopen(directory: str) -> None:
     status = store.status()
     print(
         f"reopened after kill -9 in {took * 1000:.1f} ms: {status.rows} rows,"
-        f" {status.segment_bytes / 1e6:.0f} MB, damage {status.damage}"
+        f" {status.sstable_bytes / 1e6:.0f} MB, damage {status.damage}"
     )
     await store.close()
 

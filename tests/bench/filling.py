@@ -21,10 +21,10 @@ from urllib.parse import urlsplit
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
-    Stamp,
+    VersionTimestamp,
     inline_row,
     object_prefix,
     object_row,
@@ -65,15 +65,15 @@ def inline_content(number: int) -> bytes:
 
 def rows_of(bucket: BucketId, key: bytes, number: int) -> list[tuple[bytes, bytes | None]]:
     """The two rows of an object whose content is in the metadata."""
-    stamp = Stamp(EPOCH_US + number, 0, version_id(number))
+    stamp = VersionTimestamp(EPOCH_US + number, 0, version_id(number))
     version = ObjectVersion(
         stamp,
-        Kind.INLINE,
+        VersionKind.INLINE,
         EPOCH_US // 1000 + number,
         INLINE_BYTES,
         version_id(number),
         null=True,
-        floor=Floor.ALL,
+        supersedes=Supersedes.ALL,
         meta=META,
     )
     return [
@@ -109,7 +109,7 @@ async def fill(metalog: str, bucket: BucketId, count: int, name: Callable[[int],
     return (
         f"{count} objects in {filled - began:.0f} s, compaction {time.perf_counter() - filled:.0f}"
         f" s more, {time.process_time() - cpu:.0f} CPU-s in all: {status.rows} rows,"
-        f" {status.segments} segments, {status.segment_bytes / 1e6:.0f} MB"
+        f" {status.sstables} segments, {status.sstable_bytes / 1e6:.0f} MB"
     )
 
 

@@ -29,7 +29,7 @@ def main() -> None:
             start = time.process_time()
             found = assign(nodes[:count], COPIES, COPIES, held)
             spent.append(time.process_time() - start)
-        held = [frozenset(holders) for holders in found.holders]
+        held = [frozenset(holders) for holders in found.replicas]
         print(f"{count} nodes: {min(spent):.2f} s")
 
 

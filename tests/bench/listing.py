@@ -21,8 +21,8 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Stamp, object_prefix, object_row
+from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import SUFFIX_BYTES, VersionTimestamp, object_prefix, object_row
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.engine import calibration_us
@@ -49,11 +49,11 @@ def names(count: int) -> Iterator[bytes]:
 async def put(store: MetadataStore, keys: Iterator[bytes], clock: int, marker: bool) -> None:
     rows: list[tuple[bytes, bytes | None]] = []
     for number, key in enumerate(keys):
-        stamp = Stamp(clock + number, 0, VersionId(number.to_bytes(16, "big")))
-        kind = Kind.DELETE_MARKER if marker else Kind.INLINE
+        stamp = VersionTimestamp(clock + number, 0, VersionId(number.to_bytes(16, "big")))
+        kind = VersionKind.DELETE_MARKER if marker else VersionKind.INLINE
         meta = ObjectMeta() if marker else META
         version = ObjectVersion(
-            stamp, kind, clock // 1000, number, bytes(16), floor=Floor.ALL, meta=meta
+            stamp, kind, clock // 1000, number, bytes(16), supersedes=Supersedes.ALL, meta=meta
         )
         prefix = object_prefix(BUCKET, key)
         if marker:
@@ -112,7 +112,7 @@ async def main() -> None:
         begun = time.perf_counter()
         await put(store, names(arguments.objects), clock.now_us(), marker=False)
         taken, status = time.perf_counter() - begun, store.status()
-        print(f"filled in {taken:.0f} s wall: {status.rows} rows in {status.segments} segments")
+        print(f"filled in {taken:.0f} s wall: {status.rows} rows in {status.sstables} segments")
         await measure(listing, unit, "all keys", b"", b"")
         await measure(listing, unit, "a big prefix folded, then two more", b"", b"/")
         await measure(listing, unit, "folders of 10", b"small/", b"/")

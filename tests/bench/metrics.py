@@ -17,11 +17,11 @@ import urllib.request
 from pathlib import Path
 
 from garage_lite.config import load
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.node import World, running_node
+from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.report import Processes
 from tests.process import NodeProcess
@@ -31,8 +31,8 @@ ANSWERS = 50
 
 
 async def fill(node: NodeProcess, objects: int) -> None:
-    config = load(str(node.config), Flags())
-    world = World(LocalFiles(), SystemClock(), SystemEntropy())
+    config = load(str(node.config), GlobalFlags())
+    world = Platform(LocalFiles(), SystemClock(), SystemEntropy())
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world) as running:

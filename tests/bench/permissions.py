@@ -18,7 +18,7 @@ from garage_lite.core.model.buckets import Permission
 from garage_lite.web.s3.dispatch import authorize
 from garage_lite.web.s3.protocol.operations import OPERATIONS
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 from tests.web.world import S3World
 
 KEYS = (1, 1000)
@@ -31,7 +31,7 @@ async def measure(directory: Path) -> None:
         bucket = await world.buckets.create(global_alias="photos")
         await world.buckets.allow(bucket, world.key.id, Permission.READ)
         request = S3Request("GET", "/photos/key", {}, None)
-        request.verified = Verified(world.key, "")
+        request.verified = VerifiedSignature(world.key, "")
         request.operation = OPERATIONS["GetObject"]
         check = partial(authorize, world.context, request)
         there = 1

@@ -18,9 +18,9 @@ from multiprocessing.connection import Connection
 from typing import Any
 
 from garage_lite.core.limits import MIB
-from garage_lite.core.net.mesh.link import opened
+from garage_lite.core.net.mesh.link import wide_cipher_names
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.net.rpc.session import Handler, Reply, Request, RpcClient, RpcServer
+from garage_lite.core.net.rpc.session import Handler, RpcClient, RpcReply, RpcRequest, RpcServer
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.send_queue import BULK
@@ -45,27 +45,27 @@ async def _serve(pipe: Connection) -> None:
     handlers: dict[str, Handler] = {}
 
     def wide(link: Link) -> dict[str, Handler]:
-        link.widen(opened())
+        link.enable_wide_frames(wide_cipher_names())
         return handlers
 
     server = RpcServer(KEY, SECRET, SystemEntropy(), handlers_for=wide)
     block = bytes(MIB)
 
-    async def echo(request: Request) -> Any:
+    async def echo(request: RpcRequest) -> Any:
         return request.payload
 
-    async def used(request: Request) -> Any:
+    async def used(request: RpcRequest) -> Any:
         return cpu()
 
-    async def take(request: Request) -> Any:
+    async def take(request: RpcRequest) -> Any:
         assert request.stream is not None
         return sum([len(piece) async for piece in request.stream])
 
-    async def give(request: Request) -> Any:
+    async def give(request: RpcRequest) -> Any:
         async def pieces() -> AsyncIterator[bytes]:
             yield block
 
-        return Reply(None, pieces())
+        return RpcReply(None, pieces())
 
     for handler in (echo, used, take, give):
         handlers[handler.__name__] = handler
@@ -137,7 +137,7 @@ async def _drive(port: int, runs: int) -> None:
     peer = Peer(KEY.node, TcpAddress("127.0.0.1", port))
     async with RpcClient(peer, SECRET, SystemEntropy()) as client:
         assert client._link is not None
-        client._link.widen(opened())
+        client._link.enable_wide_frames(wide_cipher_names())
         bench = Bench(client, calibration.python_microseconds)
         for _ in range(runs):
             await bench.small_calls(1, CALLS // 10)

@@ -10,12 +10,12 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.web.console.auth.origin_check import Guard
+from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.state.context import Console
 
 
 def console(directory: Path) -> Console:
-    return Console(LocalFiles(), str(directory), SystemClock(), SystemEntropy(), Guard([]))
+    return Console(LocalFiles(), str(directory), SystemClock(), SystemEntropy(), OriginCheck([]))
 
 
 async def claimed(directory: Path) -> None:
@@ -46,5 +46,5 @@ async def test_a_reset_gives_a_code_that_opens(
     assert main(["reset-admin", "-d", str(tmp_path)]) == 0
     (code,) = re.findall(r"\w{4}-\w{4}$", capsys.readouterr().out.strip())
     assert running.is_claimed, "until somebody looks at the login page"
-    await running.obey_reset()
-    assert running.opens(code) and not running.is_claimed
+    await running.apply_reset()
+    assert running.is_setup_code(code) and not running.is_claimed

@@ -11,7 +11,7 @@ import pytest
 
 from garage_lite.cli import main
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-from garage_lite.cli.shell.parse import HelpWanted, UsageError, VersionWanted, parse
+from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionRequested, parse
 
 GRAMMAR = """
 server status health stats convert-db json-api completions admin-api-schema repair offline-repair
@@ -175,16 +175,16 @@ def test_errors(line: str, message: str) -> None:
     ],
 )
 def test_help(line: str, first: str) -> None:
-    with pytest.raises(HelpWanted) as caught:
+    with pytest.raises(HelpRequested) as caught:
         parsed(line)
-    assert caught.value.asked
+    assert caught.value.explicit
     assert caught.value.text.startswith(first)
     assert all(len(text) <= 110 for text in caught.value.text.splitlines())
 
 
 def test_every_command_has_its_help() -> None:
     for path, command in COMMANDS.items():
-        with pytest.raises(HelpWanted) as caught:
+        with pytest.raises(HelpRequested) as caught:
             parsed(" ".join((*path, "--help")))
         text = caught.value.text
         assert f"Usage: garage-lite {' '.join(path)}" in text
@@ -193,7 +193,7 @@ def test_every_command_has_its_help() -> None:
 
 def test_version_and_half_commands(capsys: pytest.CaptureFixture[str]) -> None:
     for line in ("--version", "bucket -V", "bucket list --version"):
-        with pytest.raises(VersionWanted):
+        with pytest.raises(VersionRequested):
             parsed(line)
     assert main(["-V"]) == 0
     assert re.fullmatch(r"garage-lite \d+\.\d+\.\d+ \[features: .*\]\n", capsys.readouterr().out)

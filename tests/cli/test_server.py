@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.local.server import require_whole
+from garage_lite.cli.local.server import check_runtime
 from garage_lite.core.errors import StartupError
 from tests.process import NodeProcess
 
@@ -53,7 +53,7 @@ def test_no_node_on_the_metadata_of_another(tmp_path: Path) -> None:
 
 
 def test_no_node_without_libsodium(monkeypatch: pytest.MonkeyPatch) -> None:
-    require_whole(True)
+    check_runtime(True)
     monkeypatch.setitem(sys.modules, "nacl._sodium", None)
     with pytest.raises(StartupError, match="libsodium"):
-        require_whole(True)
+        check_runtime(True)

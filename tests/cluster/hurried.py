@@ -17,16 +17,16 @@ def main() -> None:
     from garage_lite import cli
     from garage_lite.server import listeners
     from garage_lite.server import main as server_main
-    from garage_lite.web.admin.health.monitor import Watcher
+    from garage_lite.web.admin.health.monitor import HealthMonitor
 
-    tune = server_main.tune
+    tune = server_main.tune_interpreter
 
     def hurry() -> None:
         tune()
         sys.setswitchinterval(sys.getswitchinterval() / 100)
 
     vars(server_main).update(tune=hurry, CORES_TO_SPARE=1)
-    vars(listeners).update(TOLD_SECONDS=0.05, Watcher=lambda context: Watcher(context, 0.02))
+    vars(listeners).update(TOLD_SECONDS=0.05, Watcher=lambda context: HealthMonitor(context, 0.02))
     sys.exit(cli.main(sys.argv[1:]))
 
 

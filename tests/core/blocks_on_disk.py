@@ -11,10 +11,10 @@ from typing import Any, ParamSpec, TypeVar
 from blake3 import blake3
 
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -66,12 +66,12 @@ class SeededEntropy:
 
 
 def lone_blocks(
-    replica: Replica, tables: Tables, files: BlockFiles, node: NodeId, leases: BlockLeases
-) -> Blocks:
+    replica: Replica, tables: TableCoordinator, files: BlockFiles, node: NodeId, leases: BlockLeases
+) -> BlockCoordinator:
     """The blocks of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, tables.clock, node, Parameters(1), Consistency.CONSISTENT)
     store = BlockStore(replica, tables, files, BlockLocks(), leases)
-    return Blocks(store, Cluster(node, Endpoints(), NoPeers()), layout)
+    return BlockCoordinator(store, Cluster(node, Endpoints(), NoPeers()), layout)
 
 
 def named(content: bytes) -> BlockHash:

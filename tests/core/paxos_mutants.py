@@ -15,15 +15,23 @@ from unittest.mock import patch
 from garage_lite.core import paxos
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, stamp_of
-from garage_lite.core.paxos import NOTHING, Acceptor, Ballot, Known, Proposal, Slot, Verdict
+from garage_lite.core.model.rowkeys import VersionTimestamp, timestamp_of
+from garage_lite.core.paxos import (
+    NOTHING,
+    Acceptor,
+    Ballot,
+    PaxosResult,
+    Proposal,
+    QuorumState,
+    Slot,
+)
 from garage_lite.core.table import cas
 from tests.core.paxos_world import Rules, World
 
 Patch = tuple[Any, str, Any]
 
 
-def _changing_verdicts(maker: str, change: Callable[[Verdict[Any]], Verdict[Any]]) -> Patch:
+def _changing_verdicts(maker: str, change: Callable[[PaxosResult[Any]], PaxosResult[Any]]) -> Patch:
     """Change what the judges made by `maker` say."""
     make = getattr(cas, maker)
 
@@ -34,33 +42,33 @@ def _changing_verdicts(maker: str, change: Callable[[Verdict[Any]], Verdict[Any]
     return cas, maker, changed
 
 
-def _naming_nothing(verdict: Verdict[Any]) -> Verdict[Any]:
+def _naming_nothing(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
     if not verdict.proposal.rows:
         return verdict
     (key, value), *riders = verdict.proposal.rows
-    version = ObjectVersion.decode(stamp_of(key), value)._replace(replaces=None)
+    version = ObjectVersion.decode(timestamp_of(key), value)._replace(replaces=None)
     rows = ((key, version.encode()), *riders)
     return replace(verdict, proposal=verdict.proposal._replace(rows=rows))
 
 
-def _refusing_at_once(verdict: Verdict[Any]) -> Verdict[Any]:
+def _refusing_at_once(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
     return replace(verdict, proposal=NOTHING) if _is_refusal(verdict) else verdict
 
 
-def _is_refusal(verdict: Verdict[Any]) -> bool:
+def _is_refusal(verdict: PaxosResult[Any]) -> bool:
     return isinstance(verdict.result, CallerError)
 
 
-def _by_the_clock(versions: Any, id_: Any) -> Stamp:
-    return Stamp(max((each.clock for each in versions), default=1000) + 150, 0, id_)
+def _by_the_clock(versions: Any, id_: Any) -> VersionTimestamp:
+    return VersionTimestamp(max((each.clock for each in versions), default=1000) + 150, 0, id_)
 
 
 def _accept_anything(self: Acceptor, number: Ballot, proposal: Proposal, notes: Any) -> Acceptor:
-    return replace(self, promised=number, accepted=number, proposal=proposal)._noting(notes)
+    return replace(self, promised=number, accepted=number, proposal=proposal)._with_notes(notes)
 
 
 def _forget_the_ballot(self: Acceptor, number: Ballot, names: Any = ()) -> Acceptor:
-    noted = self._noting(dict.fromkeys(names, number.clock))
+    noted = self._with_notes(dict.fromkeys(names, number.clock))
     if number < self.accepted:
         return noted
     return replace(noted, accepted=paxos.NEVER, proposal=NOTHING)
@@ -69,7 +77,7 @@ def _forget_the_ballot(self: Acceptor, number: Ballot, names: Any = ()) -> Accep
 def _lowest_slot(slots: Any, rows: Any, merge: Any) -> tuple[Proposal | None, Slot | None]:
     found = [slot for slot in slots if slot.proposal != NOTHING]
     lowest = min(found, key=lambda slot: slot.ballot, default=None)
-    if lowest is None or paxos.is_among(lowest.proposal, rows, merge):
+    if lowest is None or paxos.is_applied(lowest.proposal, rows, merge):
         return None, None
     return lowest.proposal, None
 
@@ -79,15 +87,15 @@ def _nothing_undecided(slots: Any, rows: Any, merge: Any) -> tuple[Proposal | No
 
 
 _successor = cas.successor_of
-_finishing_blind = cas.finishing_blind
+_finishing_blind = cas.resolve_late_write
 
 
 def _stands_if_known(prefix: Any, late: ObjectVersion, new_id: Any) -> Any:
     judge = _finishing_blind(prefix, late, new_id)
 
-    def stands(known: Known, number: Ballot) -> Verdict[Any]:
-        if any(each.stamp == late.stamp for each in cas.versions_in(known.rows)):
-            return Verdict(late)
+    def stands(known: QuorumState, number: Ballot) -> PaxosResult[Any]:
+        if any(each.timestamp == late.timestamp for each in cas.versions_in(known.rows)):
+            return PaxosResult(late)
         return judge(known, number)
 
     return stands
@@ -95,9 +103,9 @@ def _stands_if_known(prefix: Any, late: ObjectVersion, new_id: Any) -> Any:
 
 MUTANTS: Final[Mapping[str, Patch | Rules]] = {
     "a replacement does not name what it replaces": _changing_verdicts(
-        "finishing_blind", _naming_nothing
+        "resolve_late_write", _naming_nothing
     ),
-    "a late write that a quorum knows stands": (cas, "finishing_blind", _stands_if_known),
+    "a late write that a quorum knows stands": (cas, "resolve_late_write", _stands_if_known),
     "a replacement need not be above what it replaces": (
         cas,
         "successor_of",
@@ -113,18 +121,18 @@ MUTANTS: Final[Mapping[str, Patch | Rules]] = {
         lambda stamp, others: any(other > stamp for other in others),
     ),
     "a conditional write is stamped by the clock": (cas, "successor_of", _by_the_clock),
-    "a decision settles nothing": (cas, "_settled", lambda *_: ((), ())),
-    "a refusal settles nothing": _changing_verdicts("conditional", _refusing_at_once),
-    "nothing is noted": (Acceptor, "_noting", lambda self, notes: self),
+    "a decision settles nothing": (cas, "_finalized_by_decision", lambda *_: ((), ())),
+    "a refusal settles nothing": _changing_verdicts("conditional_write", _refusing_at_once),
+    "nothing is noted": (Acceptor, "_with_notes", lambda self, notes: self),
     "an accept carries no rows": (
         cas,
-        "VERSIONS",
-        cas.VERSIONS._replace(carried=lambda known: ()),
+        "VERSION_RULES",
+        cas.VERSION_RULES._replace(carried=lambda known: ()),
     ),
     "an accepted row shows at once": Rules(shows_accepted=True),
     "a reader passes over what is undecided": (cas, "must_settle", lambda *_: False),
-    "a proposer passes over what is undecided": (paxos, "decided", _nothing_undecided),
-    "a proposer finishes the lowest ballot": (paxos, "decided", _lowest_slot),
+    "a proposer passes over what is undecided": (paxos, "classify_slots", _nothing_undecided),
+    "a proposer finishes the lowest ballot": (paxos, "classify_slots", _lowest_slot),
     "an acceptor keeps no promise": (Acceptor, "accept", _accept_anything),
     "an acceptor forgets the ballot of what was chosen": (Acceptor, "learn", _forget_the_ballot),
     "a minority decides": Rules(quorum=1),

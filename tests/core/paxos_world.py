@@ -17,19 +17,25 @@ from garage_lite.core import paxos
 from garage_lite.core.errors import CallerError, PreconditionFailed, Unavailable
 from garage_lite.core.hlc import HybridClock
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, below_floor, survivors
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row, stamp_of
+from garage_lite.core.model.objects import (
+    ObjectVersion,
+    Supersedes,
+    VersionKind,
+    live_versions,
+    prunable_versions,
+)
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row, timestamp_of
 from garage_lite.core.paxos import (
     Accept,
     Accepted,
     Acceptor,
     Ballot,
     Learn,
+    Nack,
     Pause,
     Prepare,
     Promise,
     Promises,
-    Refused,
 )
 from garage_lite.core.table import cas
 from garage_lite.core.table.schema import merge_rows
@@ -52,7 +58,7 @@ Row = tuple[bytes, bytes]
 
 
 def version_row(version: ObjectVersion) -> Row:
-    return object_row(PREFIX, version.stamp), version.encode()
+    return object_row(PREFIX, version.timestamp), version.encode()
 
 
 class ModelReplica:
@@ -64,18 +70,20 @@ class ModelReplica:
         self.late: set[bytes] = set()
 
     def merge(self, rows: Sequence[Row]) -> None:
-        stamps = [stamp_of(key) for key in {*self.rows, *(key for key, _ in rows)}]
-        stamps += [stamp_of(key) for key, _ in self.acceptor.proposal.rows]
+        stamps = [timestamp_of(key) for key in {*self.rows, *(key for key, _ in rows)}]
+        stamps += [timestamp_of(key) for key, _ in self.acceptor.proposal.rows]
         for key, value in rows:
-            stamp = stamp_of(key)
+            stamp = timestamp_of(key)
             if key not in self.rows and cas.is_late(stamp, [s for s in stamps if s != stamp]):
                 self.late.add(key)
             self.rows[key] = merge_rows(key, self.rows.get(key), value)
             version = ObjectVersion.decode(stamp, value)
             if version.ballot is not None:
-                self.acceptor = self.acceptor.met(cas.name_of(key), Ballot(*version.ballot))
-        for version in below_floor(cas.versions_in(self.rows)):
-            del self.rows[object_row(PREFIX, version.stamp)]
+                self.acceptor = self.acceptor.observe_chosen(
+                    cas.name_of(key), Ballot(*version.ballot)
+                )
+        for version in prunable_versions(cas.versions_in(self.rows)):
+            del self.rows[object_row(PREFIX, version.timestamp)]
 
     def blind(self, row: Row) -> bool:
         """Whether it is here on time."""
@@ -84,11 +92,13 @@ class ModelReplica:
 
     def promise(self) -> Promise:
         own = self.acceptor
-        return Promise(dict(self.rows), own.accepted, own.proposal, dict(own.notes), own.forgot)
+        return Promise(
+            dict(self.rows), own.accepted, own.proposal, dict(own.notes), own.dropped_clock
+        )
 
     def newest_clock(self) -> int:
         known = [*self.rows, *(key for key, _ in self.acceptor.proposal.rows)]
-        return max((stamp_of(key).clock for key in known), default=0)
+        return max((timestamp_of(key).clock for key in known), default=0)
 
     def learn(self, chosen: paxos.Chosen) -> None:
         self.merge(chosen.rows)
@@ -139,8 +149,8 @@ class World:
         self.replicas = [ModelReplica() for _ in range(NODES)]
         self.ballots = 0
         pick = self.random.choice
-        self.floor = pick([Floor.ALL, Floor.ALL, Floor.NONE, Floor.NULL])
-        self.null = self.floor is not Floor.NONE
+        self.floor = pick([Supersedes.ALL, Supersedes.ALL, Supersedes.NONE, Supersedes.NULL])
+        self.null = self.floor is not Supersedes.NONE
         self.loss = 0.0 if frozen else pick([0, 0.05, 0.2, 0.4])
         self.crash = 0.0 if frozen else pick([0, 0, 0.1, 0.3])
         self.hush = 0.0 if frozen else pick([0, 0, 0.9])
@@ -219,10 +229,10 @@ class World:
     def decide(
         self,
         node: int,
-        steps: Generator[paxos.Request, paxos.Answer, Any],
+        steps: Generator[paxos.PaxosRequest, paxos.PaxosResponse, Any],
         then: Callable[[Any], None],
     ) -> None:
-        def step(answer: paxos.Answer) -> None:
+        def step(answer: paxos.PaxosResponse) -> None:
             try:
                 request = steps.send(answer)
             except StopIteration as end:
@@ -232,7 +242,7 @@ class World:
             else:
                 carry_out(request)
 
-        def carry_out(request: paxos.Request) -> None:
+        def carry_out(request: paxos.PaxosRequest) -> None:
             if isinstance(request, Learn):
                 self.tell(lambda replica: replica.learn(request.chosen))
                 step(None)
@@ -259,12 +269,12 @@ class World:
     def _vote(
         self,
         question: Callable[[ModelReplica], Any],
-        won: Callable[[list[Any]], paxos.Answer],
-        step: Callable[[paxos.Answer], None],
+        won: Callable[[list[Any]], paxos.PaxosResponse],
+        step: Callable[[paxos.PaxosResponse], None],
     ) -> None:
         def refused(answers: list[Any]) -> None:
             above = [answer for answer in answers if isinstance(answer, Ballot)]
-            step(Refused(max(above, default=paxos.NEVER)))
+            step(Nack(max(above, default=paxos.NEVER)))
 
         def enough(answers: list[Any]) -> bool:
             ayes = [answer for answer in answers if not isinstance(answer, Ballot)]
@@ -281,8 +291,12 @@ class World:
     def _ballots_of(self, node: int) -> Callable[[Ballot], Ballot]:
         return lambda above: Ballot(self.clock(node, above.clock), bytes([node]))
 
-    def judged(self, node: int, judge: paxos.Judge[Any], then: Callable[[Any], None]) -> None:
-        self.decide(node, paxos.deciding(judge, self._ballots_of(node), cas.VERSIONS), then)
+    def judged(
+        self, node: int, judge: paxos.ChangeFunction[Any], then: Callable[[Any], None]
+    ) -> None:
+        self.decide(
+            node, paxos.decide_steps(judge, self._ballots_of(node), cas.VERSION_RULES), then
+        )
 
     # --- clients
 
@@ -292,9 +306,9 @@ class World:
         return new
 
     def _version(self, operation: Operation, clock: int = 0) -> ObjectVersion:
-        kind = Kind.DELETE_MARKER if operation.kind == "delete" else Kind.INLINE
-        stamp = Stamp(clock, 0, self._new_id(operation))
-        return ObjectVersion(stamp, kind, 0, null=self.null, floor=self.floor)
+        kind = VersionKind.DELETE_MARKER if operation.kind == "delete" else VersionKind.INLINE
+        stamp = VersionTimestamp(clock, 0, self._new_id(operation))
+        return ObjectVersion(stamp, kind, 0, null=self.null, supersedes=self.floor)
 
     def begin(self, kind: str, expects: int | None = None) -> Operation:
         operation = Operation(len(self.history) + len(self.reads), kind, self.now, expects)
@@ -311,14 +325,14 @@ class World:
 
         def stands(_: ObjectVersion) -> None:
             self._end(operation, True)
-            settled = version_row(version._replace(settled=True))
+            settled = version_row(version._replace(order_final=True))
             self.tell(lambda replica: replica.merge([settled]))
 
         def finish() -> None:
             if self.rules.writes_again_without_ballot:
                 top = max(replica.newest_clock() for replica in self.replicas)
                 again = self._version(operation, self.clock(node, top))
-                again = again._replace(replaces=version.stamp)
+                again = again._replace(replaces=version.timestamp)
 
                 def written(answers: list[bool]) -> bool:
                     if len(answers) == QUORUM:
@@ -328,11 +342,11 @@ class World:
                 self.ask(lambda replica: replica.blind(version_row(again)), written)
                 return
             ids = (self._new_id(operation), version.id)
-            judge = cas.finishing_blind(PREFIX, version, ids[operation.id % 2])
+            judge = cas.resolve_late_write(PREFIX, version, ids[operation.id % 2])
             self.judged(node, judge, finished)
 
         def finished(end: ObjectVersion) -> None:
-            stands(end) if end.stamp == version.stamp else self._end(operation, True)
+            stands(end) if end.timestamp == version.timestamp else self._end(operation, True)
 
         def enough(answers: list[bool]) -> bool:
             if answers.count(True) == QUORUM:
@@ -358,7 +372,7 @@ class World:
                 if len(answers) < QUORUM:
                     return False
                 self._end(operation, True)
-                settled = version_row(version._replace(settled=True))
+                settled = version_row(version._replace(order_final=True))
                 self.tell(lambda replica: replica.merge([settled]))
                 return True
 
@@ -383,7 +397,7 @@ class World:
             self._end(operation, isinstance(result, ObjectVersion))
 
         version = self._version(operation)
-        self.judged(node, cas.conditional(PREFIX, version, check), done)
+        self.judged(node, cas.conditional_write(PREFIX, version, check), done)
 
     def read(self, node: int, then: Callable[[int | None], None] | None = None) -> None:
         operation = self.begin("read")
@@ -391,20 +405,20 @@ class World:
         def look(tries: int) -> None:
             def seen(answers: list[Promise]) -> bool:
                 if len(answers) == QUORUM:
-                    judge(paxos.union(answers, merge_rows), tries)
+                    judge(paxos.combine_promises(answers, merge_rows), tries)
                 return len(answers) == QUORUM
 
             self.ask(lambda replica: replica.promise(), seen)
 
-        def judge(known: paxos.Known, tries: int) -> None:
+        def judge(known: paxos.QuorumState, tries: int) -> None:
             undecided = dict((known.undecided or paxos.NOTHING).rows[:1])
-            current = cas.current_row(PREFIX, [known.rows], cas.VERSIONS)
+            current = cas.current_row(PREFIX, [known.rows], cas.VERSION_RULES)
             if cas.must_settle(undecided, current):
                 if tries:
-                    steps = paxos.settling(self._ballots_of(node), cas.VERSIONS)
+                    steps = paxos.settle_steps(self._ballots_of(node), cas.VERSION_RULES)
                     self.decide(node, steps, lambda _: look(tries - 1))
                 return
-            alive = survivors(cas.versions_in(known.rows))
+            alive = live_versions(cas.versions_in(known.rows))
             there = alive[0] if alive and alive[0].has_data else None
             operation.got = self._writers[there.id] if there else None
             self._end(operation, True)
@@ -493,7 +507,7 @@ class World:
             if node != self.frozen:
                 for key, value in replica.rows.items():
                     rows[key] = merge_rows(key, rows.get(key), value)
-        alive = survivors(cas.versions_in(rows))
+        alive = live_versions(cas.versions_in(rows))
         writers = [self._writers[version.id] for version in alive]
         if any(write.ok is False and write.id in writers for write in self.history):
             return "a refused write became a version"

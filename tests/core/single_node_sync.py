@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.anti_entropy import TableSync
-from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.ids import NodeId
@@ -16,15 +16,15 @@ from tests.core.tables_on_disk import TablesOnDisk
 LONE = NodeId(b"n" * 32)
 
 
-def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> TableSync:
+def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> AntiEntropy:
     state = NodeState(disk.tables)
     layout = ClusterLayout(disk.replica, disk.clock, node, Parameters(1), Consistency.CONSISTENT)
-    return TableSync.make(
+    return AntiEntropy.make(
         disk.store,
         disk.tables,
         state,
         layout,
         Cluster(layout.node, Endpoints(), NoPeers()),
-        Recovering(disk.store, state, layout),
+        RecoveryTracker(disk.store, state, layout),
         Throttle(disk.clock),
     )

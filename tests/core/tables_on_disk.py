@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
@@ -20,10 +20,12 @@ from garage_lite.system import SystemEntropy
 LONE: NodeId = NodeId(bytes(32))
 
 
-def lone_tables(replica: Replica, clock: Clock, entropy: Entropy, node: NodeId = LONE) -> Tables:
+def lone_tables(
+    replica: Replica, clock: Clock, entropy: Entropy, node: NodeId = LONE
+) -> TableCoordinator:
     """The tables of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT)
-    return Tables(replica, layout, Cluster(node, Endpoints(), NoPeers()), clock, entropy)
+    return TableCoordinator(replica, layout, Cluster(node, Endpoints(), NoPeers()), clock, entropy)
 
 
 class TurnedClock:

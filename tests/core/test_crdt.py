@@ -28,7 +28,7 @@ def test_maps_merge_alike_in_every_order(copies: list[LwwMap[bool]]) -> None:
 @given(registers(documents), documents, st.integers(0, 2**62))
 def test_a_new_value_wins_over_the_old_one(old: Lww[Any], value: Any, now_us: int) -> None:
     new = old.set(value, now_us)
-    assert new.stamp_us > old.stamp_us
+    assert new.timestamp_us > old.timestamp_us
     assert old.merge(new).value == value == new.merge(old).value
 
 

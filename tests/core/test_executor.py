@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from garage_lite.core.executor import Threads
+from garage_lite.core.executor import ThreadPool
 
 SECONDS = 10.0
 
 
 @pytest.fixture
-def four() -> Iterator[Threads]:
-    with Threads(4, "four") as threads:
+def four() -> Iterator[ThreadPool]:
+    with ThreadPool(4, "four") as threads:
         yield threads
 
 
@@ -34,7 +34,7 @@ def alive(name: str) -> list[str]:
     return [thread.name for thread in threading.enumerate() if thread.name.startswith(name)]
 
 
-async def test_every_job_answers_who_gave_it(four: Threads) -> None:
+async def test_every_job_answers_who_gave_it(four: ThreadPool) -> None:
     loop = asyncio.get_running_loop()
 
     async def ask(number: int) -> list[int]:
@@ -47,7 +47,7 @@ async def test_every_job_answers_who_gave_it(four: Threads) -> None:
     assert answers == [[(n * 100 + turn) * 7 for turn in range(100)] for n in range(50)]
 
 
-async def test_an_error_is_raised_where_the_result_is_awaited(four: Threads) -> None:
+async def test_an_error_is_raised_where_the_result_is_awaited(four: ThreadPool) -> None:
     loop = asyncio.get_running_loop()
     with pytest.raises(ZeroDivisionError):
         await loop.run_in_executor(four, lambda: 1 // 0)
@@ -58,7 +58,7 @@ async def test_one_thread_works_in_order_and_beside_the_loop() -> None:
     loop = asyncio.get_running_loop()
     begun: list[int] = []
     goes_on = threading.Event()
-    with Threads(1, "one") as one:
+    with ThreadPool(1, "one") as one:
         held = loop.run_in_executor(one, goes_on.wait, SECONDS)
         jobs = [loop.run_in_executor(one, begun.append, number) for number in range(20)]
         jobs[3].cancel()
@@ -70,7 +70,7 @@ async def test_one_thread_works_in_order_and_beside_the_loop() -> None:
     assert begun == [number for number in range(20) if number != 3]
 
 
-async def test_who_was_cancelled_meanwhile_disturbs_nobody(four: Threads) -> None:
+async def test_who_was_cancelled_meanwhile_disturbs_nobody(four: ThreadPool) -> None:
     loop = asyncio.get_running_loop()
     goes_on, began = threading.Event(), threading.Event()
 
@@ -89,7 +89,7 @@ async def test_who_was_cancelled_meanwhile_disturbs_nobody(four: Threads) -> Non
 async def test_shutting_down_waits_for_what_was_given_and_takes_no_more() -> None:
     loop = asyncio.get_running_loop()
     done: list[int] = []
-    threads = Threads(2, "ending")
+    threads = ThreadPool(2, "ending")
 
     def job(number: int) -> None:
         time.sleep(0.01)
@@ -104,7 +104,7 @@ async def test_shutting_down_waits_for_what_was_given_and_takes_no_more() -> Non
     await asyncio.gather(*jobs)
 
 
-async def test_nothing_of_a_job_is_kept_by_a_thread_that_waits(four: Threads) -> None:
+async def test_nothing_of_a_job_is_kept_by_a_thread_that_waits(four: ThreadPool) -> None:
     class Block:
         pass
 
@@ -116,7 +116,7 @@ async def test_nothing_of_a_job_is_kept_by_a_thread_that_waits(four: Threads) ->
 
 
 async def test_threads_that_were_forgotten_end() -> None:
-    threads = Threads(2, "forgotten")
+    threads = ThreadPool(2, "forgotten")
     assert await asyncio.get_running_loop().run_in_executor(threads, lambda: 1) == 1
     assert len(alive("forgotten")) == 2
     del threads
@@ -126,7 +126,7 @@ async def test_threads_that_were_forgotten_end() -> None:
 
 def test_a_loop_that_is_gone_is_not_told() -> None:
     goes_on = threading.Event()
-    threads = Threads(1, "late")
+    threads = ThreadPool(1, "late")
 
     async def begin() -> None:
         asyncio.get_running_loop().run_in_executor(threads, goes_on.wait, SECONDS)

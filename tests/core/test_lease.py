@@ -25,8 +25,8 @@ from garage_lite.core.lease import (
     HOLD_US,
     NEVER,
     Grants,
-    Lapsing,
     Lease,
+    LeaseExpiry,
     Outstanding,
 )
 from garage_lite.core.quorum import Consistency, quorums
@@ -76,7 +76,7 @@ class World:
         self.nodes = [Node(n, self.rate(), self.random.uniform(0, 1e9)) for n in everybody]
         self.boots = [0] * count
         self.writer = Node(-1, self.rate(), self.random.uniform(0, 1e9))
-        self.lapsing: Lapsing[int] | None = None
+        self.lapsing: LeaseExpiry[int] | None = None
         self.settling = 0.0
         self.acknowledged: float | None = None
         self.lost = self.random.choice((0.0, 0.1, 0.5))
@@ -151,7 +151,7 @@ class World:
 
     def settle(self) -> None:
         self.settling = self.now
-        self.lapsing = Lapsing(self.writers, self.writer.clock(self.now))
+        self.lapsing = LeaseExpiry(self.writers, self.writer.clock(self.now))
         for node in self.nodes:
             self.send(self.writer, node, partial(self.tell, node))
         self.wait()
@@ -169,7 +169,7 @@ class World:
 
     def wait(self) -> None:
         assert self.lapsing is not None
-        left = self.lapsing.over_us() - self.writer.clock(self.now)
+        left = self.lapsing.complete_at_us() - self.writer.clock(self.now)
         if left <= 0 and self.acknowledged is None:
             self.acknowledged = self.now
         elif self.acknowledged is None:
@@ -208,13 +208,13 @@ def _forgotten_by_a_restart(self: Any, now_us: int) -> Outstanding[int]:
 
 
 def _lapse_by_one(self: Any, holder: int, nodes: Any, needed: int) -> int:
-    told = [self._told[node] for node in nodes if node in self._told]
+    told = [self._reported[node] for node in nodes if node in self._reported]
     lapses: list[int] = [now_us + grants.by(holder) for now_us, grants in told]
     return min(lapses, default=1 << 62)
 
 
 def _one_grant_is_enough(self: Any, nodes: Any, needed: int) -> int:
-    lapses: list[int] = [self._lapse(node) for node in nodes]
+    lapses: list[int] = [self._expiry(node) for node in nodes]
     return max(lapses, default=NEVER)
 
 
@@ -225,7 +225,7 @@ def _one_grant_is_enough(self: Any, nodes: Any, needed: int) -> int:
         (lease, "GRANT_US", HOLD_US * 9 // 10),
         (Grants, "outstanding", _nothing_outstanding),
         (Grants, "outstanding", _forgotten_by_a_restart),
-        (Lapsing, "_lapse", _lapse_by_one),
+        (LeaseExpiry, "_expiry", _lapse_by_one),
         (Lease, "_until", _one_grant_is_enough),
     ],
 )
@@ -268,24 +268,24 @@ def test_without_a_layout_nothing_is_held() -> None:
 
 
 def test_nobody_is_waited_for_where_all_have_it() -> None:
-    lapsing: Lapsing[str] = Lapsing([(("one", "two"), 2)], 0)
+    lapsing: LeaseExpiry[str] = LeaseExpiry([(("one", "two"), 2)], 0)
     for node in ("one", "two"):
         lapsing.applied(node, Outstanding(GRANT_US, {"one": 10, "two": 10}), 5)
-    assert lapsing.over_us() == NEVER
+    assert lapsing.complete_at_us() == NEVER
 
 
 def test_a_node_long_dead_is_not_waited_for() -> None:
-    lapsing: Lapsing[str] = Lapsing([(("one", "two", "dead"), 2)], 0)
+    lapsing: LeaseExpiry[str] = LeaseExpiry([(("one", "two", "dead"), 2)], 0)
     lapsing.applied("one", Outstanding(0, {"two": GRANT_US}), 5)
-    assert lapsing.over_us() == GRANT_US
+    assert lapsing.complete_at_us() == GRANT_US
     lapsing.applied("two", Outstanding(0, {"one": GRANT_US}), 7)
-    assert lapsing.over_us() == 7
+    assert lapsing.complete_at_us() == 7
 
 
 def test_a_node_that_has_left_the_layout_is_waited_for() -> None:
-    lapsing: Lapsing[str] = Lapsing([(("one",), 1)], 0)
+    lapsing: LeaseExpiry[str] = LeaseExpiry([(("one",), 1)], 0)
     lapsing.applied("one", Outstanding(0, {"gone": 1_000_000}), 5)
-    assert lapsing.over_us() == 1_000_005
+    assert lapsing.complete_at_us() == 1_000_005
 
 
 def test_grants_are_forgotten_when_they_have_lapsed() -> None:

@@ -5,7 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.metrics import BOUNDS_US, OVERFLOW, SETS_MAX, Counter, Histogram, Requests
+from garage_lite.core.metrics import (
+    BOUNDS_US,
+    OVERFLOW,
+    SETS_MAX,
+    Counter,
+    Histogram,
+    RequestMetrics,
+)
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 1000))))
@@ -49,9 +56,9 @@ def test_label_sets_beyond_the_bound_are_counted_together() -> None:
 
 
 def test_requests_that_failed_are_counted_by_status_too() -> None:
-    requests = Requests("api_endpoint", status_text=lambda status: f"{status} told")
-    requests.ended(("GetObject",), 200, 5)
-    requests.ended(("GetObject",), 304, 5)
-    requests.ended(("GetObject",), 404, 5)
+    requests = RequestMetrics("api_endpoint", status_text=lambda status: f"{status} told")
+    requests.record(("GetObject",), 200, 5)
+    requests.record(("GetObject",), 304, 5)
+    requests.record(("GetObject",), 404, 5)
     assert requests.durations.count(("GetObject",)) == 3
     assert list(requests.errors.series()) == [(("GetObject", "404 told"), 1)]

@@ -16,19 +16,19 @@ from garage_lite.core.paxos import (
     Acceptor,
     Ballot,
     Chosen,
-    Known,
     Learn,
+    Nack,
     Pause,
+    PaxosResult,
     Prepare,
     Promise,
     Promises,
     Proposal,
-    Refused,
-    Rules,
-    Verdict,
-    deciding,
-    settling,
-    union,
+    QuorumState,
+    RegisterRules,
+    combine_promises,
+    decide_steps,
+    settle_steps,
 )
 
 LOW, MIDDLE, HIGH = (Ballot(clock, b"n") for clock in (1, 2, 3))
@@ -70,11 +70,11 @@ def test_what_is_learnt_ends_what_was_accepted_up_to_it_but_keeps_its_ballot() -
 
 
 def test_a_chosen_row_met_elsewhere_ends_its_proposal_and_what_is_below() -> None:
-    ended = accepting(MIDDLE, MINE).met(b"mine", LOW)
+    ended = accepting(MIDDLE, MINE).observe_chosen(b"mine", LOW)
     assert ended.proposal == NOTHING
     assert dict(ended.notes) == {b"old": MIDDLE.clock, b"mine": MIDDLE.clock}
-    assert accepting(MIDDLE, MINE).met(b"other", HIGH).proposal == NOTHING
-    assert accepting(MIDDLE, MINE).met(b"other", LOW).proposal == MINE
+    assert accepting(MIDDLE, MINE).observe_chosen(b"other", HIGH).proposal == NOTHING
+    assert accepting(MIDDLE, MINE).observe_chosen(b"other", LOW).proposal == MINE
 
 
 def test_notes_are_bounded_and_tell_what_they_forgot() -> None:
@@ -82,7 +82,7 @@ def test_notes_are_bounded_and_tell_what_they_forgot() -> None:
     for clock in range(1, NOTES_MAX + 3):
         state = state.learn(Ballot(clock, b"n"), [b"%d" % clock])
     assert len(state.notes) == NOTES_MAX
-    assert state.forgot == 2
+    assert state.dropped_clock == 2
 
 
 def test_an_acceptor_survives_its_bytes_and_nothing_else_is_one() -> None:
@@ -102,14 +102,16 @@ def test_a_new_owner_takes_over_the_later_of_two_memories() -> None:
 
 
 def test_only_the_highest_ballot_can_be_undecided() -> None:
-    assert union([promise(LOW, MINE), promise()], greater).undecided == MINE
-    assert union([promise(LOW, MINE), promise(MIDDLE, OTHER)], greater).undecided == OTHER
-    assert union([promise(LOW, MINE), promise(MIDDLE)], greater).undecided is None
+    assert combine_promises([promise(LOW, MINE), promise()], greater).undecided == MINE
+    assert (
+        combine_promises([promise(LOW, MINE), promise(MIDDLE, OTHER)], greater).undecided == OTHER
+    )
+    assert combine_promises([promise(LOW, MINE), promise(MIDDLE)], greater).undecided is None
 
 
 def test_what_is_known_to_be_chosen_is_not_undecided_and_settles_its_names() -> None:
     for other in (promise(MIDDLE), promise(k1=b"mine")):
-        known = union([promise(MIDDLE, MINE), other], greater)
+        known = combine_promises([promise(MIDDLE, MINE), other], greater)
         assert known.undecided is None
         assert set(known.notes) == {b"mine", b"old"}
 
@@ -122,15 +124,17 @@ def numbered(clocks: list[int]) -> Any:
     return following
 
 
-RULES = Rules(greater, lambda known: tuple((key, known.rows[key]) for key in known.uneven))
+RULES = RegisterRules(
+    greater, lambda known: tuple((key, known.rows[key]) for key in known.divergent)
+)
 
 
-def judge(known: Known, ballot: Ballot) -> Verdict[str]:
-    return Verdict("refused") if b"k2" in known.rows else Verdict("won", MINE)
+def judge(known: QuorumState, ballot: Ballot) -> PaxosResult[str]:
+    return PaxosResult("refused") if b"k2" in known.rows else PaxosResult("won", MINE)
 
 
 def test_two_round_trips_decide() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     assert next(steps) == Prepare(LOW, None)
     accept = steps.send(Promises([promise(k0=b"a"), promise()]))
     assert accept == Accept(LOW, MINE, ((b"k0", b"a"),), {})
@@ -140,14 +144,14 @@ def test_two_round_trips_decide() -> None:
 
 
 def test_a_refusal_takes_one_round_trip() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     with pytest.raises(StopIteration, match="refused"):
         steps.send(Promises([promise(k2=b"other")]))
 
 
 def test_what_is_undecided_is_finished_first_and_told_with_the_next_prepare() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     accept = steps.send(Promises([promise(LOW, OTHER), promise()]))
     assert isinstance(accept, Accept) and accept.proposal == OTHER
@@ -158,10 +162,10 @@ def test_what_is_undecided_is_finished_first_and_told_with_the_next_prepare() ->
 
 
 def test_a_refused_proposer_first_voids_its_own_proposal() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     steps.send(Promises([promise(), promise()]))
-    assert steps.send(Refused(HIGH)) == Pause(1)
+    assert steps.send(Nack(HIGH)) == Pause(1)
     assert steps.send(None) == Prepare(Ballot(4, b"n"), None)
     void = steps.send(Promises([promise(k2=b"other"), promise(k2=b"other")]))
     assert isinstance(void, Accept) and void.proposal == NOTHING
@@ -170,24 +174,24 @@ def test_a_refused_proposer_first_voids_its_own_proposal() -> None:
 
 
 def test_a_proposer_whose_proposal_another_has_finished_has_nothing_to_void() -> None:
-    def won_by_then(known: Known, ballot: Ballot) -> Verdict[str]:
-        return Verdict("won", chosen=True) if b"k1" in known.rows else Verdict("won", MINE)
+    def won_by_then(known: QuorumState, ballot: Ballot) -> PaxosResult[str]:
+        return PaxosResult("won", chosen=True) if b"k1" in known.rows else PaxosResult("won", MINE)
 
-    steps = deciding(won_by_then, numbered([0]), RULES)
+    steps = decide_steps(won_by_then, numbered([0]), RULES)
     next(steps)
     steps.send(Promises([promise(), promise()]))
-    steps.send(Refused(HIGH))
+    steps.send(Nack(HIGH))
     steps.send(None)
     with pytest.raises(StopIteration, match="won"):
         steps.send(Promises([promise(k1=b"mine"), promise()]))
 
 
 def test_a_proposal_that_so_many_refuse_for_good_is_aborted() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     steps.send(Promises([promise(), promise()]))
     with pytest.raises(OperationAborted):
-        steps.send(Refused(void=True))
+        steps.send(Nack(void=True))
 
 
 def test_the_conditions_of_a_proposal_are_kept_with_it() -> None:
@@ -195,31 +199,31 @@ def test_the_conditions_of_a_proposal_are_kept_with_it() -> None:
     accepted = Acceptor().accept(LOW, proposal, {})
     assert accepted is not None
     assert Acceptor.decode(accepted.encode()) == accepted
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     accept = steps.send(Promises([promise(LOW, proposal), promise()]))
     assert isinstance(accept, Accept) and accept.proposal == proposal
 
 
 def test_a_proposer_whose_note_may_be_dropped_says_that_it_does_not_know() -> None:
-    steps = deciding(judge, numbered([0]), RULES)
+    steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     steps.send(Promises([promise()]))
-    steps.send(Refused())
+    steps.send(Nack())
     steps.send(None)
     with pytest.raises(Unavailable, match="unknown"):
-        steps.send(Promises([promise()._replace(forgot=1)]))
+        steps.send(Promises([promise()._replace(dropped_clock=1)]))
 
 
 def test_settling_finishes_what_is_undecided_and_nothing_else() -> None:
-    steps = settling(numbered([0]), RULES)
+    steps = settle_steps(numbered([0]), RULES)
     next(steps)
     accept = steps.send(Promises([promise(LOW, OTHER)]))
     assert isinstance(accept, Accept) and accept.proposal == OTHER
     assert steps.send(Accepted()) == Learn(Chosen(LOW, OTHER.rows, (b"other",)))
     with pytest.raises(StopIteration):
         steps.send(None)
-    steps = settling(numbered([0]), RULES)
+    steps = settle_steps(numbered([0]), RULES)
     next(steps)
     with pytest.raises(StopIteration):
         steps.send(Promises([promise(), promise()]))
@@ -227,20 +231,20 @@ def test_settling_finishes_what_is_undecided_and_nothing_else() -> None:
 
 def test_settling_ends_what_is_void_even_if_another_quorum_has_not_heard_of_it() -> None:
     for again in (promise(LOW, OTHER), promise()):
-        steps = settling(numbered([0]), RULES)
+        steps = settle_steps(numbered([0]), RULES)
         next(steps)
         steps.send(Promises([promise(LOW, OTHER)]))
-        assert steps.send(Refused(void=True)) == Prepare(MIDDLE, None)
+        assert steps.send(Nack(void=True)) == Prepare(MIDDLE, None)
         assert steps.send(Promises([again])) == Accept(MIDDLE, NOTHING, (), {})
         assert steps.send(Accepted()) == Learn(Chosen(MIDDLE, (), ()))
 
 
 def test_settling_tells_of_what_was_decided_whoever_takes_it_for_undecided() -> None:
-    steps = settling(numbered([0]), RULES)
+    steps = settle_steps(numbered([0]), RULES)
     next(steps)
     told = steps.send(Promises([promise(LOW, MINE), promise(MIDDLE)]))
     assert told == Learn(Chosen(MIDDLE, (), ()))
-    steps = settling(numbered([0]), RULES)
+    steps = settle_steps(numbered([0]), RULES)
     next(steps)
     told = steps.send(Promises([promise(MIDDLE, MINE), promise(MIDDLE), promise(k0=b"a")]))
     rows = (*MINE.rows, (b"k0", b"a"))

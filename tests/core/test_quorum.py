@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from garage_lite.core.quorum import Consistency, Quorums, Verdict, quorums, verdict
+from garage_lite.core.quorum import Consistency, QuorumResult, Quorums, quorum_result, quorums
 
 
 @pytest.mark.parametrize(
@@ -31,15 +31,15 @@ def test_the_verdict_is_final_exactly_when_no_reply_can_change_it(asked: int) ->
         if succeeded + failed > asked:
             continue
         open_replies = asked - succeeded - failed
-        now = verdict(needed, asked, succeeded, failed)
+        now = quorum_result(needed, asked, succeeded, failed)
         if succeeded >= needed:
-            assert now is Verdict.DONE
+            assert now is QuorumResult.DONE
         elif succeeded + open_replies < needed:
-            assert now is Verdict.IMPOSSIBLE
+            assert now is QuorumResult.IMPOSSIBLE
         else:
-            assert now is Verdict.WAIT
+            assert now is QuorumResult.WAIT
             assert open_replies
 
 
 def test_more_than_there_are_can_never_answer() -> None:
-    assert verdict(needed=2, asked=1, succeeded=0, failed=0) is Verdict.IMPOSSIBLE
+    assert quorum_result(needed=2, contacted=1, succeeded=0, failed=0) is QuorumResult.IMPOSSIBLE

@@ -121,7 +121,7 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     assert left == {name: body for name, body in SMALL.items() if name != "small-30"}
 
     # A node that is killed may leave segments that count for nothing.
-    live = decode_manifest((metalog / "manifest").read_bytes()).segments
+    live = decode_manifest((metalog / "manifest").read_bytes()).sstables
     segment = metalog / f"segment-{max(live, key=lambda entry: entry.size).number:016x}"
     flipped(segment, segment.stat().st_size // 3)
     found = report(node, "second.json", "--repair")

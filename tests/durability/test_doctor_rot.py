@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.local.doctor import METALOG, Examination, Patient, examine_node
+from garage_lite.cli.local.doctor import METALOG, DoctorResult, OfflineNode, examine_node
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -39,17 +39,17 @@ def hurt_by_nobody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     finally:
         node.kill()
     next(path for path in (node.directory / "data").rglob("*") if len(path.name) >= 64).unlink()
-    assert examine_node(patient(node.directory), mend=True).done
+    assert examine_node(patient(node.directory), with_repair=True).repairs
     yield node.directory
 
 
-def patient(directory: Path) -> Patient:
+def patient(directory: Path) -> OfflineNode:
     data = [DataDirectory(str(directory / "data"))]
     metadata = str(directory / "meta")
-    return Patient(LocalFiles(), SystemClock(), SystemEntropy(), metadata, data, verify=True)
+    return OfflineNode(LocalFiles(), SystemClock(), SystemEntropy(), metadata, data, verify=True)
 
 
-def checks_failed(found: Examination) -> set[str]:
+def checks_failed(found: DoctorResult) -> set[str]:
     return {check for check, gravity in found.findings.counts if gravity == "damage"}
 
 
@@ -80,9 +80,9 @@ async def test_rot_anywhere_is_survived(hurt_by_nobody: Path, tmp_path: Path, se
                 (byte,) = file.read(1)
                 file.seek(place)
                 file.write(bytes([byte ^ 1 << chance.randrange(8)]))
-    examine_node(patient(directory), mend=False)
-    examine_node(patient(directory), mend=True)
-    again = examine_node(patient(directory), mend=True)
-    assert not checks_failed(again) & METADATA_CHECKS, again.findings.told
+    examine_node(patient(directory), with_repair=False)
+    examine_node(patient(directory), with_repair=True)
+    again = examine_node(patient(directory), with_repair=True)
+    assert not checks_failed(again) & METADATA_CHECKS, again.findings.reported
     assert await opens(directory)
     shutil.rmtree(directory)

@@ -16,7 +16,7 @@ import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.web.console.auth.origin_check import Guard
+from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.state.context import Console
 from image import disk, imager, settings
 from image.disk import Partition
@@ -113,7 +113,7 @@ def test_a_setup_code_is_the_console_s_until_the_box_has_an_owner(
     data = tmp_path / "var/lib/garage-lite"
     settings.apply(Settings(setup_code="7KQ2-9MXV"), tmp_path)
     assert given == [data, data / "setup-code"]
-    console = Console(LocalFiles(), str(data), SystemClock(), SystemEntropy(), Guard([]))
+    console = Console(LocalFiles(), str(data), SystemClock(), SystemEntropy(), OriginCheck([]))
     assert console.account.setup_code() == "7KQ2-9MXV"
     (data / "console.json").touch()
     settings.apply(Settings(setup_code="0000-0000"), tmp_path)

@@ -13,16 +13,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from garage_lite.privileged.commands import Ran
+from garage_lite.privileged.commands import CommandResult
 from garage_lite.privileged.disks import Disks, Owner
-from garage_lite.privileged.host import Board
+from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import Refused
-from garage_lite.privileged.server import Desk, verbs
-from garage_lite.privileged.upgrade import FILE, UNIT, Packages
-from garage_lite.updates.manifest import PACKAGE, Installed
+from garage_lite.privileged.server import PrivilegedServer, operation_handlers
+from garage_lite.privileged.upgrade import FILE, UNIT, PackageUpgrader
+from garage_lite.updates.manifest import PACKAGE, InstalledVersion
 from garage_lite.updates.program import own_architecture
 
-INSTALLED = Installed("0.1.0", 1, own_architecture(), PACKAGE)
+INSTALLED = InstalledVersion("0.1.0", 1, own_architecture(), PACKAGE)
 TB = 10**12
 MIB = 2**20
 
@@ -107,19 +107,19 @@ class SimBox:
         """How it went off."""
         self._with_folders = with_folders
 
-    def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
+    def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
         program, *arguments = words
         if program in self.missing:
             raise Refused("missing", f"{program} is not installed")
         self.ran.append(words)
         if program in self.failing:
-            return Ran(1, "", f"{program}: it does not work")
+            return CommandResult(1, "", f"{program}: it does not work")
         match program:
             case "lsblk":
                 told = [disk.told() for disk in self.disks.values()]
-                return Ran(0, json.dumps({"blockdevices": told}), "")
+                return CommandResult(0, json.dumps({"blockdevices": told}), "")
             case "smartctl":
-                return Ran(4, json.dumps(self._disk(arguments).smart), "")
+                return CommandResult(4, json.dumps(self._disk(arguments).smart), "")
             case "wipefs":
                 return self._wipefs(self._disk(arguments), "--all" in arguments)
             case "mkfs.ext4":
@@ -127,44 +127,44 @@ class SimBox:
                 disk.file_system, disk.in_partition = "ext4", False
                 disk.label = arguments[arguments.index("-L") + 1]
                 disk.uuid = arguments[arguments.index("-U") + 1]
-                return Ran(0, "", "")
+                return CommandResult(0, "", "")
             case "chown":
                 (disk,) = (d for d in self.disks.values() if d.mounted == arguments[-1])
                 disk.owner = int(arguments[-2].partition(":")[0])
-                return Ran(0, "", "")
+                return CommandResult(0, "", "")
             case "systemctl":
                 return self._systemctl(*arguments)
             case "journalctl":
-                return Ran(0, "E: dpkg was interrupted\n", "")
+                return CommandResult(0, "E: dpkg was interrupted\n", "")
             case "systemd-run":
                 assert arguments[-2] == "date"
                 self.clock = int(arguments[-1].removeprefix("--set=@"))
-                return Ran(0, "", "")
+                return CommandResult(0, "", "")
             case "timedatectl":
-                return Ran(0, ("yes\n" if self.synchronised else "no\n"), "")
+                return CommandResult(0, ("yes\n" if self.synchronised else "no\n"), "")
         raise AssertionError(f"nobody should run {words}")
 
     def _disk(self, arguments: list[str]) -> SimDisk:
         assert arguments[-1].startswith("/dev/")
         return self.disks[arguments[-1].removeprefix("/dev/")]
 
-    def _wipefs(self, disk: SimDisk, wipe: bool) -> Ran:
+    def _wipefs(self, disk: SimDisk, wipe: bool) -> CommandResult:
         if disk.broken:
-            return Ran(1, "", "Input/output error")
+            return CommandResult(1, "", "Input/output error")
         if not wipe:
-            return Ran(0, f"0x438 {disk.file_system}" if disk.file_system else "", "")
+            return CommandResult(0, f"0x438 {disk.file_system}" if disk.file_system else "", "")
         assert disk.mounted is None and not disk.busy, f"{disk.name} was in use"
         disk.file_system = disk.label = None
         disk.bytes = b""
-        return Ran(0, "", "")
+        return CommandResult(0, "", "")
 
-    def _systemctl(self, verb: str, *arguments: str) -> Ran:
+    def _systemctl(self, verb: str, *arguments: str) -> CommandResult:
         if verb == "is-active":
-            return Ran(0 if arguments[-1] in self.active else 3, "", "")
+            return CommandResult(0 if arguments[-1] in self.active else 3, "", "")
         if verb == "start":
             assert arguments == (UNIT,)
             if "apt-get" in self.failing:
-                return Ran(1, "", f"Job for {UNIT} failed")
+                return CommandResult(1, "", f"Job for {UNIT} failed")
             self.installed = Path(self.kept, FILE).read_bytes()
         if verb == "--no-block":
             (self.ended,) = arguments
@@ -177,11 +177,11 @@ class SimBox:
             assert where is not None and what is not None
             disk = next((d for d in self.disks.values() if d.uuid == what[1]), None)
             if disk is None:
-                return Ran(1, "", "the device never came")
+                return CommandResult(1, "", "the device never came")
             disk.mounted = where[1]
             if self._with_folders:
                 Path(where[1]).mkdir(parents=True, exist_ok=True)
-        return Ran(0, "", "")
+        return CommandResult(0, "", "")
 
     def read(self, path: str) -> str:
         return self.files.get(path, "")
@@ -201,7 +201,7 @@ class SimBox:
         disk = next(d for d in self.disks.values() if device.startswith(f"/dev/{d.name}"))
         return disk.mounted is None and not disk.busy
 
-    def beginning(self, device: str, length: int) -> bytes:
+    def read_start(self, device: str, length: int) -> bytes:
         disk = self.disks[device.removeprefix("/dev/")]
         if disk.broken:
             raise OSError("Input/output error")
@@ -224,7 +224,7 @@ class Twin:
         users: set[int],
         *,
         mounts: str = "/srv",
-        packages: Packages | None = None,
+        packages: PackageUpgrader | None = None,
         idle: float = 1.0,
     ) -> None:
         """It ends after `idle` seconds without a visitor."""
@@ -232,9 +232,11 @@ class Twin:
         self._listening = socket.socket(socket.AF_UNIX)
         self._listening.bind(self.path)
         self._listening.listen()
-        packages = packages or Packages(box, INSTALLED, "")
-        done = verbs(Disks(box, Owner(997, 996), mounts=mounts), Board(box), packages)
-        desk = Desk(self._listening, users, done)
+        packages = packages or PackageUpgrader(box, INSTALLED, "")
+        done = operation_handlers(
+            Disks(box, Owner(997, 996), mounts=mounts), HostControl(box), packages
+        )
+        desk = PrivilegedServer(self._listening, users, done)
         self._thread = threading.Thread(target=desk.serve, args=(idle,), daemon=True)
         self._thread.start()
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.cli import main
-from garage_lite.privileged.client import Caretaker
+from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
 
 HAND_OVER = """
@@ -36,7 +36,7 @@ def test_it_serves_the_socket_that_it_is_handed(tmp_path: Path) -> None:
         with subprocess.Popen(words, pass_fds=[number]) as process:
             try:
                 with pytest.raises(Refused) as refused:
-                    asyncio.run(Caretaker(path).ask("dance"))
+                    asyncio.run(PrivilegedClient(path).call("dance"))
                 assert refused.value.code == "malformed"
             finally:
                 process.terminate()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.privileged.disks import Disks, Owner, escaped, judged
+from garage_lite.privileged.disks import Disks, Owner, parse_smart_report, systemd_escape
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox, SimDisk
 
@@ -167,7 +167,7 @@ def test_a_disk_that_can_t_be_mounted_leaves_no_unit() -> None:
     ],
 )
 def test_health_in_a_word(told: dict[str, object], health: tuple[str, int | None]) -> None:
-    assert judged(told) == health
+    assert parse_smart_report(told) == health
 
 
 def test_without_smartctl_disks_are_listed_all_the_same() -> None:
@@ -179,5 +179,5 @@ def test_without_smartctl_disks_are_listed_all_the_same() -> None:
 
 def test_names_of_units() -> None:
     """As systemd-escape --path writes them."""
-    assert escaped("/srv/disk-5b1e0c44") == r"srv-disk\x2d5b1e0c44"
-    assert escaped("/dev/disk/by-uuid/a-b") == r"dev-disk-by\x2duuid-a\x2db"
+    assert systemd_escape("/srv/disk-5b1e0c44") == r"srv-disk\x2d5b1e0c44"
+    assert systemd_escape("/dev/disk/by-uuid/a-b") == r"dev-disk-by\x2duuid-a\x2db"

@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from garage_lite.privileged.host import NETWORKS_MAX, Board, with_network
+from garage_lite.privileged.host import NETWORKS_MAX, HostControl, with_network
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox
 
@@ -16,18 +16,18 @@ CONFIG = "/etc/wpa_supplicant/wpa_supplicant-wlan0.conf"
 
 def test_a_clock_is_set_only_where_nobody_keeps_it() -> None:
     box = SimBox()
-    Board(box).set_clock(NOW)
+    HostControl(box).set_clock(NOW)
     assert box.clock == NOW and ("timedatectl", "set-ntp", "true") in box.ran
     box.synchronised = True
     with pytest.raises(Refused) as refused:
-        Board(box).set_clock(NOW + 1)
+        HostControl(box).set_clock(NOW + 1)
     assert refused.value.code == "synchronised" and box.clock == NOW
 
 
 def test_a_wifi_is_joined_and_the_old_one_stays_known() -> None:
     box = SimBox()
-    Board(box).join_wifi("Home", "correct horse", "FR")
-    Board(box).join_wifi("Café #1", "", "")
+    HostControl(box).join_wifi("Home", "correct horse", "FR")
+    HostControl(box).join_wifi("Café #1", "", "")
     assert box.modes[CONFIG] == 0o600 and "wpa_supplicant@wlan0.service" in box.active
     text = box.files[CONFIG]
     key = hashlib.pbkdf2_hmac("sha1", b"correct horse", b"Home", 4096, 32).hex()
@@ -49,7 +49,7 @@ def test_where_another_tool_looks_after_the_wifi() -> None:
     box = SimBox()
     box.active = {"NetworkManager.service"}
     with pytest.raises(Refused) as refused:
-        Board(box).join_wifi("Home", "correct horse", "")
+        HostControl(box).join_wifi("Home", "correct horse", "")
     assert refused.value.code == "other_tool" and not box.files
 
 
@@ -57,14 +57,14 @@ def test_a_box_without_wifi() -> None:
     box = SimBox()
     box.interfaces = ["eth0", "lo"]
     with pytest.raises(Refused) as refused:
-        Board(box).join_wifi("Home", "correct horse", "")
+        HostControl(box).join_wifi("Home", "correct horse", "")
     assert refused.value.code == "no_wifi" and not box.files
 
 
 def test_power() -> None:
     box = SimBox()
-    Board(box).end("reboot")
+    HostControl(box).shut_down("reboot")
     assert box.ended == "reboot"
     box.failing = {"systemctl"}
     with pytest.raises(Refused):
-        Board(box).end("poweroff")
+        HostControl(box).shut_down("poweroff")

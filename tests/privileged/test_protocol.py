@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.privileged.protocol import (
+    OPERATIONS,
     REQUEST_BYTES_MAX,
-    VERBS,
     Refused,
-    read_answer,
+    encode_line,
     read_request,
-    written,
+    read_response,
 )
 
 DISK = "sda-0123456789abcdef"
@@ -22,7 +22,7 @@ DISK = "sda-0123456789abcdef"
 
 def test_a_request_is_read_as_it_was_written() -> None:
     asked = {"disk": DISK, "confirmation": ""}
-    assert read_request(written({"verb": "format_disk", **asked})) == ("format_disk", asked)
+    assert read_request(encode_line({"verb": "format_disk", **asked})) == ("format_disk", asked)
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_what_is_no_request(line: bytes) -> None:
 )  # fmt: skip
 def test_what_names_no_disk(disk: object) -> None:
     with pytest.raises(Refused, match="disk can't be that"):
-        read_request(written({"verb": "format_disk", "disk": disk, "confirmation": ""}))
+        read_request(encode_line({"verb": "format_disk", "disk": disk, "confirmation": ""}))
 
 
 WIFI = {"network": "Café #1", "passphrase": "", "country": ""}
@@ -75,11 +75,11 @@ WIFI = {"network": "Café #1", "passphrase": "", "country": ""}
     ],
 )
 def test_limits_of_arguments(verb: str, asked: dict[str, object], wrong: list[object]) -> None:
-    assert read_request(written({"verb": verb, **asked})).arguments == asked
+    assert read_request(encode_line({"verb": verb, **asked})).arguments == asked
     name = next(name for name, value in asked.items() if value != WIFI.get(name))
     for value in wrong:
         with pytest.raises(Refused, match=f"{name} can't be that"):
-            read_request(written({"verb": verb, **asked, name: value}))
+            read_request(encode_line({"verb": verb, **asked, name: value}))
 
 
 JSON = st.recursive(
@@ -93,11 +93,11 @@ def test_no_bytes_do_more_than_be_refused(line: bytes) -> None:
         read_request(line + b"\n")
 
 
-@given(st.sampled_from(sorted(VERBS)), st.data())
+@given(st.sampled_from(sorted(OPERATIONS)), st.data())
 def test_arguments_never_look_like_options_or_paths(verb: str, data: st.DataObject) -> None:
     """A rule lets through nothing that a program could take for something else. What people call
     their network, and its password, are no program's arguments."""
-    drawn = {name: data.draw(JSON | st.from_regex(r"[-/.].*")) for name in VERBS[verb]}
+    drawn = {name: data.draw(JSON | st.from_regex(r"[-/.].*")) for name in OPERATIONS[verb]}
     line = json.dumps({"verb": verb, **drawn}).encode() + b"\n"
     try:
         request = read_request(line)
@@ -109,11 +109,11 @@ def test_arguments_never_look_like_options_or_paths(verb: str, data: st.DataObje
 
 
 def test_answers() -> None:
-    assert read_answer(written({"done": [1]})) == [1]
+    assert read_response(encode_line({"done": [1]})) == [1]
     with pytest.raises(Refused, match="sda is in use") as refused:
-        read_answer(written({"refused": "in_use", "why": "sda is in use"}))
+        read_response(encode_line({"refused": "in_use", "why": "sda is in use"}))
     assert refused.value.code == "in_use"
     for nonsense in (b"", b"\n", b"{}\n", b'{"refused": 1}\n', b"[" * 9000):
         with pytest.raises(Refused) as refused:
-            read_answer(nonsense)
+            read_response(nonsense)
         assert refused.value.code == "failed"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.privileged.commands import Ran, RealWorld
+from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.privileged.disks import Disks, Owner
 from garage_lite.privileged.protocol import Refused
 
@@ -18,7 +18,7 @@ SIZE = 64 * 2**20
 DEVICE = "/dev/sda"
 
 
-class FileDisk(RealWorld):
+class FileDisk(LocalSystem):
     """A machine with one disk. Its services only take notes, and what udev tells lsblk of a file
     system is asked of the disk."""
 
@@ -27,16 +27,16 @@ class FileDisk(RealWorld):
         with image.open("wb") as file:
             file.truncate(SIZE)
 
-    def run(self, *words: str, given: str = "", seconds: float = 60) -> Ran:
+    def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
         match words[0]:
             case "lsblk":
-                return Ran(0, json.dumps({"blockdevices": [self._told()]}), "")
+                return CommandResult(0, json.dumps({"blockdevices": [self._told()]}), "")
             case "wipefs" | "mkfs.ext4":
                 there = [str(self.image) if word == DEVICE else word for word in words]
                 assert there != list(words)
                 return super().run(*there, given=given, seconds=seconds)
             case "systemctl":
-                return Ran(0, "", "")
+                return CommandResult(0, "", "")
         raise Refused("missing", f"{words[0]} is not for tests")
 
     def _told(self) -> dict[str, object]:
@@ -55,9 +55,9 @@ class FileDisk(RealWorld):
     def is_free(self, device: str) -> bool:
         return device == DEVICE
 
-    def beginning(self, device: str, length: int) -> bytes:
+    def read_start(self, device: str, length: int) -> bytes:
         assert device == DEVICE
-        return super().beginning(str(self.image), length)
+        return super().read_start(str(self.image), length)
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:
         self.units[path] = text

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from garage_lite.privileged import server as module
-from garage_lite.privileged.client import Caretaker
+from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.disks import Disks, Owner
-from garage_lite.privileged.host import Board
-from garage_lite.privileged.protocol import REQUEST_BYTES_MAX, VERBS, Refused
-from garage_lite.privileged.server import verbs
-from garage_lite.privileged.upgrade import Packages
+from garage_lite.privileged.host import HostControl
+from garage_lite.privileged.protocol import OPERATIONS, REQUEST_BYTES_MAX, Refused
+from garage_lite.privileged.server import operation_handlers
+from garage_lite.privileged.upgrade import PackageUpgrader
 from tests.privileged.host import INSTALLED, SimBox, SimDisk, Twin
 
 
@@ -31,19 +31,22 @@ def opened(tmp_path: Path) -> Iterator[Twin]:
 
 def test_every_verb_is_done() -> None:
     box = SimBox()
-    packages = Packages(box, INSTALLED, "")
-    assert verbs(Disks(box, Owner(1, 1)), Board(box), packages).keys() == VERBS.keys()
+    packages = PackageUpgrader(box, INSTALLED, "")
+    assert (
+        operation_handlers(Disks(box, Owner(1, 1)), HostControl(box), packages).keys()
+        == OPERATIONS.keys()
+    )
 
 
 async def test_a_node_asks(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "garage_lite.caretaker")
-    caretaker = Caretaker(opened.path)
-    first, second = await caretaker.ask("list_disks")
+    caretaker = PrivilegedClient(opened.path)
+    first, second = await caretaker.call("list_disks")
     assert (first["model"], first["state"], second["state"]) == ("Samsung T7", "empty", "full")
-    made = await caretaker.ask("format_disk", disk=first["id"], confirmation="")
+    made = await caretaker.call("format_disk", disk=first["id"], confirmation="")
     assert made == {"path": opened.box.disks["sda"].mounted}
     with pytest.raises(Refused) as refused:
-        await caretaker.ask("format_disk", disk=second["id"], confirmation="")
+        await caretaker.call("format_disk", disk=second["id"], confirmation="")
     assert refused.value.code == "unconfirmed"
     told = [record.getMessage() for record in caplog.records]
     assert any(f"User {os.getuid()}" in line and "format_disk disk='sda-" in line for line in told)
@@ -53,22 +56,22 @@ async def test_a_node_asks(opened: Twin, caplog: pytest.LogCaptureFixture) -> No
 async def test_no_log_shows_a_password(opened: Twin, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
     asked = {"network": "Café", "country": "FR"}
-    await Caretaker(opened.path).ask("join_wifi", passphrase="correct horse", **asked)
+    await PrivilegedClient(opened.path).call("join_wifi", passphrase="correct horse", **asked)
     assert "join_wifi" in caplog.text and "correct horse" not in caplog.text
 
 
 async def test_a_bug_in_a_verb_ends_nothing(opened: Twin) -> None:
-    caretaker = Caretaker(opened.path)
+    caretaker = PrivilegedClient(opened.path)
     opened.box.disks["sda"].size = "huge"  # type: ignore[assignment]
     for _ in range(2):
         with pytest.raises(Refused) as refused:
-            await caretaker.ask("list_disks")
+            await caretaker.call("list_disks")
         assert refused.value.code == "failed"
 
 
 async def test_without_a_caretaker(tmp_path: Path) -> None:
     with pytest.raises(Refused) as refused:
-        await Caretaker(str(tmp_path / "nobody")).ask("list_disks")
+        await PrivilegedClient(str(tmp_path / "nobody")).call("list_disks")
     assert refused.value.code == "absent"
 
 

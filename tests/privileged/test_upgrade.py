@@ -11,9 +11,9 @@ import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.privileged.protocol import Refused
-from garage_lite.privileged.upgrade import Packages
-from garage_lite.updates.manifest import signed
-from garage_lite.updates.package import HEAD, PACKAGE_FILE, Offer
+from garage_lite.privileged.upgrade import PackageUpgrader
+from garage_lite.updates.manifest import signed_header
+from garage_lite.updates.package import HEADER_FILE, PACKAGE_FILE, StagedPackage
 from tests.privileged.host import INSTALLED, SimBox
 from tests.updates.programs import KEY, NEW, manifest_of
 
@@ -22,7 +22,7 @@ CONTENT = b"a package" * 1000
 
 class Scene(NamedTuple):
     box: SimBox
-    packages: Packages
+    packages: PackageUpgrader
     node: Path
     """The folder where an update is offered."""
     root: Path
@@ -42,7 +42,7 @@ def scene(tmp_path: Path) -> Scene:
     root.mkdir()
     box.kept = str(root)
     public = bytes(KEY.verify_key).hex()
-    packages = Packages(box, INSTALLED, public, offered=str(node), kept=str(root))
+    packages = PackageUpgrader(box, INSTALLED, public, staging_dir=str(node), cache_dir=str(root))
     offer(node)
     return Scene(box, packages, node, root)
 
@@ -52,23 +52,23 @@ def offer(node: Path, name: str = "new.deb", version: str = NEW) -> None:
     file = node.parent / name
     file.write_bytes(CONTENT)
     manifest = manifest_of(file, version)
-    offered = Offer(LocalFiles(), str(node))
-    taking = offered.take(*manifest.products)
+    offered = StagedPackage(LocalFiles(), str(node))
+    taking = offered.start_download(*manifest.products)
     taking.write(CONTENT)
-    taking.end()
+    taking.finish()
     taking.close()
-    offered.complete(signed(manifest, KEY, name))
+    offered.complete(signed_header(manifest, KEY, name))
 
 
 def test_a_signed_package_is_installed(scene: Scene) -> None:
     assert scene.packages.install() == NEW
     assert scene.box.installed == CONTENT and not os.listdir(scene.root)
-    Offer(LocalFiles(), str(scene.node)).withdraw()
+    StagedPackage(LocalFiles(), str(scene.node)).discard()
     assert not os.listdir(scene.node)
 
 
 def test_nothing_is_offered(scene: Scene) -> None:
-    Offer(LocalFiles(), str(scene.node)).withdraw()
+    StagedPackage(LocalFiles(), str(scene.node)).discard()
     assert "No update is offered" in scene.refusal()
 
 
@@ -93,7 +93,7 @@ def endless(node: Path) -> None:
 
 
 def unsigned(node: Path) -> None:
-    file = node / HEAD
+    file = node / HEADER_FILE
     file.write_bytes(file.read_bytes().replace(b"2026", b"2027"))
 
 
@@ -103,8 +103,8 @@ def linked(node: Path) -> None:
 
 
 def piped(node: Path) -> None:
-    (node / HEAD).unlink()
-    os.mkfifo(node / HEAD)
+    (node / HEADER_FILE).unlink()
+    os.mkfifo(node / HEADER_FILE)
 
 
 @pytest.mark.parametrize(

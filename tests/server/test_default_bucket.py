@@ -9,7 +9,7 @@ import pytest
 
 from garage_lite.core.model.buckets import Permission
 from garage_lite.node import Node
-from garage_lite.server.default_bucket import defaults_made
+from garage_lite.server.default_bucket import ensure_defaults
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, run
 
@@ -37,7 +37,7 @@ def test_a_node_waits_for_its_peers_and_serves_meanwhile(caplog: pytest.LogCaptu
         await asyncio.sleep(60)
 
         async def serve(node: Node) -> None:
-            async with defaults_made(node, "photos", KEY):
+            async with ensure_defaults(node, "photos", KEY):
                 assert not node.directory.access_keys()
                 await cluster.nodes[1].start()
                 await asyncio.sleep(60)
@@ -63,7 +63,7 @@ def test_what_is_there_is_left_as_it_is() -> None:
 
         async def serve(node: Node) -> None:
             for _ in range(2):
-                async with defaults_made(node, "photos", KEY):
+                async with ensure_defaults(node, "photos", KEY):
                     assert has_all(node)
                     assert len(node.directory.buckets()) == 1
 

@@ -21,10 +21,10 @@ from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.catalogs import Advertisement
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.server.discovery import (
-    ConsulDirectory,
+    ConsulRegistry,
     DirectoryFailed,
     Discovery,
-    KubernetesDirectory,
+    KubernetesRegistry,
 )
 from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes, until
 
@@ -110,7 +110,7 @@ async def test_consul(api: str) -> None:
             meta=(("rack", "7"),),
             datacenters=("here", "there"),
         )
-        directory = ConsulDirectory(config)
+        directory = ConsulRegistry(config)
         await directory.publish(OWN)
         (service,) = catalog.services.values()
         assert service["ID"] == NAME
@@ -143,7 +143,7 @@ async def test_entries_of_others_are_skipped() -> None:
         7,
     ]
     async with serving(lambda *_: entries) as fake:
-        directory = ConsulDirectory(ConsulConfig(fake.url, "garage"))
+        directory = ConsulRegistry(ConsulConfig(fake.url, "garage"))
         assert [str(peer.address) for peer in await directory.nodes()] == ["10.0.0.1:3901"]
 
 
@@ -159,14 +159,14 @@ async def test_entries_of_others_are_skipped() -> None:
 )
 async def test_a_directory_that_fails_says_how(answer: web.Response, error: type) -> None:
     async with serving(lambda *_: answer) as fake:
-        directory = ConsulDirectory(ConsulConfig(fake.url, "garage"))
+        directory = ConsulRegistry(ConsulConfig(fake.url, "garage"))
         with pytest.raises(error):
             await directory.nodes()
 
 
 async def test_nobody_there() -> None:
     with pytest.raises(DirectoryFailed, match="127.0.0.1:1"):
-        await ConsulDirectory(ConsulConfig("127.0.0.1:1", "garage")).nodes()
+        await ConsulRegistry(ConsulConfig("127.0.0.1:1", "garage")).nodes()
 
 
 def certificate(tmp_path: Path, name: str) -> tuple[str, str]:
@@ -193,11 +193,11 @@ async def test_consul_over_tls_with_certificates_on_both_sides(tmp_path: Path) -
         trusting: list[dict[str, Any]] = [{"ca_cert": server[0]}, {"tls_skip_verify": True}]
         for good in trusting:
             config = ConsulConfig(fake.url, "garage", **known, **good)
-            assert await ConsulDirectory(config).nodes() == []
+            assert await ConsulRegistry(config).nodes() == []
         with pytest.raises(DirectoryFailed):
-            await ConsulDirectory(ConsulConfig(fake.url, "garage", **known)).nodes()
+            await ConsulRegistry(ConsulConfig(fake.url, "garage", **known)).nodes()
         with pytest.raises(DirectoryFailed):
-            await ConsulDirectory(ConsulConfig(fake.url, "garage", ca_cert=server[0])).nodes()
+            await ConsulRegistry(ConsulConfig(fake.url, "garage", ca_cert=server[0])).nodes()
 
 
 def test_wrong_certificates_stop_the_start(tmp_path: Path) -> None:
@@ -207,7 +207,7 @@ def test_wrong_certificates_stop_the_start(tmp_path: Path) -> None:
         ConsulConfig("http://127.0.0.1:1", "g", client_cert="/nowhere", client_key="/nowhere"),
     ):
         with pytest.raises(ConfigError):
-            ConsulDirectory(wrong)
+            ConsulRegistry(wrong)
 
 
 class Objects:
@@ -248,7 +248,7 @@ async def test_kubernetes(skip_crd: bool, tmp_path: Path) -> None:
     token.write_text("first\n")
     async with serving(objects.answer) as fake:
         api = KubernetesApi(fake.url, str(token), None)
-        directory = KubernetesDirectory(KubernetesConfig("default", "garage", skip_crd), api)
+        directory = KubernetesRegistry(KubernetesConfig("default", "garage", skip_crd), api)
         for _ in range(2):
             await directory.publish(OWN)
         token.write_text("second\n")
@@ -275,7 +275,7 @@ async def test_nodes_find_each_other_by_consul() -> None:
     catalog = Catalog()
     async with serving(catalog.answer) as fake, nodes(3) as three:
         discoveries = [
-            Discovery(node.running, [ConsulDirectory(ConsulConfig(fake.url, "garage"))], "h")
+            Discovery(node.running, [ConsulRegistry(ConsulConfig(fake.url, "garage"))], "h")
             for node in three
         ]
         for discovery in discoveries:
@@ -293,7 +293,7 @@ async def test_nodes_find_each_other_by_consul() -> None:
 
 async def test_a_failing_directory_is_complained_of_once(caplog: pytest.LogCaptureFixture) -> None:
     async with nodes(1) as (a,):
-        failing = ConsulDirectory(ConsulConfig("127.0.0.1:1", "garage"))
+        failing = ConsulRegistry(ConsulConfig("127.0.0.1:1", "garage"))
         discovery = Discovery(a.running, [failing, failing], "attic")
         discovery.start()
         await until(lambda: "Discovery fails" in caplog.text)

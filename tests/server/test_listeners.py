@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import cast
 
-from garage_lite.core.workers.registry import Background
-from garage_lite.server.listeners import DRAIN_SECONDS, close_together
-from garage_lite.web.http.server import Door
+from garage_lite.core.workers.registry import Workers
+from garage_lite.server.listeners import DRAIN_SECONDS, drain_concurrently
+from garage_lite.web.http.server import HttpListener
 
 
 class Stalled:
@@ -28,5 +28,5 @@ async def test_stalled_clients_and_slow_workers_are_waited_for_together() -> Non
     workers = Stalled(closing)
     doors = [Stalled(closing) for _ in range(3)]
     async with asyncio.timeout(10):
-        await close_together(cast(list[Door], doors), cast(Background, workers))
+        await drain_concurrently(cast(list[HttpListener], doors), cast(Workers, workers))
     assert [door.allowed for door in doors] == [DRAIN_SECONDS] * 3

@@ -77,7 +77,7 @@ async def test_a_request_and_its_blocks_arrive_as_one_trace(
         tracing(collector.url, NODE, SystemClock(), SystemEntropy()) as spans,
     ):
         assert spans is not None
-        w.server.trace_by(spans.tracer, "S3 API")
+        w.server.enable_tracing(spans.tracer, "S3 API")
         await w.call("PUT", "/bucket")
         await w.call("PUT", "/bucket/key", body=b"x" * 100_000)
         given = {"traceparent": TRACEPARENT}

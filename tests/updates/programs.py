@@ -23,7 +23,7 @@ from urllib.request import urlopen
 
 from nacl.signing import SigningKey
 
-from garage_lite.updates.manifest import PACKAGE, PROGRAM, Manifest, Product, signed
+from garage_lite.updates.manifest import PACKAGE, PROGRAM, Artifact, ReleaseManifest, signed_header
 from garage_lite.updates.program import own_architecture
 from selftest import family, found
 from tests.process import READY_SECONDS_MAX, NodeProcess
@@ -96,20 +96,20 @@ def make_program(file: Path, version: str, changes: Changes = QUICK, script: str
     return file
 
 
-def manifest_of(file: Path, version: str) -> Manifest:
+def manifest_of(file: Path, version: str) -> ReleaseManifest:
     """About one file for this machine."""
     content = file.read_bytes()
     digest = hashlib.sha256(content).hexdigest()
     form = PACKAGE if file.suffix == ".deb" else PROGRAM
-    product = Product(file.name, own_architecture(), form, len(content), digest)
-    return Manifest(version, "2026-12-31", 1, 1, OLD, (product,))
+    product = Artifact(file.name, own_architecture(), form, len(content), digest)
+    return ReleaseManifest(version, "2026-12-31", 1, 1, OLD, (product,))
 
 
 def make_update(file: Path, version: str, **changes: object) -> Path:
     """The signed file that carries a program; `changes` to its manifest."""
     manifest = replace(manifest_of(file, version), **changes)  # type: ignore[arg-type]
     update = file.with_name(f"{file.name}.update")
-    update.write_bytes(signed(manifest, KEY, file.name) + file.read_bytes())
+    update.write_bytes(signed_header(manifest, KEY, file.name) + file.read_bytes())
     return update
 
 

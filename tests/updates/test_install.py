@@ -11,15 +11,23 @@ import pytest
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import OpenMode
-from garage_lite.updates.install import SPARE_BYTES, Place
-from garage_lite.updates.manifest import PROGRAM, Product
-from garage_lite.updates.plan import TRIES_MAX, Record, Stage, Step, decode, encode, next_step
+from garage_lite.updates.install import SPARE_BYTES, Installation
+from garage_lite.updates.manifest import PROGRAM, Artifact
+from garage_lite.updates.plan import (
+    TRIES_MAX,
+    StartupAction,
+    UpdateRecord,
+    UpdateStage,
+    decode,
+    encode,
+    startup_action,
+)
 from tests.sim.harness.files import SimFiles
 
 PATH = "/bin/garage-lite"
 OLD, NEW = b"old" * 2000, b"new!" * 2000
 VERSIONS = {OLD: "0.1.0", NEW: "0.2.0"}
-PRODUCT = Product("given", "amd64", PROGRAM, len(NEW), hashlib.sha256(NEW).hexdigest())
+PRODUCT = Artifact("given", "amd64", PROGRAM, len(NEW), hashlib.sha256(NEW).hexdigest())
 
 
 def box(capacity: int = 1 << 40) -> SimFiles:
@@ -38,49 +46,49 @@ def content(files: SimFiles, path: str = PATH) -> bytes:
     return bytes(files.disk.file(path).content)
 
 
-def take(place: Place, data: bytes = NEW) -> None:
-    taking = place.take(PRODUCT, "0.2.0")
+def take(place: Installation, data: bytes = NEW) -> None:
+    taking = place.start_download(PRODUCT, "0.2.0")
     try:
         for start in range(0, len(data), 3000):
             taking.write(data[start : start + 3000])
-        taking.end()
+        taking.finish()
     finally:
         taking.close()
 
 
 def started(files: SimFiles, works: bool = True) -> str:
     """The version that runs after a start, by the steps of updates/launcher.py."""
-    place = Place(files, PATH)
+    place = Installation(files, PATH)
     version = VERSIONS[content(files)]
     record = place.record()
-    match next_step(record, version):
-        case Step.RUN_ITSELF:
+    match startup_action(record, version):
+        case StartupAction.RUN_CURRENT:
             return version
-        case Step.FORGET:
+        case StartupAction.CLEAN_UP:
             place.clear()
             return version
-        case Step.GIVE_UP:
+        case StartupAction.GIVE_UP:
             assert record is not None
-            place.note(record.failed("interrupted"))
+            place.write_record(record.failed("interrupted"))
             return version
         case step:
             assert record is not None
-            if step is Step.TRY:
+            if step is StartupAction.TRY:
                 record = record.tried()
-                place.note(record)
+                place.write_record(record)
             assert content(files, place.path(record.version)) == NEW
             if not works:
-                place.note(record.failed("it ended"))
+                place.write_record(record.failed("it ended"))
                 return version
-            place.note(record.works())
-            place.finish(record.version)
+            place.write_record(record.works())
+            place.promote(record.version)
             return record.version
 
 
 def updated(files: SimFiles, works: bool) -> None:
-    place = Place(files, PATH)
+    place = Installation(files, PATH)
     take(place)
-    place.begin(Record("0.2.0"))
+    place.create_record(UpdateRecord("0.2.0"))
     assert started(files, works) == ("0.2.0" if works else "0.1.0")
 
 
@@ -117,18 +125,18 @@ def test_the_old_version_is_kept_and_nothing_else() -> None:
 def test_wrong_bytes_leave_nothing_behind(data: bytes, told: str) -> None:
     files = box()
     with pytest.raises(UpdateRefused, match=told):
-        take(Place(files, PATH), data)
+        take(Installation(files, PATH), data)
     assert files.paths() == [PATH] and content(files) == OLD
 
 
 def test_a_full_disk_is_told_before_and_during() -> None:
     files = box(capacity=len(OLD) + MIB)
     with pytest.raises(UpdateRefused, match="needs 17 MiB in /bin, where 1 MiB are free"):
-        take(Place(files, PATH))
+        take(Installation(files, PATH))
     files = box(capacity=len(OLD) + len(NEW) + SPARE_BYTES)
     files.fail_nth(1, errno.ENOSPC, only="write")  # somebody else was faster
     with pytest.raises(UpdateRefused, match="is full; nothing was changed"):
-        take(Place(files, PATH))
+        take(Installation(files, PATH))
     files.fail_if(None)
     assert files.paths() == [PATH] and started(files) == "0.1.0"
 
@@ -156,21 +164,21 @@ def failures() -> Iterator[int]:
 
 def test_a_record_fits_its_sector_whatever_failed() -> None:
     for why in ("", "plain " * 100, "\N{SNOWMAN}" * 300, '"' * 300):
-        record = Record("0.2.0", Stage.TRIED, 1).failed(why)
+        record = UpdateRecord("0.2.0", UpdateStage.TRIED, 1).failed(why)
         data = encode(record)
         assert len(data) == 512
         found = decode(data)
-        assert found is not None and why.startswith(found.why) and found.stage is Stage.FAILED
+        assert found is not None and why.startswith(found.why) and found.stage is UpdateStage.FAILED
     assert decode(b"") is None and decode(b"[]") is None and decode(b'{"stage": "no"}') is None
 
 
 def test_a_trial_is_not_repeated_for_ever() -> None:
-    record = Record("0.2.0")
+    record = UpdateRecord("0.2.0")
     for _ in range(TRIES_MAX):
-        assert next_step(record, "0.1.0") is Step.TRY
+        assert startup_action(record, "0.1.0") is StartupAction.TRY
         record = record.tried()
-    assert next_step(record, "0.1.0") is Step.GIVE_UP
-    assert next_step(record.untried(), "0.1.0") is Step.TRY
-    assert next_step(record.works(), "0.1.0") is Step.RUN_THE_NEW
-    assert next_step(record.works(), "0.2.0") is Step.FORGET
-    assert next_step(record.failed("it ended"), "0.1.0") is Step.RUN_ITSELF
+    assert startup_action(record, "0.1.0") is StartupAction.GIVE_UP
+    assert startup_action(record.untried(), "0.1.0") is StartupAction.TRY
+    assert startup_action(record.works(), "0.1.0") is StartupAction.RUN_NEW
+    assert startup_action(record.works(), "0.2.0") is StartupAction.CLEAN_UP
+    assert startup_action(record.failed("it ended"), "0.1.0") is StartupAction.RUN_CURRENT

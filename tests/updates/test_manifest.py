@@ -13,55 +13,57 @@ from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.manifest import (
     PACKAGE,
     PROGRAM,
-    Head,
-    Installed,
-    Manifest,
-    Product,
-    chosen,
-    is_whole,
-    ordered,
-    read_head,
-    signed,
+    Artifact,
+    InstalledVersion,
+    ReleaseManifest,
+    UpdateHeader,
+    is_header_complete,
+    read_header,
+    select_artifact,
+    signed_header,
+    version_key,
 )
 
 KEY = SigningKey(b"k" * 32)
 PUBLIC = bytes(KEY.verify_key).hex()
-AMD64 = Product("garage-lite-0.2.0-amd64", "amd64", PROGRAM, 1000, "aa")
-ARM64 = Product("garage-lite-0.2.0-arm64", "arm64", PROGRAM, 1001, "bb")
-DEB = Product("garage-lite_0.2.0_amd64.deb", "amd64", PACKAGE, 1002, "cc")
-MANIFEST = Manifest("0.2.0", "2026-12-31", 1, 1, "0.1.0", (DEB, AMD64, ARM64))
-HERE = Installed("0.1.0", 1, "amd64")
+AMD64 = Artifact("garage-lite-0.2.0-amd64", "amd64", PROGRAM, 1000, "aa")
+ARM64 = Artifact("garage-lite-0.2.0-arm64", "arm64", PROGRAM, 1001, "bb")
+DEB = Artifact("garage-lite_0.2.0_amd64.deb", "amd64", PACKAGE, 1002, "cc")
+MANIFEST = ReleaseManifest("0.2.0", "2026-12-31", 1, 1, "0.1.0", (DEB, AMD64, ARM64))
+HERE = InstalledVersion("0.1.0", 1, "amd64")
 
 
 def test_a_signed_head_comes_back_and_no_changed_one_does() -> None:
-    head = signed(MANIFEST, KEY, AMD64.name)
-    assert read_head(head + b"\x7fELF\n\n", PUBLIC) == Head(MANIFEST, AMD64.name, len(head))
+    head = signed_header(MANIFEST, KEY, AMD64.name)
+    assert read_header(head + b"\x7fELF\n\n", PUBLIC) == UpdateHeader(
+        MANIFEST, AMD64.name, len(head)
+    )
     signed_part = len(head) - len(AMD64.name) - 1
     for byte in range(signed_part):
         bad = bytearray(head)
         bad[byte] ^= 1
         with pytest.raises(UpdateRefused):
-            read_head(bytes(bad), PUBLIC)
+            read_header(bytes(bad), PUBLIC)
     for length in range(len(head)):
         with pytest.raises(UpdateRefused):
-            read_head(head[:length], PUBLIC)
-        assert not is_whole(head[:length])
-    assert is_whole(head)
+            read_header(head[:length], PUBLIC)
+        assert not is_header_complete(head[:length])
+    assert is_header_complete(head)
 
 
 def test_only_the_built_in_key_counts() -> None:
     with pytest.raises(UpdateRefused, match="signature is wrong"):
-        read_head(signed(MANIFEST, SigningKey(b"x" * 32)), PUBLIC)
+        read_header(signed_header(MANIFEST, SigningKey(b"x" * 32)), PUBLIC)
     with pytest.raises(UpdateRefused, match="built without a key"):
-        read_head(signed(MANIFEST, KEY), "")
+        read_header(signed_header(MANIFEST, KEY), "")
 
 
 @given(st.binary(max_size=300))
 def test_any_bytes_are_refused_in_plain_words(data: bytes) -> None:
     with pytest.raises(UpdateRefused):
-        read_head(data, PUBLIC)
+        read_header(data, PUBLIC)
     with pytest.raises(UpdateRefused):
-        read_head(signed(MANIFEST, KEY)[:21] + data, PUBLIC)
+        read_header(signed_header(MANIFEST, KEY)[:21] + data, PUBLIC)
 
 
 def test_versions_have_an_order() -> None:
@@ -77,18 +79,18 @@ def test_versions_have_an_order() -> None:
         "1.2",
         "1.10",
     ]
-    assert sorted(sorted(versions), key=ordered) == versions
-    assert ordered("1.0") == ordered("1") == ordered("1.0.0")
+    assert sorted(sorted(versions), key=version_key) == versions
+    assert version_key("1.0") == version_key("1") == version_key("1.0.0")
     for text in ("", "one", "1..2", "1/../2", "1.0-2"):
         with pytest.raises(UpdateRefused):
-            ordered(text)
+            version_key(text)
 
 
 def test_the_file_for_this_machine_is_chosen() -> None:
-    assert chosen(Head(MANIFEST, "", 0), HERE) == AMD64
-    assert chosen(Head(MANIFEST, AMD64.name, 0), HERE) == AMD64
-    assert chosen(Head(MANIFEST, "", 0), replace(HERE, arch="arm64")) == ARM64
-    assert chosen(Head(MANIFEST, "", 0), replace(HERE, form=PACKAGE)) == DEB
+    assert select_artifact(UpdateHeader(MANIFEST, "", 0), HERE) == AMD64
+    assert select_artifact(UpdateHeader(MANIFEST, AMD64.name, 0), HERE) == AMD64
+    assert select_artifact(UpdateHeader(MANIFEST, "", 0), replace(HERE, arch="arm64")) == ARM64
+    assert select_artifact(UpdateHeader(MANIFEST, "", 0), replace(HERE, form=PACKAGE)) == DEB
 
 
 @pytest.mark.parametrize(
@@ -105,16 +107,16 @@ def test_the_file_for_this_machine_is_chosen() -> None:
     ],
 )
 def test_what_does_not_fit_is_refused(
-    manifest: Manifest, carried: str, installed: Installed, told: str
+    manifest: ReleaseManifest, carried: str, installed: InstalledVersion, told: str
 ) -> None:
     with pytest.raises(UpdateRefused, match=told):
-        chosen(Head(manifest, carried, 0), installed)
+        select_artifact(UpdateHeader(manifest, carried, 0), installed)
 
 
 def test_who_asks_for_it_may_go_back_but_never_below_the_data() -> None:
     newer = replace(HERE, version="0.3.0")
-    assert chosen(Head(MANIFEST, "", 0), newer, downgrade=True) == AMD64
+    assert select_artifact(UpdateHeader(MANIFEST, "", 0), newer, downgrade=True) == AMD64
     with pytest.raises(UpdateRefused, match="can't read this node's data"):
-        chosen(Head(MANIFEST, "", 0), replace(newer, format=2), downgrade=True)
-    forward = Head(replace(MANIFEST, format=2), "", 0)
-    assert chosen(forward, HERE, no_way_back=True) == AMD64
+        select_artifact(UpdateHeader(MANIFEST, "", 0), replace(newer, format=2), downgrade=True)
+    forward = UpdateHeader(replace(MANIFEST, format=2), "", 0)
+    assert select_artifact(forward, HERE, no_way_back=True) == AMD64

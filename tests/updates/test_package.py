@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.privileged.upgrade import Packages
+from garage_lite.privileged.upgrade import PackageUpgrader
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
@@ -44,7 +44,7 @@ def client(tmp_path: Path, machine: SimBox) -> Iterator[Client]:
     kept.mkdir()
     machine.kept = str(kept)
     public, offered = bytes(KEY.verify_key).hex(), str(tmp_path / "state")
-    packages = Packages(machine, INSTALLED, public, offered=offered, kept=str(kept))
+    packages = PackageUpgrader(machine, INSTALLED, public, staging_dir=offered, cache_dir=str(kept))
     twin = Twin(box.caretaker, machine, {os.getuid()}, packages=packages, idle=300)
     box.start()
     try:

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.errors import UpdateRefused
-from garage_lite.updates.install import Place
-from garage_lite.updates.manifest import MANIFEST_NAME, Manifest, read_head, signed
-from garage_lite.updates.sources import Source
+from garage_lite.updates.install import Installation
+from garage_lite.updates.manifest import MANIFEST_NAME, ReleaseManifest, read_header, signed_header
+from garage_lite.updates.sources import UpdateSource
 from tests.updates.programs import KEY
 from tests.updates.test_install import NEW, PATH, PRODUCT, box, content
 from tests.web.certificates import make_certificate
@@ -25,8 +25,8 @@ def release(tmp_path: Path) -> Path:
     """A folder with the head of an update, and beside it the program."""
     folder = tmp_path / "release"
     folder.mkdir()
-    manifest = Manifest("0.2.0", "2026-12-31", 1, 1, "0.1.0", (PRODUCT,))
-    (folder / MANIFEST_NAME).write_bytes(signed(manifest, KEY))
+    manifest = ReleaseManifest("0.2.0", "2026-12-31", 1, 1, "0.1.0", (PRODUCT,))
+    (folder / MANIFEST_NAME).write_bytes(signed_header(manifest, KEY))
     (folder / PRODUCT.name).write_bytes(NEW)
     return folder
 
@@ -55,14 +55,14 @@ def address(release: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
 
 def taken(name: str) -> bytes:
     """The program that a source gives."""
-    files, source = box(), Source(name)
-    place = Place(files, PATH)
-    taking = place.take(PRODUCT, "0.2.0")
+    files, source = box(), UpdateSource(name)
+    place = Installation(files, PATH)
+    taking = place.start_download(PRODUCT, "0.2.0")
     try:
         with source.opened() as (beginning, rest):
-            head = read_head(beginning, bytes(KEY.verify_key).hex())
+            head = read_header(beginning, bytes(KEY.verify_key).hex())
             source.copy(head, head.manifest.products[0], beginning, rest, taking)
-        taking.end()
+        taking.finish()
     finally:
         taking.close()
     return content(files, place.path("0.2.0"))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.updates.plan import Stage, decode
+from garage_lite.updates.plan import UpdateStage, decode
 from tests.updates.programs import (
     NEW,
     OLD,
@@ -93,13 +93,13 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
     for tries in (1, 2):
         node.start()
         found = decode(record.read_bytes())
-        assert found is not None and (found.stage, found.tries) == (Stage.TRIED, tries)
+        assert found is not None and (found.stage, found.tries) == (UpdateStage.TRIED, tries)
         node.kill()
         time.sleep(0.1)
     node.start()
     assert node.running_version() == OLD
     found = decode(record.read_bytes())
-    assert found is not None and found.stage is Stage.FAILED
+    assert found is not None and found.stage is UpdateStage.FAILED
     node.stop()
 
 

@@ -23,14 +23,14 @@ import pytest
 from botocore.config import Config as BotoConfig
 
 from garage_lite.config import from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.ports import File, Files, OpenMode
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
-from garage_lite.node import Node, World, running_node
+from garage_lite.node import Node, Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy, pause
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.service import serve_s3
@@ -163,8 +163,8 @@ async def watched_node(directory: Path) -> AsyncIterator[tuple[Node, Any]]:
         "s3_api": {"s3_region": "garage"},
     }
     files = cast(Files, WatchedFiles(LocalFiles()))
-    world = World(files, SystemClock(), SystemEntropy(), pause)
-    config = from_table(table, None, Flags())
+    world = Platform(files, SystemClock(), SystemEntropy(), pause)
+    config = from_table(table, None, GlobalFlags())
     files.make_directory(config.metadata_dir)
     node_key = load_or_create_node_key(files, config.metadata_dir, world.entropy)
     async with running_node(config, node_key, world, log_file_bytes=MIB) as node:
@@ -188,8 +188,8 @@ def s3_context(node: Node) -> S3Context:
         node.copies,
         node.listing,
         node.buckets,
-        node.world.clock,
-        node.world.entropy,
+        node.platform.clock,
+        node.platform.entropy,
         S3Settings("garage"),
     )
 

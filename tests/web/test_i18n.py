@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.web.i18n import DIRECTORY, LANGUAGES, preferred, say, size_text, texts
+from garage_lite.web.i18n import DIRECTORY, LANGUAGES, preferred, size_text, texts, translate
 
 
 def placeholders(text: str) -> set[str]:
@@ -39,9 +39,9 @@ def test_texts_named_in_the_wizard_exist() -> None:
 
 
 def test_a_count_chooses_the_form() -> None:
-    assert say("en", "claim.wrong", n=1).endswith("1 more try.")
-    assert say("en", "claim.wrong", n=0).endswith("0 more tries.")
-    assert say("fr", "claim.wrong", n=0).endswith("0 essai.")
+    assert translate("en", "claim.wrong", n=1).endswith("1 more try.")
+    assert translate("en", "claim.wrong", n=0).endswith("0 more tries.")
+    assert translate("fr", "claim.wrong", n=0).endswith("0 essai.")
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from garage_lite.web.media_types import _TABLE, TYPES, UNKNOWN, is_packable, media_type
+from garage_lite.web.media_types import _TABLE, TYPES, UNKNOWN, is_compressible, media_type
 
 
 @pytest.mark.parametrize(
@@ -44,6 +44,6 @@ def test_the_table_is_sound() -> None:
 
 def test_what_is_worth_packing() -> None:
     for kind in ("text/html; charset=utf-8", "image/svg+xml", "Application/JSON", "font/ttf"):
-        assert is_packable(kind)
+        assert is_compressible(kind)
     for kind in ("image/png", "font/woff2", "video/mp4", "application/zip", UNKNOWN):
-        assert not is_packable(kind)
+        assert not is_compressible(kind)

@@ -21,13 +21,13 @@ import boto3
 from botocore.config import Config
 
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.system import SystemEntropy
-from garage_lite.web.http.server import Door
+from garage_lite.web.http.server import HttpListener
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.xml import Element, parse
 from garage_lite.web.s3.service import serve_s3
@@ -112,7 +112,7 @@ def request_bytes(method: str, target: str, headers: Mapping[str, str], body: by
 
 class S3World(World):
     clock: OffsetClock
-    server: Door
+    server: HttpListener
 
     def __init__(
         self,
@@ -129,9 +129,9 @@ class S3World(World):
 
     async def __aenter__(self) -> Self:
         await super().__aenter__()
-        self.names = await Directory.load(self.tables)
+        self.names = await CatalogCache.load(self.tables)
         self.buckets = Buckets(self.tables)
-        self.keys = Keys(self.tables, self.names)
+        self.keys = AccessKeys(self.tables, self.names)
         self.key = await self.new_key("main")
         self.context = self._wrap(
             S3Context(

@@ -16,10 +16,10 @@ DIRECTORY: Final = "/var/lib/garage-lite"
 def appliance(context: Context) -> int:
     """Run the appliance until it is stopped."""
     from garage_lite import logs
-    from garage_lite.appliance.main import Options, run_appliance
-    from garage_lite.cli.local.server import require_whole
+    from garage_lite.appliance.main import ApplianceOptions, run_appliance
+    from garage_lite.cli.local.server import check_runtime
 
-    require_whole(__debug__)
+    check_runtime(__debug__)
     logs.set_up(context.environ)
     values = context.values
     given = {name: values[name] for name in ("s3", "rpc", "web", "caretaker") if values[name]}
@@ -29,7 +29,9 @@ def appliance(context: Context) -> int:
         given["code_files"] = tuple(os.path.abspath(path) for path in values["code_file"])
     if values["card"]:
         given["card"] = os.path.abspath(values["card"])
-    return run_appliance(Options(os.path.abspath(values["directory"] or DIRECTORY), **given))
+    return run_appliance(
+        ApplianceOptions(os.path.abspath(values["directory"] or DIRECTORY), **given)
+    )
 
 
 def setup_code(context: Context) -> None:

@@ -21,17 +21,17 @@ from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
-from garage_lite.core.block.markers import DataDirectory, Remembered, decode_remembered
+from garage_lite.core.block.markers import DataDirectory, KnownDirectory, decode_remembered
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import entry_key, resync_rows
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.disk.block.doctor import BlockCheck
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.disk.lsm.doctor import Examined, examine
+from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.repair import repair
 from garage_lite.core.errors import DataDirError, GarageLiteError, NodeError, StorageFailed
-from garage_lite.core.findings import Findings, Gravity
+from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -39,7 +39,7 @@ from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.doctor import Checked, Place, check_rows
+from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.system import SystemClock, SystemEntropy
 
 METALOG: Final = "metalog"
@@ -48,7 +48,7 @@ _REPAIR_ROWS_MAX: Final = 200_000
 
 
 @dataclass
-class Patient:
+class OfflineNode:
     """A stopped node's directories and the system interfaces used to access them."""
 
     files: Files
@@ -62,110 +62,112 @@ class Patient:
 
 
 @dataclass
-class Examination:
+class DoctorResult:
     """The findings of a check and the repairs that were made."""
 
     findings: Findings = field(default_factory=Findings)
-    done: list[str] = field(default_factory=list)
+    repairs: list[str] = field(default_factory=list)
     """A description of each repair that was made."""
     facts: dict[str, Any] = field(default_factory=dict)
 
 
-def examine_node(patient: Patient, mend: bool) -> Examination:
+def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     """Check the whole node, and repair it if `with_repair` is set.
 
     The caller must hold the lock on the metadata directory. Raises NodeError if the check could not
     run or the repair failed.
     """
-    result = Examination()
-    _check_secrets(patient, result.findings)
-    found = _examine_metadata(patient, result.findings)
+    result = DoctorResult()
+    _check_secrets(offline_node, result.findings)
+    found = _examine_metadata(offline_node, result.findings)
     try:
-        if mend:
+        if with_repair:
             done = repair(found)
             if done:  # run the remaining checks on the repaired metadata
-                result.done += done
+                result.repairs += done
                 found.close()
-                found = _examine_metadata(patient, Findings())
-        _check_contents(patient, found, result, mend)
+                found = _examine_metadata(offline_node, Findings())
+        _check_contents(offline_node, found, result, with_repair)
     finally:
         found.close()
     return result
 
 
-def _examine_metadata(patient: Patient, findings: Findings) -> Examined:
-    patient.progress("Reading the metadata")
-    directory = f"{patient.metadata_dir}/{METALOG}"
-    return examine(patient.files, directory, SUFFIX_BYTES, patient.entropy.token(16), findings)
+def _examine_metadata(offline_node: OfflineNode, findings: Findings) -> ExaminedStore:
+    offline_node.progress("Reading the metadata")
+    directory = f"{offline_node.metadata_dir}/{METALOG}"
+    return examine(
+        offline_node.files, directory, SUFFIX_BYTES, offline_node.entropy.token(16), findings
+    )
 
 
-def _check_secrets(patient: Patient, findings: Findings) -> None:
-    directory = patient.metadata_dir
+def _check_secrets(offline_node: OfflineNode, findings: Findings) -> None:
+    directory = offline_node.metadata_dir
     try:
-        if load_node_key(patient.files, directory) is None:
+        if load_node_key(offline_node.files, directory) is None:
             text = "it is missing: put it back from a backup, or this is a new node"
             findings.damage("node key", f"{directory}/{SECRET_NAME}", text)
     except (DataDirError, OSError) as error:
         findings.damage("node key", f"{directory}/{SECRET_NAME}", str(error))
-    for name in patient.files.names(directory):
+    for name in offline_node.files.names(directory):
         path = f"{directory}/{name}"
         if not name.endswith("/") and name != PUBLIC_NAME and name != "lock":
-            mode = patient.files.file_mode(path)
+            mode = offline_node.files.file_mode(path)
             if mode & 0o077:
                 findings.damage("secret", path, f"others may read it (mode {mode:o}): chmod 600")
 
 
-def _check_contents(patient: Patient, found: Examined, result: Examination, mend: bool) -> None:
+def _check_contents(
+    offline_node: OfflineNode, found: ExaminedStore, result: DoctorResult, with_repair: bool
+) -> None:
     findings = result.findings
-    blocks = BlockCheck(patient.files, patient.data_dirs, findings)
+    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings)
     blocks.check_markers(_remembered(found, findings))
 
-    def tell(count: int) -> None:
+    def report_progress(count: int) -> None:
         if count % 100 == 0:
-            patient.progress(f"Looking at block files: {count}")
+            offline_node.progress(f"Looking at block files: {count}")
 
-    look_again = blocks.walk(partial(_is_needed, found), patient.verify, tell)
-    patient.progress("Checking the rows")
+    to_resync = blocks.walk(partial(_is_needed, found), offline_node.verify, report_progress)
+    offline_node.progress("Checking the rows")
     owns = _ownership(found, findings)
 
-    def place_of_block(block: BlockHash) -> Place:
+    def place_of_block(block: BlockHash) -> BlockPresence:
         if not owns(block):
-            return Place.ELSEWHERE
+            return BlockPresence.ELSEWHERE
         if blocks.has(block):
-            return Place.HERE
-        return Place.CORRUPT if blocks.is_corrupt(block) else Place.MISSING
+            return BlockPresence.HERE
+        return BlockPresence.CORRUPT if blocks.is_corrupt(block) else BlockPresence.MISSING
 
-    now_us = patient.clock.now_us()
+    now_us = offline_node.clock.now_us()
     checked = check_rows(found, place_of_block, now_us, findings)
     result.facts = {
         "storeId": found.manifest.store_id.hex(),
         "sequence": found.sequence,
-        "segments": len(found.manifest.segments),
+        "segments": len(found.manifest.sstables),
         "rows": dict(checked.rows),
         "blockFiles": blocks.counted,
         "verifiedBytes": blocks.verified_bytes,
         "newestStamp": checked.newest_stamp,
     }
-    if mend:
-        result.done += _mend_contents(found, blocks, checked, look_again, now_us)
+    if with_repair:
+        result.repairs += _repair_contents(found, blocks, checked, to_resync, now_us)
 
 
-def _mend_contents(
-    found: Examined,
+def _repair_contents(
+    found: ExaminedStore,
     blocks: BlockCheck,
-    checked: Checked,
-    look_again: Sequence[BlockHash],
+    checked: RowCheckResult,
+    to_resync: Sequence[BlockHash],
     now_us: int,
 ) -> list[str]:
     """Queue missing, corrupt and unreferenced blocks for resync, and correct the counters."""
     try:
-        done = blocks.set_aside()
+        done = blocks.quarantine()
     except OSError as error:
         raise StorageFailed(f"a corrupt block could not be set aside: {error}") from error
     queued = [
-        block
-        for block in dict.fromkeys([*checked.wanted, *look_again])
-        if not _queued(found, block)
+        block for block in dict.fromkeys([*checked.wanted, *to_resync]) if not _queued(found, block)
     ][: _REPAIR_ROWS_MAX // 2]
     rows = [row for block in queued for row in resync_rows(block, now_us)]
     if queued:
@@ -175,14 +177,14 @@ def _mend_contents(
     return [*done, *repair(found, [*rows, *checked.counters])]
 
 
-def _queued(found: Examined, block: BlockHash) -> bool:
+def _queued(found: ExaminedStore, block: BlockHash) -> bool:
     try:
         return found.get(entry_key(block)) is not None
     except StorageFailed:
         return False
 
 
-def _is_needed(found: Examined, block: BlockHash) -> bool:
+def _is_needed(found: ExaminedStore, block: BlockHash) -> bool:
     """Return whether a block is referenced or already queued for resync. Return True if that is
     unknown."""
     try:
@@ -192,7 +194,7 @@ def _is_needed(found: Examined, block: BlockHash) -> bool:
         return True
 
 
-def _state(found: Examined, name: str, findings: Findings) -> bytes | None:
+def _state(found: ExaminedStore, name: str, findings: Findings) -> bytes | None:
     key = local_row(Table.NODE, name.encode())
     try:
         return found.get(key)
@@ -201,7 +203,7 @@ def _state(found: Examined, name: str, findings: Findings) -> bytes | None:
         return None
 
 
-def _remembered(found: Examined, findings: Findings) -> dict[bytes, Remembered]:
+def _remembered(found: ExaminedStore, findings: Findings) -> dict[bytes, KnownDirectory]:
     try:
         return decode_remembered(_state(found, "state/data_directories", findings))
     except (NodeError, ValueError, TypeError):
@@ -209,7 +211,7 @@ def _remembered(found: Examined, findings: Findings) -> dict[bytes, Remembered]:
         return {}
 
 
-def _ownership(found: Examined, findings: Findings) -> Callable[[BlockHash], bool]:
+def _ownership(found: ExaminedStore, findings: Findings) -> Callable[[BlockHash], bool]:
     """Return a predicate for whether the active layouts assign a block to this node.
 
     Without a layout, the node owns every block.
@@ -227,9 +229,9 @@ def _ownership(found: Examined, findings: Findings) -> Callable[[BlockHash], boo
     return lambda block: not lookup.ready or lookup.holds(here, partition_of(block), data=True)
 
 
-SOUND: Final = 0
-TROUBLE: Final = 1
-COULD_NOT_RUN: Final = 2
+EXIT_OK: Final = 0
+EXIT_DAMAGED: Final = 1
+EXIT_COULD_NOT_RUN: Final = 2
 _SHOWN_MAX: Final = 100
 """Maximum number of findings to print. The report file contains more."""
 _NICENESS: Final = 10
@@ -239,28 +241,28 @@ def doctor(context: Context) -> int:
     """Check the node, repair it if requested, and return the exit code."""
     line = ProgressLine()
     try:
-        patient = _patient(context, line)
+        offline_node = _offline_node(context, line)
         report = context.values["report"]
         if report is not None and Path(report).exists():
             raise CommandFailed(f"{report} is there already: name a new file for the report")
         os.nice(_NICENESS)
-        if not Path(patient.metadata_dir).is_dir():
-            raise CommandFailed(f"{patient.metadata_dir} is not there: no node has run on it")
-        with locked(patient.metadata_dir, to_write=context.values["repair"]):
-            result = examine_node(patient, context.values["repair"])
+        if not Path(offline_node.metadata_dir).is_dir():
+            raise CommandFailed(f"{offline_node.metadata_dir} is not there: no node has run on it")
+        with locked(offline_node.metadata_dir, to_write=context.values["repair"]):
+            result = examine_node(offline_node, context.values["repair"])
         line.clear()
         if report is not None:
-            _write_report(report, patient, result)
+            _write_report(report, offline_node, result)
     except (CommandFailed, GarageLiteError, OSError) as error:
         line.clear()
         sys.stdout.flush()
         print_error(error.message if isinstance(error, GarageLiteError) else str(error))
-        return COULD_NOT_RUN
+        return EXIT_COULD_NOT_RUN
     _print(result, context.values["repair"])
-    return SOUND if result.findings.sound else TROUBLE
+    return EXIT_OK if result.findings.sound else EXIT_DAMAGED
 
 
-def _patient(context: Context, line: ProgressLine) -> Patient:
+def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
     metadata_dir, data_dirs = context.values["metadata_dir"], context.values["data_dir"]
     if metadata_dir is not None and data_dirs:
         several = len(data_dirs) > 1
@@ -270,7 +272,7 @@ def _patient(context: Context, line: ProgressLine) -> Patient:
     else:
         config = context.config
         metadata_dir, directories = config.metadata_dir, list(config.data_dir)
-    return Patient(
+    return OfflineNode(
         LocalFiles(),
         SystemClock(),
         SystemEntropy(),
@@ -281,44 +283,44 @@ def _patient(context: Context, line: ProgressLine) -> Patient:
     )
 
 
-def _print(result: Examination, mended: bool) -> None:
+def _print(result: DoctorResult, repaired: bool) -> None:
     findings = result.findings
-    for finding in [f for f in findings.told if f.gravity is Gravity.DAMAGE][:_SHOWN_MAX]:
+    for finding in [f for f in findings.reported if f.severity is Severity.DAMAGE][:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
-    for (check, gravity), count in sorted(findings.counts.items()):
-        print(f"{gravity}: {check}: {count}")
-    for done in result.done:
+    for (check, severity), count in sorted(findings.counts.items()):
+        print(f"{severity}: {check}: {count}")
+    for done in result.repairs:
         print(f"done: {done}")
     rows = sum(result.facts["rows"].values())
     looked = f"{rows} rows and {result.facts['blockFiles']} block files"
     if findings.sound:
         print(f"Sound: {looked}.")
-    elif mended:
+    elif repaired:
         print(f"Looked at {looked}. Repaired what can be: start the node, it fetches the rest.")
     else:
         print(f"Looked at {looked}. Not sound; --repair mends what can be mended.")
 
 
-def _write_report(path: str, patient: Patient, result: Examination) -> None:
+def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) -> None:
     """Write the JSON report. It contains no secrets, but it names damaged buckets and objects."""
     findings = result.findings
     document: dict[str, Any] = {
         "version": __version__,
         "time": datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds"),
-        "metadataDir": patient.metadata_dir,
-        "dataDirs": [directory.path for directory in patient.data_dirs],
-        "blocksVerified": patient.verify,
+        "metadataDir": offline_node.metadata_dir,
+        "dataDirs": [directory.path for directory in offline_node.data_dirs],
+        "blocksVerified": offline_node.verify,
         "sound": findings.sound,
         "facts": result.facts,
         "counts": [
-            {"check": check, "gravity": gravity, "count": count}
-            for (check, gravity), count in sorted(findings.counts.items())
+            {"check": check, "gravity": severity, "count": count}
+            for (check, severity), count in sorted(findings.counts.items())
         ],
         "findings": [
-            {"gravity": f.gravity.value, "check": f.check, "where": f.where, "text": f.text}
-            for f in findings.told
+            {"gravity": f.severity.value, "check": f.check, "where": f.where, "text": f.text}
+            for f in findings.reported
         ],
-        "done": result.done,
+        "done": result.repairs,
     }
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:

@@ -19,7 +19,7 @@ def server(context: Context) -> int:
     defaults."""
     from garage_lite import logs
 
-    require_whole(__debug__)
+    check_runtime(__debug__)
     logs.set_up(context.environ)
     single_node = context.values["single_node"]
     default_key, default_bucket = _defaults(context)
@@ -38,7 +38,7 @@ def server(context: Context) -> int:
     )
 
 
-def require_whole(with_assertions: bool) -> None:
+def check_runtime(with_assertions: bool) -> None:
     """Raise StartupError if assertions are disabled or libsodium is missing. Data safety depends on
     both.
 
@@ -90,10 +90,10 @@ def node_id(context: Context) -> None:
     print(name)
     if not context.values["quiet"]:
         sys.stdout.flush()
-        _advise(config, name)
+        _print_instructions(config, name)
 
 
-def _advise(config: Config, name: str) -> None:
+def _print_instructions(config: Config, name: str) -> None:
     lines = []
     if config.rpc_public_addr is None:
         bound = config.rpc_bind_addr
@@ -103,13 +103,13 @@ def _advise(config: Config, name: str) -> None:
             "rpc_public_addr is not set, so the address at which others reach this node is not"
             f" known: put it in the place of 127.0.0.1:{port} below.",
         ]
-    told = "" if config.source is None else f"-c {config.source} "
+    config_option = "" if config.source is None else f"-c {config.source} "
     lines += [
         "",
         "To connect another node to this one, run there:",
         f"    garage-lite node connect {name}",
         "or here:",
-        f"    garage-lite {told}-h <id>@<host>:<port> node connect {name}",
+        f"    garage-lite {config_option}-h <id>@<host>:<port> node connect {name}",
         "",
         "or name this node in the other's configuration:",
         f'    bootstrap_peers = [ "{name}" ]',

@@ -11,26 +11,26 @@ from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.system import SystemClock, pause
-from garage_lite.updates.install import Place
+from garage_lite.updates.install import Installation
 from garage_lite.updates.key import PUBLIC_KEY
-from garage_lite.updates.manifest import Installed, chosen, read_head
-from garage_lite.updates.plan import Record, Stage
+from garage_lite.updates.manifest import InstalledVersion, read_header, select_artifact
+from garage_lite.updates.plan import UpdateRecord, UpdateStage
 from garage_lite.updates.program import (
     RESTART_SIGNAL,
-    RunningNode,
+    NodeProcess,
+    find_node_process,
+    installation_of,
     own_architecture,
-    place_of,
     program_path,
     require_one_file,
-    require_start,
-    running_node,
+    require_runnable,
 )
-from garage_lite.updates.sources import Source
+from garage_lite.updates.sources import UpdateSource
 
 OUTCOME_SECONDS_MAX: Final = 300.0
 """Allows for the old version to stop, the new one to start or time out, and the old one to
 restart."""
-_LOOK_SECONDS: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 
 
 def update(context: Context) -> None:
@@ -40,73 +40,79 @@ def update(context: Context) -> None:
     """
     require_one_file()
     program = program_path(context.environ)
-    place, node = place_of(program), running_node(program)
+    installation, node = installation_of(program), find_node_process(program)
     try:
-        record = place.record()
-        if record is not None and record.stage is Stage.WORKS:
-            place.finish(record.version)
+        record = installation.record()
+        if record is not None and record.stage is UpdateStage.WORKS:
+            installation.promote(record.version)
             print(f"Version {record.version} runs already; now {program} is that version, too.")
             return
-        version = _taken(context, place, node)
-        place.begin(Record(version, by_command=node is not None and node.user != os.geteuid()))
+        version = _download(context, installation, node)
+        installation.create_record(
+            UpdateRecord(version, by_command=node is not None and node.user != os.geteuid())
+        )
         if node is None:
             print(f"No node runs from {program} now. Its next start tries version {version}.")
             return
         if os.geteuid() == 0:
-            os.chown(place.record_path, node.user, -1)
+            os.chown(installation.record_path, node.user, -1)
         os.kill(node.process, RESTART_SIGNAL)
         print(f"The node is restarting as version {version} ...", flush=True)
-        _await_outcome(place, version)
+        _await_outcome(installation, version)
     except PermissionError as error:
         raise CommandFailed(
             f"{error.filename or program}: {error.strerror}. Run this as the owner of {program},"
             " or as root"
         ) from error
     except OSError as error:
-        raise CommandFailed(f"{error.filename or place.directory}: {error.strerror}") from error
-    print(f"Version {version} runs. {__version__} is kept as {place.old}.")
+        raise CommandFailed(
+            f"{error.filename or installation.directory}: {error.strerror}"
+        ) from error
+    print(f"Version {version} runs. {__version__} is kept as {installation.old}.")
 
 
-def _taken(context: Context, place: Place, node: RunningNode | None) -> str:
+def _download(context: Context, installation: Installation, node: NodeProcess | None) -> str:
     """Download the update next to the program, check its signature and that it starts, and return
     its version."""
-    source = Source(context.values["source"])
-    installed = Installed(__version__, FORMAT, own_architecture())
+    source = UpdateSource(context.values["source"])
+    installed = InstalledVersion(__version__, FORMAT, own_architecture())
     with source.opened() as (beginning, rest):
-        head = read_head(beginning, PUBLIC_KEY)
+        head = read_header(beginning, PUBLIC_KEY)
         version = head.manifest.version
-        product = chosen(
+        product = select_artifact(
             head,
             installed,
             downgrade=context.values["downgrade"],
             no_way_back=context.values["no_way_back"],
         )
         print(f"Version {version} of {head.manifest.date}: the signature is good.", flush=True)
-        taking = place.take(product, version, in_use="" if node is None else node.file)
+        download = installation.start_download(
+            product, version, in_use="" if node is None else node.file
+        )
         try:
-            source.copy(head, product, beginning, rest, taking)
-            path = taking.end()
+            source.copy(head, product, beginning, rest, download)
+            path = download.finish()
         finally:
-            taking.close()
-    require_start(path, version)
+            download.close()
+    require_runnable(path, version)
     return version
 
 
-def _await_outcome(place: Place, version: str) -> None:
+def _await_outcome(installation: Installation, version: str) -> None:
     """Wait until the new version has been promoted. Raises CommandFailed or OSError."""
     clock = SystemClock()
     until_us = clock.monotonic_us() + int(OUTCOME_SECONDS_MAX * 1e6)
     while clock.monotonic_us() < until_us:
-        record = place.record()
+        record = installation.record()
         if record is None:
             return
-        if record.stage is Stage.FAILED:
+        if record.stage is UpdateStage.FAILED:
             raise CommandFailed(
                 f"version {version} does not run: {record.why}. {__version__} runs again;"
                 " the node's log says more"
             )
-        if record.stage is Stage.WORKS and record.by_command:
-            place.finish(version)
+        if record.stage is UpdateStage.WORKS and record.by_command:
+            installation.promote(version)
             return
-        pause(_LOOK_SECONDS)
+        pause(_POLL_SECONDS)
     raise CommandFailed(f"version {version} has not said how it does; look at the node's log")

@@ -6,7 +6,7 @@ from typing import Any
 
 from garage_lite.cli.remote.key import expiry
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, day, first_of, moment, print_table
+from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.cli.shell.terminal import printable
 
 
@@ -18,9 +18,9 @@ async def list_tokens(context: Context, api: Api) -> None:
         rows.append(
             (
                 token["id"] or "-",
-                day(token["created"]) or "-",
+                format_date(token["created"]) or "-",
                 token["name"],
-                "expired" if expired else moment(token["expiration"], "never"),
+                "expired" if expired else format_time(token["expiration"], "never"),
                 "" if expired else first_of(token["scope"]),
             )
         )
@@ -115,9 +115,9 @@ def _print_token(token: dict[str, Any]) -> None:
     rows: list[Row] = [
         ("Token ID:", token["id"]),
         ("Token name:", token["name"]),
-        ("Created:", moment(token["created"])),
+        ("Created:", format_time(token["created"])),
         ("Validity:", "EXPIRED" if token["expired"] else "valid"),
-        ("Expiration:", moment(token["expiration"], "never")),
+        ("Expiration:", format_time(token["expiration"], "never")),
         ("",),
     ]
     rows += [("" if index else "Scope:", name) for index, name in enumerate(token["scope"])]

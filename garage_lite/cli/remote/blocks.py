@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, age, print_table, short
+from garage_lite.cli.shell.tables import Row, age, print_table, short_id
 
 
 async def block_errors(context: Context, api: Api) -> None:
@@ -55,15 +55,15 @@ async def block_info(context: Context, api: Api) -> None:
 
 def _reference_row(version: dict[str, Any]) -> Row:
     status = "deleted" if version["refDeleted"] else "active"
-    shown = short(version["versionId"]) + _deleted(version["versionDeleted"])
+    shown = short_id(version["versionId"]) + _deleted(version["versionDeleted"])
     link = version["backlink"] or {}
     if "object" in link:
         user = link["object"]
-        return status, shown, short(user["bucketId"]), user["key"]
+        return status, shown, short_id(user["bucketId"]), user["key"]
     if "upload" in link:
         user = link["upload"]
-        upload = short(user["uploadId"]) + _deleted(user.get("uploadDeleted"))
-        return status, shown, short(user["bucketId"] or ""), user["key"] or "", upload
+        upload = short_id(user["uploadId"]) + _deleted(user.get("uploadDeleted"))
+        return status, shown, short_id(user["bucketId"] or ""), user["key"] or "", upload
     return status, shown
 
 

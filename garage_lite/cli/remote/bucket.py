@@ -11,16 +11,16 @@ from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import (
     Row,
-    day,
+    comma_separated,
     first_of,
-    flags,
-    joined,
-    moment,
-    moment_utc,
+    format_bool,
+    format_both_sizes,
+    format_date,
+    format_permissions,
+    format_time,
+    format_time_utc,
     print_table,
-    short,
-    sizes,
-    truth,
+    short_id,
 )
 from garage_lite.units import parse_duration_ms, parse_size
 
@@ -31,10 +31,14 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     print("==== BUCKET INFORMATION ====")
     rows: list[Row] = [("Bucket:", bucket["id"])]
     if bucket.get("created"):
-        rows.append(("Created:", moment(bucket["created"])))
-    rows += [("",), ("Size:", sizes(bucket["bytes"])), ("Objects:", str(bucket["objects"]))]
+        rows.append(("Created:", format_time(bucket["created"])))
+    rows += [
+        ("",),
+        ("Size:", format_both_sizes(bucket["bytes"])),
+        ("Objects:", str(bucket["objects"])),
+    ]
     rows += _unfinished(bucket)
-    rows += [("",), ("Website access:", truth(bucket["websiteAccess"]))]
+    rows += [("",), ("Website access:", format_bool(bucket["websiteAccess"]))]
     rows += _website(bucket.get("websiteConfig") or {})
     rows += _quotas(bucket["quotas"])
     names = bucket["globalAliases"]
@@ -47,8 +51,10 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     print("\n==== KEYS FOR THIS BUCKET ====")
     keys: list[Row] = [("Permissions", "Access key", "", "Local aliases")]
     for key in bucket["keys"]:
-        local = joined(key["bucketLocalAliases"])
-        keys.append((flags(key["permissions"]), key["accessKeyId"], key["name"], local))
+        local = comma_separated(key["bucketLocalAliases"])
+        keys.append(
+            (format_permissions(key["permissions"]), key["accessKeyId"], key["name"], local)
+        )
     print_table(keys)
 
 
@@ -60,7 +66,7 @@ def _unfinished(bucket: dict[str, Any]) -> list[Row]:
         ("", f"{bucket['unfinishedUploads']} including regular uploads"),
         (
             "Size of unfinished multipart uploads:",
-            sizes(bucket["unfinishedMultipartUploadBytes"]),
+            format_both_sizes(bucket["unfinishedMultipartUploadBytes"]),
         ),
     ]
 
@@ -71,7 +77,7 @@ def _quotas(quotas: dict[str, Any]) -> list[Row]:
         return []
     rows: list[Row] = [("",), ("Quotas:", "enabled")]
     if size is not None:
-        rows.append(("  maximum size:", sizes(size)))
+        rows.append(("  maximum size:", format_both_sizes(size)))
     if objects is not None:
         rows.append(("  maximum number of objects:", str(objects)))
     return rows
@@ -110,7 +116,7 @@ def _print_section(title: str, head: Row, rows: list[Row]) -> None:
 
 def _routing_row(rule: dict[str, Any]) -> Row:
     condition, redirect = rule.get("Condition") or {}, rule["Redirect"]
-    when = _told(
+    when = _describe_fields(
         condition, ("KeyPrefixEquals", "prefix {}"), ("HttpErrorCodeReturnedEquals", "error {}")
     )
     return when or "always", f"{redirect.get('HttpRedirectCode', '')} {_target(redirect)}".strip()
@@ -135,19 +141,22 @@ def _target(redirect: dict[str, Any]) -> str:
 def _cors_row(rule: dict[str, Any]) -> Row:
     lists = ("AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader")
     age = rule.get("MaxAgeSeconds")
-    return (*(joined(rule.get(name) or ()) for name in lists), "" if age is None else f"{age} s")
+    return (
+        *(comma_separated(rule.get(name) or ()) for name in lists),
+        "" if age is None else f"{age} s",
+    )
 
 
 def _lifecycle_row(rule: dict[str, Any]) -> Row:
     criteria = rule.get("Filter") or {"Prefix": rule.get("Prefix")}
     criteria = criteria.get("And") or criteria
-    scope = _told(
+    scope = _describe_fields(
         criteria,
         ("Prefix", "prefix {}"),
         ("ObjectSizeGreaterThan", "larger than {} B"),
         ("ObjectSizeLessThan", "smaller than {} B"),
     )
-    action = _told(
+    action = _describe_fields(
         (rule.get("Expiration") or {})
         | (rule.get("NoncurrentVersionExpiration") or {})
         | (rule.get("AbortIncompleteMultipartUpload") or {}),
@@ -161,7 +170,7 @@ def _lifecycle_row(rule: dict[str, Any]) -> Row:
     return rule.get("ID") or "", rule["Status"], scope or "all objects", action
 
 
-def _told(found: dict[str, Any], *phrases: tuple[str, str]) -> str:
+def _describe_fields(found: dict[str, Any], *phrases: tuple[str, str]) -> str:
     return ", ".join(
         phrase.format(found[name]) for name, phrase in phrases if found.get(name) not in (None, "")
     )
@@ -169,11 +178,11 @@ def _told(found: dict[str, Any], *phrases: tuple[str, str]) -> str:
 
 async def list_buckets(context: Context, api: Api) -> None:
     rows: list[Row] = [("ID", "Created", "Global aliases", "Local aliases")]
-    buckets = await api.every("ListBuckets")
+    buckets = await api.list_all("ListBuckets")
     for bucket in sorted(buckets, key=lambda bucket: bucket.get("created") or ""):
         local = [f"{a['accessKeyId']}:{a['alias']}" for a in bucket["localAliases"]]
         names = first_of(bucket["globalAliases"]), first_of(local)
-        rows.append((short(bucket["id"]), day(bucket.get("created")), *names))
+        rows.append((short_id(bucket["id"]), format_date(bucket.get("created")), *names))
     print_table(rows)
 
 
@@ -294,8 +303,8 @@ def _limit(text: str, kind: str) -> int | None:
             raise ValueError(f"{text!r} is no whole number")
         return int(text)
     except ValueError as error:
-        said = "Invalid size specified" if kind == "size" else "Invalid number"
-        raise CommandFailed(f"{said}: {error}") from error
+        prefix = "Invalid size specified" if kind == "size" else "Invalid number"
+        raise CommandFailed(f"{prefix}: {error}") from error
 
 
 async def cleanup_uploads(context: Context, api: Api) -> None:
@@ -309,7 +318,7 @@ async def cleanup_uploads(context: Context, api: Api) -> None:
         bucket = (await _find(api, name))["id"]
         body = {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
         deleted = (await api.call("CleanupIncompleteUploads", body))["uploadsDeleted"]
-        print(f"{short(bucket)}: {deleted or 'no'} uploads deleted")
+        print(f"{short_id(bucket)}: {deleted or 'no'} uploads deleted")
 
 
 async def inspect_object(context: Context, api: Api) -> None:
@@ -328,16 +337,19 @@ def _print_version(found: dict[str, Any], version: dict[str, Any]) -> None:
         ("Bucket ID:", found["bucketId"]),
         ("Key:", found["key"]),
         ("Version ID:", version["uuid"]),
-        ("Timestamp:", moment_utc(version["timestamp"])),
+        ("Timestamp:", format_time_utc(version["timestamp"])),
     ]
     if version.get("size") is not None:
-        rows += [("Size:", sizes(version["size"])), ("Size (exact):", str(version["size"]))]
+        rows += [
+            ("Size:", format_both_sizes(version["size"])),
+            ("Size (exact):", str(version["size"])),
+        ]
         if blocks:
             rows.append(("Number of blocks:", str(len(blocks))))
     if version.get("etag"):
         rows.append(("Etag:", version["etag"]))
     rows += [
-        (f"{title}:", truth(version.get(field)))
+        (f"{title}:", format_bool(version.get(field)))
         for title, field in (
             ("Encrypted", "encrypted"),
             ("Uploading", "uploading"),

@@ -7,11 +7,11 @@ from __future__ import annotations
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, Context
-from garage_lite.cli.shell.tables import Row, moment, print_table
-from garage_lite.core.health.conditions import Condition, Kind
-from garage_lite.core.health.events import Event, Turn
+from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.web.admin.health.messages import sentence_of
-from garage_lite.web.i18n import say
+from garage_lite.web.i18n import translate
 
 LANGUAGE = "en"
 
@@ -22,7 +22,7 @@ async def events(context: Context, api: Api) -> None:
         print("Nothing has gone wrong so far.")
         return
     rows: list[Row] = [("When", "What")]
-    rows += [(moment(each["at"]), _sentence(each)) for each in found]
+    rows += [(format_time(each["at"]), _sentence(each)) for each in found]
     print_table(rows)
 
 
@@ -31,9 +31,9 @@ async def troubles(context: Context, api: Api) -> int:
     found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
     safety = found["safety"]
     nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
-    is_whole = not any(node.get("catchingUp") for node in nodes)
-    is_well = (health["status"] == "healthy" and is_whole) or not health["partitions"]
-    if is_well and not found["troubles"]:
+    is_caught_up = not any(node.get("catchingUp") for node in nodes)
+    is_healthy = (health["status"] == "healthy" and is_caught_up) or not health["partitions"]
+    if is_healthy and not found["troubles"]:
         print("Nothing is wrong.")
         return 0
     print(
@@ -51,26 +51,26 @@ async def troubles(context: Context, api: Api) -> int:
 
 
 def _sentence(event: dict[str, Any]) -> str:
-    about = Condition(Kind(event["kind"]), event["node"], event["detail"])
-    return sentence_of(Event(0, Turn(event["turn"]), about), LANGUAGE)
+    about = HealthCondition(ConditionKind(event["kind"]), event["node"], event["detail"])
+    return sentence_of(HealthEvent(0, Transition(event["turn"]), about), LANGUAGE)
 
 
 def _advice(action: dict[str, Any]) -> str:
-    text = say(LANGUAGE, f"action.{action['name']}", by=action["by"] or "")
+    text = translate(LANGUAGE, f"action.{action['name']}", by=action["by"] or "")
     if action["refusal"] is None:
         return text
-    return f"{text} Not now: {say(LANGUAGE, 'refusal.' + action['refusal'])}"
+    return f"{text} Not now: {translate(LANGUAGE, 'refusal.' + action['refusal'])}"
 
 
 async def reachable(context: Context, api: Api) -> int:
     """Print the result of a reachability check. The exit code is 1 unless other nodes can reach
     this one."""
     found = await api.call("CheckReachability")
-    print(say(LANGUAGE, f"reach.{found['verdict']}", port=found["port"] or "?"))
+    print(translate(LANGUAGE, f"reach.{found['verdict']}", port=found["port"] or "?"))
     for each in found["tried"]:
         result = "reached" if each["reached"] else each["error"]
         print(f"  {each['address']} from node {each['by'][:16]}: {result}")
     for advice in found["advice"]:
-        text = say(LANGUAGE, f"reach.advice.{advice}", port=found["port"] or "?")
+        text = translate(LANGUAGE, f"reach.advice.{advice}", port=found["port"] or "?")
         print(f"  - {text}")
     return 0 if found["verdict"].startswith("reachable") else 1

@@ -8,14 +8,14 @@ from typing import Any
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import (
     Row,
-    day,
+    comma_separated,
     first_of,
-    flags,
-    joined,
-    moment,
+    format_bool,
+    format_date,
+    format_permissions,
+    format_time,
     print_table,
-    short,
-    truth,
+    short_id,
 )
 from garage_lite.cli.shell.terminal import printable
 from garage_lite.system import SystemClock
@@ -23,11 +23,11 @@ from garage_lite.units import parse_duration_ms
 
 
 async def list_keys(context: Context, api: Api) -> None:
-    keys = await api.every("ListKeys")
+    keys = await api.list_all("ListKeys")
     rows: list[Row] = [("ID", "Created", "Name", "Expiration")]
     for key in sorted(keys, key=lambda key: key.get("created") or ""):
-        expiry = "expired" if key["expired"] else moment(key.get("expiration"), "never")
-        rows.append((key["id"], day(key.get("created")), key["name"], expiry))
+        expiry = "expired" if key["expired"] else format_time(key.get("expiration"), "never")
+        rows.append((key["id"], format_date(key.get("created")), key["name"], expiry))
     print_table(rows)
 
 
@@ -80,7 +80,7 @@ async def delete(context: Context, api: Api) -> None:
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    expired = [key for key in await api.every("ListKeys") if key["expired"]]
+    expired = [key for key in await api.list_all("ListKeys") if key["expired"]]
     if not context.values["yes"]:
         raise CommandFailed(
             f"This would delete {len(expired)} access keys, add the --yes flag to proceed."
@@ -162,17 +162,17 @@ def _print_key(key: dict[str, Any]) -> None:
         ("Secret key:", _secret(key)),
     ]
     if key.get("created"):
-        rows.append(("Created:", moment(key["created"])))
+        rows.append(("Created:", format_time(key["created"])))
     rows += [
         ("Validity:", "EXPIRED" if key["expired"] else "valid"),
-        ("Expiration:", moment(key.get("expiration"), "never")),
+        ("Expiration:", format_time(key.get("expiration"), "never")),
         ("",),
-        ("Can create buckets:", truth(key["permissions"].get("createBucket"))),
+        ("Can create buckets:", format_bool(key["permissions"].get("createBucket"))),
     ]
     print_table(rows)
     print("\n==== BUCKETS FOR THIS KEY ====")
     buckets: list[Row] = [("Permissions", "ID", "Global aliases", "Local aliases")]
     for bucket in key["buckets"]:
-        names = first_of(bucket["globalAliases"]), joined(bucket["localAliases"])
-        buckets.append((flags(bucket["permissions"]), short(bucket["id"]), *names))
+        names = first_of(bucket["globalAliases"]), comma_separated(bucket["localAliases"])
+        buckets.append((format_permissions(bucket["permissions"]), short_id(bucket["id"]), *names))
     print_table(buckets)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, capacity, joined, print_table, short
+from garage_lite.cli.shell.tables import Row, capacity, comma_separated, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
 from garage_lite.units import format_size, parse_size
 
@@ -17,7 +17,7 @@ _HINT = (
 
 
 def tags(role: dict[str, Any]) -> str:
-    return f"[{joined(role.get('tags') or [])}]"
+    return f"[{comma_separated(role.get('tags') or [])}]"
 
 
 async def show(context: Context, api: Api) -> None:
@@ -64,7 +64,7 @@ async def assign(context: Context, api: Api) -> None:
     ]
     for pattern in values["node"]:
         node = match_node(nodes, pattern)
-        current = _role_now(layout, node)
+        current = _effective_role(layout, node)
         zone = values["zone"] or (current or {}).get("zone")
         if zone is None:
             raise CommandFailed("Please specify a zone with the -z flag")
@@ -174,9 +174,9 @@ def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
     )
     rows: list[Row] = [("Node", "Ack", "Sync", "Sync_ack")]
     for node, t in sorted(found["updateTrackers"].items()):
-        rows.append((short(node), f"#{t['ack']}", f"#{t['sync']}", f"#{t['syncAck']}"))
+        rows.append((short_id(node), f"#{t['ack']}", f"#{t['sync']}", f"#{t['syncAck']}"))
     print_table(rows)
-    print(f"\n{_waiting(found, up)}")
+    print(f"\n{_describe_transition(found, up)}")
     forced = f"garage layout skip-dead-nodes --version {found['currentVersion']}"
     if found["minAck"] >= found["currentVersion"]:
         forced += " --allow-missing-data`."
@@ -189,7 +189,7 @@ def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
     )
 
 
-def _waiting(found: dict[str, Any], up: set[str]) -> str:
+def _describe_transition(found: dict[str, Any], up: set[str]) -> str:
     """Describe the current step of the layout transition and the nodes that it is waiting for."""
     newest = found["currentVersion"]
     for name, step in (
@@ -199,7 +199,7 @@ def _waiting(found: dict[str, Any], up: set[str]) -> str:
     ):
         behind = sorted(n for n, t in found["updateTrackers"].items() if t[name] < newest)
         if behind:
-            named = (short(node) + ("" if node in up else " (not connected)") for node in behind)
+            named = (short_id(node) + ("" if node in up else " (not connected)") for node in behind)
             return f"Waiting for these nodes {step} version #{newest}: {', '.join(named)}"
     return f"All nodes are done with version #{newest}."
 
@@ -207,13 +207,13 @@ def _waiting(found: dict[str, Any], up: set[str]) -> str:
 def print_drained(status: dict[str, Any]) -> None:
     """Print which of the nodes removed from the layout can be turned off and which still hold
     blocks."""
-    for drained, said in (
+    for drained, heading in (
         (False, "These nodes have no role any more and still hold blocks that others should have"),
         (True, "These nodes have given everything away and can be turned off"),
     ):
-        named = [short(node["id"]) for node in status["nodes"] if node.get("drained") is drained]
+        named = [short_id(node["id"]) for node in status["nodes"] if node.get("drained") is drained]
         if named:
-            print(f"\n{said}: {', '.join(named)}")
+            print(f"\n{heading}: {', '.join(named)}")
 
 
 async def skip_dead_nodes(context: Context, api: Api) -> None:
@@ -223,9 +223,9 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
     body = {"version": int(text), "allowMissingData": allow}
     updated = await api.call("ClusterLayoutSkipDeadNodes", body)
     for node in updated["ackUpdated"]:
-        print(f"Increased the ACK tracker for node {short(node)}")
+        print(f"Increased the ACK tracker for node {short_id(node)}")
     for node in updated["syncUpdated"]:
-        print(f"Increased the SYNC tracker for node {short(node)}")
+        print(f"Increased the SYNC tracker for node {short_id(node)}")
     if updated["ackUpdated"] or updated["syncUpdated"]:
         return
     if not allow:
@@ -249,10 +249,10 @@ def print_staged_changes(layout: dict[str, Any]) -> bool:
         rows: list[Row] = [("ID", "Tags", "Zone", "Capacity")]
         for change in changes:
             if change.get("remove"):
-                rows.append((short(change["id"]), "REMOVED"))
+                rows.append((short_id(change["id"]), "REMOVED"))
             else:
                 size = capacity(change.get("capacity"))
-                rows.append((short(change["id"]), tags(change), change["zone"], size))
+                rows.append((short_id(change["id"]), tags(change), change["zone"], size))
         print_table(rows)
         print()
     if parameters:
@@ -263,7 +263,7 @@ def print_staged_changes(layout: dict[str, Any]) -> bool:
 def _print_roles(layout: dict[str, Any], empty: str) -> None:
     rows: list[Row] = [("ID", "Tags", "Zone", "Capacity", "Usable capacity")]
     for role in layout["roles"]:
-        row: Row = (short(role["id"]), tags(role), role["zone"], capacity(role.get("capacity")))
+        row: Row = (short_id(role["id"]), tags(role), role["zone"], capacity(role.get("capacity")))
         usable = role.get("usableCapacity")
         if role.get("capacity") and usable is not None:
             percent = 100 * usable / role["capacity"]
@@ -294,12 +294,12 @@ def match_node(nodes: Iterable[str], pattern: str) -> str:
     matches."""
     found = {node for node in nodes if node.startswith(pattern.lower())}
     if len(found) != 1:
-        named = ": " + ", ".join(short(node) for node in sorted(found)) if found else ""
+        named = ": " + ", ".join(short_id(node) for node in sorted(found)) if found else ""
         raise CommandFailed(f"{len(found)} nodes match '{pattern}'{named}")
     return found.pop()
 
 
-def _role_now(layout: dict[str, Any], node: str) -> dict[str, Any] | None:
+def _effective_role(layout: dict[str, Any], node: str) -> dict[str, Any] | None:
     """Return a node's role, taking staged changes into account."""
     change: dict[str, Any]
     for change in layout["stagedRoleChanges"]:

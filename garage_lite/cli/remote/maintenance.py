@@ -13,30 +13,35 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.progress import ProgressLine, elapsed
-from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short
+from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
+from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
 
 POLL_SECONDS: Final = 1.0
-_STANDING: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
+_PERMANENT_WORKERS: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
 """Repairs that wake a permanent worker. Every other repair starts a temporary worker."""
 _WAKING_POLLS: Final = 2
 """A permanent worker that is still idle after this many polls had nothing to do."""
 
-Workers = dict[str, dict[int, dict[str, Any]]]
+WorkersByNode = dict[str, dict[int, dict[str, Any]]]
 """The status of each worker, by node and worker id."""
 
 
-async def workers_of(api: Api, all_nodes: bool, node: str | None) -> Workers:
-    answers = await api.on_nodes("ListWorkers", all_nodes, {}, node=node)
+async def fetch_workers(api: Api, all_nodes: bool, node: str | None) -> WorkersByNode:
+    responses = await api.on_nodes("ListWorkers", all_nodes, {}, node=node)
     return {
         name: {worker["id"]: worker for worker in workers}
-        for name, workers in answers["success"].items()
+        for name, workers in responses["success"].items()
     }
 
 
 async def follow(
-    api: Api, what: str, before: Workers, all_nodes: bool, node: str | None, launched: list[str]
+    api: Api,
+    what: str,
+    before: WorkersByNode,
+    all_nodes: bool,
+    node: str | None,
+    launched: list[str],
 ) -> None:
     """Wait until the repair has finished on the nodes where it was launched, and print the results.
 
@@ -46,19 +51,20 @@ async def follow(
     polls = 0
     try:
         while True:
-            seen = await workers_of(api, all_nodes, node)
+            seen = await fetch_workers(api, all_nodes, node)
             polls += 1
             found = {
-                name: _launched(what, seen.get(name, {}), before.get(name, {})) for name in launched
+                name: _repair_worker(what, seen.get(name, {}), before.get(name, {}))
+                for name in launched
             }
             running = [
                 (name, worker)
                 for name, worker in found.items()
                 if worker is not None and worker["state"] not in ("idle", "done")
             ]
-            if not running and (what not in _STANDING or polls > _WAKING_POLLS):
+            if not running and (what not in _PERMANENT_WORKERS or polls > _WAKING_POLLS):
                 break
-            line.show(_told(running))
+            line.show(_progress_text(running))
             await asyncio.sleep(POLL_SECONDS)
     except asyncio.CancelledError:
         line.clear()
@@ -66,22 +72,22 @@ async def follow(
         raise
     finally:
         line.clear()
-    _print_ends(found, {name: before.get(name, {}) for name in launched})
+    _print_results(found, {name: before.get(name, {}) for name in launched})
 
 
-def _launched(
+def _repair_worker(
     what: str, workers: Mapping[int, dict[str, Any]], before: Mapping[int, Any]
 ) -> dict[str, Any] | None:
     """Return the worker that runs the repair on one node, or None if there is none."""
-    standing = _STANDING.get(what)
+    permanent = _PERMANENT_WORKERS.get(what)
     for number in sorted(workers, reverse=True):
         worker = workers[number]
-        if worker["name"] == standing or (standing is None and number not in before):
+        if worker["name"] == permanent or (permanent is None and number not in before):
             return worker
     return None
 
 
-def _told(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
+def _progress_text(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
     """Format the progress line: `Block scrub worker on 915ea2a3: 12.50%, 40 to do; on b90a0fe8:
     ...`.
 
@@ -98,7 +104,7 @@ def _told(running: Sequence[tuple[str, dict[str, Any]]]) -> str:
     return f"{running[0][1]['name']} {'; '.join(nodes)}" if running else ""
 
 
-def _print_ends(
+def _print_results(
     found: Mapping[str, dict[str, Any] | None], before: Mapping[str, Mapping[int, dict[str, Any]]]
 ) -> None:
     rows: list[Row] = []
@@ -106,12 +112,12 @@ def _print_ends(
     for node, worker in found.items():
         if worker is None:
             failed += 1
-            rows.append((short(node), "Error: the node has lost the repair; was it restarted?"))
+            rows.append((short_id(node), "Error: the node has lost the repair; was it restarted?"))
             continue
         errors = worker["errors"] - before[node].get(worker["id"], {"errors": 0})["errors"]
         failed += bool(errors)
-        told = f"Repair finished with {errors} errors" if errors else "Repair finished"
-        rows.append((short(node), told))
+        outcome = f"Repair finished with {errors} errors" if errors else "Repair finished"
+        rows.append((short_id(node), outcome))
     print_table(rows)
     if failed:
         raise CommandFailed(f"The repair failed on {failed} nodes")
@@ -203,23 +209,23 @@ def _worker_order(worker: dict[str, Any]) -> tuple[int, int]:
 
 async def worker_get(context: Context, api: Api) -> None:
     body = {"variable": context.values["variable"]}
-    answers = await _on_nodes(context, api, "GetWorkerVariable", body)
+    responses = await _on_nodes(context, api, "GetWorkerVariable", body)
     print_table(
         [
-            (short(node), name, str(value))
-            for node, variables in answers["success"].items()
+            (short_id(node), name, str(value))
+            for node, variables in responses["success"].items()
             for name, value in sorted(variables.items())
         ]
     )
-    _print_failures(answers)
+    _print_failures(responses)
 
 
 async def worker_set(context: Context, api: Api) -> None:
     body = {"variable": context.values["variable"], "value": context.values["value"]}
-    answers = await _on_nodes(context, api, "SetWorkerVariable", body)
-    rows = [(short(n), a["variable"], str(a["value"])) for n, a in answers["success"].items()]
+    responses = await _on_nodes(context, api, "SetWorkerVariable", body)
+    rows = [(short_id(n), a["variable"], str(a["value"])) for n, a in responses["success"].items()]
     print_table(rows)
-    _print_failures(answers)
+    _print_failures(responses)
 
 
 async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> Any:
@@ -228,21 +234,21 @@ async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> An
     return await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
 
 
-def _print_failures(answers: dict[str, Any]) -> None:
+def _print_failures(responses: dict[str, Any]) -> None:
     """Print each node's error, and raise CommandFailed if no node succeeded.
 
     As in Garage, the command does not fail if only some nodes are unreachable.
     """
     sys.stdout.flush()
-    for node, message in answers["error"].items():
-        print(f"{short(node)}: error: {printable(message)}", file=sys.stderr)
-    if not answers["success"]:
-        _check_all(answers)
+    for node, message in responses["error"].items():
+        print(f"{short_id(node)}: error: {printable(message)}", file=sys.stderr)
+    if not responses["success"]:
+        _check_all(responses)
 
 
-def _check_all(answers: dict[str, Any]) -> None:
-    if answers["error"]:
-        raise CommandFailed(f"{len(answers['error'])} nodes returned an error")
+def _check_all(responses: dict[str, Any]) -> None:
+    if responses["error"]:
+        raise CommandFailed(f"{len(responses['error'])} nodes returned an error")
 
 
 async def repair(context: Context, api: Api) -> None:
@@ -254,30 +260,30 @@ async def repair(context: Context, api: Api) -> None:
         raise CommandFailed("Please add --yes to start the repair operation")
     kind: Any = {"scrub": step} if what == "scrub" else _REPAIR_NAMES.get(what, what)
     where = values["all_nodes"], values["node"]
-    before = await workers_of(api, *where) if values["follow"] else {}
-    answers = await _on_nodes(context, api, "LaunchRepairOperation", {"repairType": kind})
-    rows: list[Row] = [(short(n), f"Error: {m}") for n, m in answers["error"].items()]
-    rows += [(short(node), "Repair launched") for node in answers["success"]]
+    before = await fetch_workers(api, *where) if values["follow"] else {}
+    responses = await _on_nodes(context, api, "LaunchRepairOperation", {"repairType": kind})
+    rows: list[Row] = [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
+    rows += [(short_id(node), "Repair launched") for node in responses["success"]]
     print_table(rows)
     if values["follow"] and step in (None, "start", "resume"):
         sys.stdout.flush()
-        await follow(api, what, before, *where, list(answers["success"]))
-    _check_all(answers)
+        await follow(api, what, before, *where, list(responses["success"]))
+    _check_all(responses)
 
 
 async def snapshot(context: Context, api: Api) -> None:
-    async with elapsed("Taking a snapshot"):
-        answers = await api.on_nodes(
+    async with showing_elapsed("Taking a snapshot"):
+        responses = await api.on_nodes(
             "CreateMetadataSnapshot",
             context.values["all"],
             node=context.values["node"],
             seconds=SNAPSHOT_SECONDS,
         )
     rows: list[Row] = [("Node", "Result")]
-    rows += [(short(node), "Snapshot created") for node in answers["success"]]
-    rows += [(short(n), f"Error: {m}") for n, m in answers["error"].items()]
+    rows += [(short_id(node), "Snapshot created") for node in responses["success"]]
+    rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
     print_table(rows)
-    _check_all(answers)
+    _check_all(responses)
 
 
 async def json_api(context: Context, api: Api) -> None:
@@ -289,6 +295,6 @@ async def json_api(context: Context, api: Api) -> None:
         parameters = {} if text is None else json.loads(text)
     except ValueError as error:
         raise CommandFailed(f"the parameters are no JSON: {error}") from error
-    answer = await api.call(context.values["endpoint"], parameters, named=False)
-    text = json.dumps(answer, indent=2, ensure_ascii=False)
+    response = await api.call(context.values["endpoint"], parameters, named=False)
+    text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, moment, print_table, short
+from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.units import parse_duration_ms
 
@@ -48,7 +48,8 @@ async def invitations(context: Context, api: Api) -> None:
         return
     rows: list[Row] = [("ID", "Expires", "Used by")]
     rows += [
-        (each["id"], moment(each["expiration"]), short(each["joinedBy"] or "-")) for each in found
+        (each["id"], format_time(each["expiration"]), short_id(each["joinedBy"] or "-"))
+        for each in found
     ]
     print_table(rows)
 

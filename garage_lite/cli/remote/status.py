@@ -7,7 +7,7 @@ from typing import Any
 
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short
+from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
 from garage_lite.cli.shell.terminal import print_warning, printable_lines
 from garage_lite.units import format_size
 
@@ -57,7 +57,7 @@ async def status(context: Context, api: Api) -> None:
     for node in up:
         # on stderr: common in new clusters, where scripts count the lines with ids
         if node.get("catchingUp"):
-            print(f"Node {short(node['id'])} is still getting its copies.", file=sys.stderr)
+            print(f"Node {short_id(node['id'])} is still getting its copies.", file=sys.stderr)
     print_drained(cluster)
     if print_staged_changes(layout):
         print("\nPlease use `garage layout show` to check the proposed new layout and apply it.\n")
@@ -72,7 +72,8 @@ def _warnings(nodes: list[dict[str, Any]]) -> list[str]:
         if abs(skew) > _SKEW_MSEC:
             where = "ahead of" if skew > 0 else "behind"
             lines.append(
-                f"The clock of node {short(node['id'])} is {abs(skew) / 1000:.0f} seconds {where}"
+                f"The clock of node {short_id(node['id'])} is"
+                f" {abs(skew) / 1000:.0f} seconds {where}"
                 " this node's."
             )
     return lines
@@ -84,7 +85,7 @@ def _healthy(node: dict[str, Any], staged: set[str]) -> Row:
     address = node.get("addr") or "N/A"
     if node.get("relayed"):
         address += " (relayed)"
-    start = (short(node["id"]), node.get("hostname") or "?", address)
+    start = (short_id(node["id"]), node.get("hostname") or "?", address)
     role = node.get("role")
     if role is None:
         return (*start, "", "", _without_role(node, staged), "", *last)
@@ -101,7 +102,7 @@ def _healthy(node: dict[str, Any], staged: set[str]) -> Row:
 def _failed(node: dict[str, Any], staged: set[str]) -> Row:
     seen = node.get("lastSeenSecsAgo")
     last_seen = "never seen" if seen is None else age(seen)
-    start = (short(node["id"]), node.get("hostname") or "?")
+    start = (short_id(node["id"]), node.get("hostname") or "?")
     role = node.get("role")
     if role is None:
         return (*start, "", "", _without_role(node, staged), last_seen)
@@ -150,8 +151,8 @@ async def stats(context: Context, api: Api) -> None:
     values = context.values
     nodes = await api.on_nodes("GetNodeStatistics", values["all_nodes"], node=values["node"])
     for node, found in nodes["success"].items():
-        print(f"==== NODE [{short(node)}] ====\n{printable_lines(found['freeform'].rstrip())}\n")
+        print(f"==== NODE [{short_id(node)}] ====\n{printable_lines(found['freeform'].rstrip())}\n")
     for node, message in nodes["error"].items():
-        print(f"==== NODE [{short(node)}] ====\nError: {message}\n")
+        print(f"==== NODE [{short_id(node)}] ====\nError: {message}\n")
     cluster = await api.call("GetClusterStatistics")
     print(f"==== CLUSTER STATISTICS ====\n{printable_lines(cluster['freeform'].rstrip())}\n")

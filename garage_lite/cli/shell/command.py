@@ -56,7 +56,7 @@ class Command:
 Commands = Mapping[tuple[str, ...], Command]
 
 
-def valued(
+def value_option(
     name: str, value: str, about: str, short: str | None = None, kind: str | None = None
 ) -> Option:
     """Define an option that has a value. `value` is its placeholder in the help text."""

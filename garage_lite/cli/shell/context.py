@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from garage_lite.cli.shell.parse import Values
 from garage_lite.config import Config, embedded, find_config_file, load
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 
 PAGE_ROWS: Final = 10_000
 """Number of rows that Garage returns when a request sets no limit."""
@@ -50,7 +50,7 @@ class Api:
             prefix = f"{operation} returned " if named else ""
             raise CommandFailed(f"{prefix}{shown}: {error.message}") from error
 
-    async def every(self, operation: str) -> list[Any]:
+    async def list_all(self, operation: str) -> list[Any]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous
         page."""
         rows: list[Any] = await self.call(operation)
@@ -64,11 +64,11 @@ class Api:
     async def on_node(self, operation: str, body: Any = None, *, node: str | None = None) -> Any:
         """Call a per-node operation on one node and return its response. See `on_nodes` for
         `node`."""
-        answers = await self.on_nodes(operation, False, body, node=node)
-        for message in answers["error"].values():
+        responses = await self.on_nodes(operation, False, body, node=node)
+        for message in responses["error"].values():
             raise CommandFailed(message)
-        for answer in answers["success"].values():
-            return answer
+        for response in responses["success"].values():
+            return response
         raise CommandFailed(f"{operation}: no node answered")
 
     async def on_nodes(
@@ -98,7 +98,7 @@ class Context:
     def __init__(self, values: Values, environ: Mapping[str, str]) -> None:
         self.values = values
         self.environ = environ
-        self.flags = Flags(
+        self.flags = GlobalFlags(
             config_file=values["config"],
             rpc_host=values["rpc_host"],
             rpc_secret=values["rpc_secret"],

@@ -21,16 +21,16 @@ class UsageError(Exception):
     """The command line is invalid. The message gives the reason."""
 
 
-class HelpWanted(Exception):
+class HelpRequested(Exception):
     """Carries the help `text` for --help, or for an incomplete command if `explicit` is false."""
 
-    def __init__(self, text: str, asked: bool = True) -> None:
+    def __init__(self, text: str, explicit: bool = True) -> None:
         super().__init__(text)
         self.text = text
-        self.asked = asked
+        self.explicit = explicit
 
 
-class VersionWanted(Exception):
+class VersionRequested(Exception):
     """Raised for --version."""
 
 
@@ -45,13 +45,13 @@ def parse(
     reader = _Reader(arguments, global_options)
     path: tuple[str, ...] = ()
     while path not in commands:
-        path = _longer(path, reader.word(commands, path), commands)
+        path = _extend_path(path, reader.word(commands, path), commands)
     command = commands[path]
     reader.read_command(command)
     return command, reader.values
 
 
-def _longer(path: tuple[str, ...], word: str, commands: Commands) -> tuple[str, ...]:
+def _extend_path(path: tuple[str, ...], word: str, commands: Commands) -> tuple[str, ...]:
     if not any(known[: len(path) + 1] == (*path, word) for known in commands):
         raise UsageError(_no_command(path, word, commands))
     return (*path, word)
@@ -65,7 +65,7 @@ class _Reader:
         self._at = 0
         self._globals = global_options
         self.values: Values = {}
-        self._fill(global_options)
+        self._set_defaults(global_options)
 
     @property
     def _done(self) -> bool:
@@ -76,28 +76,28 @@ class _Reader:
         while not self._done:
             argument = self._take()
             if argument == "help":
-                raise HelpWanted(self._help(path, commands))
+                raise HelpRequested(self._help(path, commands))
             if argument == "--help" or (argument == "-h" and path):
-                raise HelpWanted(overview(path, commands, self._globals))
+                raise HelpRequested(overview(path, commands, self._globals))
             if argument in ("--version", "-V"):
-                raise VersionWanted
+                raise VersionRequested
             if not argument.startswith("-") or argument == "-":
                 return argument
             self._option(argument, {n: o for o in self._globals for n in o.names})
-        raise HelpWanted(overview(path, commands, self._globals), asked=False)
+        raise HelpRequested(overview(path, commands, self._globals), explicit=False)
 
     def _help(self, path: tuple[str, ...], commands: Commands) -> str:
         """Return the help text for the command named by the words after `help`."""
         for word in self._arguments[self._at :]:
             if path in commands or word.startswith("-"):
                 break
-            path = _longer(path, word, commands)
+            path = _extend_path(path, word, commands)
         if path in commands:
             return usage(commands[path], self._globals)
         return overview(path, commands, self._globals)
 
     def read_command(self, command: Command) -> None:
-        self._fill(command.options)
+        self._set_defaults(command.options)
         known = {n: o for o in self._globals for n in o.names if n.startswith("--")}
         known |= {name: option for option in command.options for name in option.names}
         words: list[str] = []
@@ -107,23 +107,23 @@ class _Reader:
                 words += self._arguments[self._at :]
                 break
             if argument in ("--help", "-h"):
-                raise HelpWanted(usage(command, self._globals))
+                raise HelpRequested(usage(command, self._globals))
             if argument in ("--version", "-V") and argument not in known:
-                raise VersionWanted
+                raise VersionRequested
             if argument.startswith("-") and argument != "-":
                 option = self._option(argument, known)
                 if option.many and words:
-                    self._more(option)
+                    self._read_more_values(option)
             else:
                 words.append(argument)
-        self._place(command, words)
+        self._assign_positionals(command, words)
         for option in command.options:
             if option.required and self.values[option.field] is None:
                 raise UsageError(
                     f"{option.names[-1]} <{option.value}> is missing\n\n{usage_line(command)}"
                 )
 
-    def _fill(self, options: Sequence[Option]) -> None:
+    def _set_defaults(self, options: Sequence[Option]) -> None:
         for option in options:
             empty: Any = False if option.value is None else [] if option.many else None
             self.values[option.field] = empty
@@ -132,7 +132,7 @@ class _Reader:
         self._at += 1
         return self._arguments[self._at - 1]
 
-    def _more(self, option: Option) -> None:
+    def _read_more_values(self, option: Option) -> None:
         """Consume further values of a multi-valued option (`assign NODE -t a b`).
 
         Before the first positional argument such an option gets only one value, so that it does not
@@ -184,7 +184,7 @@ class _Reader:
         else:
             self.values[option.field] = value
 
-    def _place(self, command: Command, words: list[str]) -> None:
+    def _assign_positionals(self, command: Command, words: list[str]) -> None:
         for positional in command.positionals:
             if positional.many:
                 self.values[positional.field], words = words, []

@@ -28,7 +28,7 @@ class ProgressLine:
 
 
 @contextlib.asynccontextmanager
-async def elapsed(what: str) -> AsyncIterator[None]:
+async def showing_elapsed(what: str) -> AsyncIterator[None]:
     """Show `what` and the elapsed time on a ProgressLine while the context is active."""
     line = ProgressLine()
 

@@ -36,7 +36,7 @@ def print_table(rows: Sequence[Row]) -> None:
         print("  ".join([*padded, *row[-1:]]))
 
 
-def short(identifier: str) -> str:
+def short_id(identifier: str) -> str:
     """Abbreviate an id for display in a table."""
     return identifier[:16]
 
@@ -48,7 +48,7 @@ def first_of(values: Sequence[str]) -> str:
     return "".join(values)
 
 
-def sizes(size: int) -> str:
+def format_both_sizes(size: int) -> str:
     return f"{format_size(size)} ({format_size(size, binary=True)})"
 
 
@@ -61,7 +61,7 @@ def local_time(text: str | None) -> datetime | None:
     return None if text is None else datetime.fromisoformat(text).astimezone()
 
 
-def moment(text: str | None, missing: str = "") -> str:
+def format_time(text: str | None, missing: str = "") -> str:
     """Format a timestamp in local time, such as `2026-11-13 10:27:41.892 +01:00`."""
     time = local_time(text)
     if time is None:
@@ -70,7 +70,7 @@ def moment(text: str | None, missing: str = "") -> str:
     return f"{time:%Y-%m-%d %H:%M:%S}{_fraction(time)} {offset[:3]}:{offset[3:5]}"
 
 
-def moment_utc(text: str) -> str:
+def format_time_utc(text: str) -> str:
     """Format a timestamp in UTC, such as `2026-11-13 09:27:41.892 UTC`."""
     time = datetime.fromisoformat(text).astimezone(UTC)
     return f"{time:%Y-%m-%d %H:%M:%S}{_fraction(time)} UTC"
@@ -80,7 +80,7 @@ def _fraction(time: datetime) -> str:
     return f".{time.microsecond // 1000:03}" if time.microsecond else ""
 
 
-def day(text: str | None) -> str:
+def format_date(text: str | None) -> str:
     time = local_time(text)
     return f"{time:%Y-%m-%d}" if time else ""
 
@@ -94,13 +94,13 @@ def age(seconds: float, suffix: str = " ago") -> str:
     return "now"
 
 
-def flags(permissions: dict[str, Any]) -> str:
+def format_permissions(permissions: dict[str, Any]) -> str:
     """Format the read, write and owner permissions as `RWO`, with a space for each missing one."""
     letters = (("read", "R"), ("write", "W"), ("owner", "O"))
     return "".join(letter if permissions.get(name) else " " for name, letter in letters)
 
 
-def truth(value: Any) -> str:
+def format_bool(value: Any) -> str:
     return "true" if value else "false"
 
 
@@ -108,5 +108,5 @@ def or_dash(value: Any) -> str:
     return "-" if value is None else str(value)
 
 
-def joined(values: Iterable[str]) -> str:
+def comma_separated(values: Iterable[str]) -> str:
     return ",".join(values)

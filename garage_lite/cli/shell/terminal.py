@@ -14,8 +14,8 @@ _YELLOW: Final = "33"
 
 def print_error(message: str) -> None:
     """Print `Error: message` to stderr."""
-    told = printable_lines(message)
-    print(f"{_coloured('Error:', _RED, sys.stderr)} {told}", file=sys.stderr)
+    escaped = printable_lines(message)
+    print(f"{_coloured('Error:', _RED, sys.stderr)} {escaped}", file=sys.stderr)
 
 
 def print_warning(message: str) -> None:

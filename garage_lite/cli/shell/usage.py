@@ -16,7 +16,7 @@ def overview(path: tuple[str, ...], commands: Commands, global_options: Sequence
     lines += [f"Usage: {PROGRAM} [OPTIONS] {' '.join((*path, '<COMMAND>'))}", "", "Commands:"]
     for name, about in rows:
         lines += [f"{name:<40}{about}"] if len(name) < 39 else [name, f"{'':<40}{about}"]
-    common = _COMMON if not path else _OF_A_COMMAND
+    common = _TOP_LEVEL_HELP if not path else _COMMAND_HELP
     options = _option_lines(global_options, short=not path)
     return "\n".join([*lines, "", "Options:", *options, *common])
 
@@ -32,7 +32,7 @@ def usage(command: Command, global_options: Sequence[Option]) -> str:
     lines += ["", "Options:", *_option_lines(command.options)]
     taken = {name for option in command.options for name in option.names}
     others = [o for o in global_options if not taken & {n for n in o.names if n[:2] == "--"}]
-    return "\n".join([*lines, *_option_lines(others, short=False), *_OF_A_COMMAND])
+    return "\n".join([*lines, *_option_lines(others, short=False), *_COMMAND_HELP])
 
 
 def usage_line(command: Command) -> str:
@@ -58,8 +58,8 @@ def _option_lines(options: Sequence[Option], short: bool = True) -> list[str]:
     return lines
 
 
-_COMMON: Final = (
+_TOP_LEVEL_HELP: Final = (
     f"  {'--help':<36}Print this (-h is --rpc-host, as in Garage)",
     f"  {'-V, --version':<36}Print the version",
 )
-_OF_A_COMMAND: Final = (f"  {'-h, --help':<36}Print this",)
+_COMMAND_HELP: Final = (f"  {'-h, --help':<36}Print this",)

@@ -101,7 +101,7 @@ def matches(block: BlockHash, parts: Sequence[Buffer]) -> bool:
     return hasher.digest() == block
 
 
-def _pieces(parts: Sequence[Buffer], size: int) -> Iterator[memoryview]:
+def _samples(parts: Sequence[Buffer], size: int) -> Iterator[memoryview]:
     """Yield a few evenly spaced samples of the content, on which to test compression."""
     step = size // SAMPLE_PIECES
     start = 0
@@ -115,7 +115,7 @@ def _pieces(parts: Sequence[Buffer], size: int) -> Iterator[memoryview]:
         start += len(view)
 
 
-def _pays(compressed: int, plain: int) -> bool:
+def _saves_enough(compressed: int, plain: int) -> bool:
     return compressed * 100 <= plain * KEPT_PERCENT_MAX
 
 
@@ -127,20 +127,20 @@ def compressed(
     A small sample is tested first, so incompressible content costs almost nothing.
     """
     if size > WHOLE_SAMPLE_BYTES:
-        sample = b"".join(_pieces(parts, size))
-        if not _pays(len(compressor.compress(sample)), len(sample)):
+        sample = b"".join(_samples(parts, size))
+        if not _saves_enough(len(compressor.compress(sample)), len(sample)):
             return None
     stream = compressor.compressobj(size=size)
     frame = [piece for part in parts if (piece := stream.compress(part))]
     frame.append(stream.flush())
-    return frame if _pays(sum(map(len, frame)), size) else None
+    return frame if _saves_enough(sum(map(len, frame)), size) else None
 
 
 def content(
     name: BlockName, stored: bytes, decompressor: zstandard.ZstdDecompressor | None = None
 ) -> bytes:
     """Return the verified, uncompressed content of a block file. Raises BlockCorrupt."""
-    plain = _expanded(stored, decompressor) if name.compressed else stored
+    plain = _decompress(stored, decompressor) if name.compressed else stored
     if blake3(plain).digest() != name.block:
         raise BlockCorrupt(f"block {name.block.hex()} does not match its name")
     return plain
@@ -169,7 +169,7 @@ def plain_size(stored: StoredBlock) -> int:
         raise BlockCorrupt(f"a compressed block can't be read: {error}") from error
 
 
-def _expanded(stored: bytes, decompressor: zstandard.ZstdDecompressor | None) -> bytes:
+def _decompress(stored: bytes, decompressor: zstandard.ZstdDecompressor | None) -> bytes:
     """Decompress a frame, which must declare a size within the limit and have no trailing data."""
     try:
         size = zstandard.frame_content_size(stored)

@@ -41,16 +41,16 @@ class DataDirectory:
     read_only: bool = False
 
 
-class Remembered(NamedTuple):
+class KnownDirectory(NamedTuple):
     """The node's stored record of one of its data directories."""
 
     path: str
-    made: bool
+    created: bool
     """False from the decision to create the directory until its marker is durable."""
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class PathState:
     """The state found at a configured path."""
 
     exists: bool
@@ -58,7 +58,7 @@ class Found:
     """Content of the marker file, or None if there is no such file."""
 
 
-class Decision(NamedTuple):
+class IdentifiedDirectory(NamedTuple):
     """The identity of a configured directory. If `new` is set, its marker must be written or
     rewritten."""
 
@@ -67,45 +67,47 @@ class Decision(NamedTuple):
     new: bool
 
 
-FORGOTTEN_MAX: Final = 64
+REMOVED_DIRECTORIES_MAX: Final = 64
 """Maximum number of directories that stay known by id after their removal from the
 configuration."""
 
 
 def remember(
-    decisions: Sequence[Decision], before: Mapping[bytes, Remembered]
-) -> dict[bytes, Remembered]:
+    decisions: Sequence[IdentifiedDirectory], before: Mapping[bytes, KnownDirectory]
+) -> dict[bytes, KnownDirectory]:
     """Return the records to store before new markers are written. Call `mark_created` afterwards.
 
     A directory removed from the configuration stays known by its id but not by its path. The
     directory may return, and another disk may be mounted at its path.
     """
-    now = {d.id: Remembered(d.directory.path, not d.new) for d in decisions}
+    now = {d.id: KnownDirectory(d.directory.path, not d.new) for d in decisions}
     gone = [id for id in before if id not in now]
-    return {id: Remembered("", True) for id in sorted(gone)[-FORGOTTEN_MAX:]} | now
+    return {id: KnownDirectory("", True) for id in sorted(gone)[-REMOVED_DIRECTORIES_MAX:]} | now
 
 
-def any_given_up(decisions: Sequence[Decision], before: Mapping[bytes, Remembered]) -> bool:
+def any_removed(
+    decisions: Sequence[IdentifiedDirectory], before: Mapping[bytes, KnownDirectory]
+) -> bool:
     """Return whether a directory of the last run was replaced or removed from the configuration."""
-    used = {id for id, entry in before.items() if entry.path and entry.made}
+    used = {id for id, entry in before.items() if entry.path and entry.created}
     return not used <= {decision.id for decision in decisions}
 
 
-def made(remembered: Mapping[bytes, Remembered]) -> dict[bytes, Remembered]:
+def mark_created(remembered: Mapping[bytes, KnownDirectory]) -> dict[bytes, KnownDirectory]:
     """Return the records to store once every marker is durable."""
-    return {id: entry._replace(made=True) for id, entry in remembered.items()}
+    return {id: entry._replace(created=True) for id, entry in remembered.items()}
 
 
-def encode_remembered(remembered: Mapping[bytes, Remembered]) -> bytes:
-    rows = [[id, entry.path, entry.made] for id, entry in sorted(remembered.items())]
+def encode_remembered(remembered: Mapping[bytes, KnownDirectory]) -> bytes:
+    rows = [[id, entry.path, entry.created] for id, entry in sorted(remembered.items())]
     return encode(TAG, [rows])
 
 
-def decode_remembered(data: bytes | None) -> dict[bytes, Remembered]:
+def decode_remembered(data: bytes | None) -> dict[bytes, KnownDirectory]:
     if data is None:
         return {}
     (rows,) = decode(data, TAG)
-    return {id: Remembered(path, made) for id, path, made in rows}
+    return {id: KnownDirectory(path, made) for id, path, made in rows}
 
 
 def marker_text(id: bytes, node: str) -> str:
@@ -144,28 +146,29 @@ def marker_id(path: str, text: str) -> bytes:
     return id
 
 
-def recognise(
+def identify_directories(
     wanted: Sequence[DataDirectory],
-    found: Sequence[Found],
-    remembered: Mapping[bytes, Remembered],
+    found: Sequence[PathState],
+    remembered: Mapping[bytes, KnownDirectory],
     new_id: Callable[[], bytes],
-) -> list[Decision]:
+) -> list[IdentifiedDirectory]:
     """Identify each configured path as a known or a new directory.
 
     Raises DataDirError, with a message for the operator, if a path is not clearly the expected
     directory.
     """
     _check_wanted(wanted)
-    decisions: list[Decision] = []
+    decisions: list[IdentifiedDirectory] = []
     for directory, here in zip(wanted, found, strict=True):
         id, new = _identity(directory, here, remembered, new_id)
-        twin = next((other for other in decisions if other.id == id), None)
-        if twin is not None:
+        duplicate = next((other for other in decisions if other.id == id), None)
+        if duplicate is not None:
             raise DataDirError(
-                f"{twin.directory.path} and {directory.path} are the same directory (they show "
+                f"{duplicate.directory.path} and {directory.path} are the same directory"
+                " (they show "
                 f"the same marker); name each only once in data_dir"
             )
-        decisions.append(Decision(id, directory, new))
+        decisions.append(IdentifiedDirectory(id, directory, new))
     return decisions
 
 
@@ -183,14 +186,14 @@ def _check_wanted(wanted: Sequence[DataDirectory]) -> None:
 
 def _identity(
     directory: DataDirectory,
-    here: Found,
-    remembered: Mapping[bytes, Remembered],
+    here: PathState,
+    remembered: Mapping[bytes, KnownDirectory],
     new_id: Callable[[], bytes],
 ) -> tuple[bytes, bool]:
     """Return the id of the directory at a path, and whether its marker must be written."""
     path = directory.path
     known = next((id for id, entry in remembered.items() if entry.path == path), None)
-    was_made = known is not None and remembered[known].made
+    was_made = known is not None and remembered[known].created
     if not (here.marker or "").strip():
         if here.marker is None and known is not None and was_made:
             raise DataDirError(

@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.limits import MIB
 
-STEPS_REMEMBERED: Final = 30
+STEPS_AVERAGED: Final = 30
 REST_US_MAX: Final = 60_000_000
 """Limits the sleep, so that one slow step on a failing disk does not stop the work for the rest of
 the day."""
@@ -40,11 +40,11 @@ _WINDOW: Final = re.compile(
 _UNITS: Final = {"": 1, "K": 10**3, "M": 10**6, "G": 10**9}
 
 
-class Pace:
+class Tranquilizer:
     """The durations of one worker's recent steps, from which its sleep time is computed."""
 
     def __init__(self) -> None:
-        self._steps: deque[int] = deque(maxlen=STEPS_REMEMBERED)
+        self._steps: deque[int] = deque(maxlen=STEPS_AVERAGED)
 
     def rest_us(self, step_us: int, tranquility: int) -> int:
         """Return how long to sleep after a step that took `step_us`."""
@@ -52,7 +52,7 @@ class Pace:
         return min(tranquility * (sum(self._steps) // len(self._steps)), REST_US_MAX)
 
 
-class Window(NamedTuple):
+class RateWindow(NamedTuple):
     """A rate limit in bytes per second (0 for unlimited) from minute `first` of the day until
     minute `end`.
 
@@ -63,17 +63,17 @@ class Window(NamedTuple):
     first: int = 0
     end: int = 0
 
-    def holds_at(self, minute: int) -> bool:
+    def contains(self, minute: int) -> bool:
         return (minute - self.first) % DAY_MINUTES < ((self.end - self.first) % DAY_MINUTES or 1440)
 
 
-class Bandwidth(NamedTuple):
+class BandwidthSchedule(NamedTuple):
     """The rate limit for background traffic, by time of day."""
 
-    windows: tuple[Window, ...] = ()
+    windows: tuple[RateWindow, ...] = ()
 
     @classmethod
-    def parse(cls, text: str) -> Bandwidth:
+    def parse(cls, text: str) -> BandwidthSchedule:
         """Parse "2M", "2M 08:00-23:00", or a comma-separated list of such windows.
 
         The first matching window applies, and there is no limit outside all windows. Rates are in
@@ -86,24 +86,24 @@ class Bandwidth(NamedTuple):
 
     def rate_at(self, minute: int) -> int:
         """Return the limit in bytes per second at a minute of the day, or 0 for unlimited."""
-        return next((window.rate for window in self.windows if window.holds_at(minute)), 0)
+        return next((window.rate for window in self.windows if window.contains(minute)), 0)
 
 
-def _window(text: str) -> Window:
+def _window(text: str) -> RateWindow:
     found = _WINDOW.fullmatch(text)
     if found is None:
         raise ValueError(f"expected something like 2M or 2M 08:00-23:00, not {text!r}")
     number, unit, *hours = found.groups()
     rate = int(number) * _UNITS[unit]
     if hours[0] is None:
-        return Window(rate)
+        return RateWindow(rate)
     first_hour, first_minute, end_hour, end_minute = map(int, hours)
     if max(first_minute, end_minute) > 59:
         raise ValueError(f"an hour has 60 minutes: {text!r}")
     first, end = first_hour * 60 + first_minute, end_hour * 60 + end_minute
     if max(first, end) > DAY_MINUTES:
         raise ValueError(f"a day has 24 hours: {text!r}")
-    return Window(rate, first % DAY_MINUTES, end % DAY_MINUTES)
+    return RateWindow(rate, first % DAY_MINUTES, end % DAY_MINUTES)
 
 
 class TokenBucket:
@@ -135,15 +135,15 @@ class TokenBucket:
         self._debt += amount
 
 
-BLOCKS_MAX: Final = 32
+BATCH_BLOCKS_MAX: Final = 32
 """Leaves most of a connection's RPC slots for client requests."""
-BYTES_MAX: Final = MIB
+BATCH_BYTES_MAX: Final = MIB
 """A batch of small blocks uses no more memory or bandwidth than one block of the default size."""
-MOMENT_US: Final = 250_000
+STEP_TARGET_US: Final = 250_000
 """How long a client request may have to wait behind a step, in addition to a round trip."""
 
 
-class Cost(NamedTuple):
+class TransferCost(NamedTuple):
     """The estimated cost of resyncing one block."""
 
     size: int = 0
@@ -152,21 +152,21 @@ class Cost(NamedTuple):
     """Round-trip time to the farthest node involved."""
 
 
-def busy_us(costs: Sequence[Cost], took_us: int) -> int:
+def busy_us(costs: Sequence[TransferCost], took_us: int) -> int:
     """Return the part of a step's duration, `took_us`, in which the network or the disk was
     busy."""
     idle_us = max(cost.round_trip_us for cost in costs)
     return took_us - idle_us if took_us > idle_us else took_us
 
 
-class Stride:
+class BatchSizer:
     """The adaptive batch size that a node's resync workers share."""
 
     def __init__(self) -> None:
         self._blocks = 1
         self._bytes = 0
 
-    def fitting(self, costs: Iterable[Cost], under_way: int) -> int:
+    def batch_size(self, costs: Iterable[TransferCost], in_flight: int) -> int:
         """Return how many of the next blocks fit in one step, at least one.
 
         `in_flight` is the number of blocks in other steps.
@@ -174,22 +174,22 @@ class Stride:
         count = size = 0
         for cost in costs:
             size += cost.size
-            if count >= min(self._blocks, BLOCKS_MAX - under_way) or size > self._bytes:
+            if count >= min(self._blocks, BATCH_BLOCKS_MAX - in_flight) or size > self._bytes:
                 break
             count += 1
         return max(count, 1)
 
-    def learn(self, costs: Sequence[Cost], took_us: int, *, failed: bool) -> None:
+    def record_step(self, costs: Sequence[TransferCost], took_us: int, *, failed: bool) -> None:
         """Adjust the batch size after a step.
 
         A step that was small for lack of work does not shrink the batch. A step that transferred no
         bytes does not change the byte limit.
         """
-        allowed_us = MOMENT_US + max(cost.round_trip_us for cost in costs)
+        allowed_us = STEP_TARGET_US + max(cost.round_trip_us for cost in costs)
         factor = min(0.5 if failed else 2.0, allowed_us / max(busy_us(costs, took_us), 1))
 
         def next_of(now: int, used: int) -> int:
             return max(int(used * factor), now if factor >= 1 or not used else 0)
 
         self._blocks = next_of(self._blocks, len(costs))
-        self._bytes = min(next_of(self._bytes, sum(cost.size for cost in costs)), BYTES_MAX)
+        self._bytes = min(next_of(self._bytes, sum(cost.size for cost in costs)), BATCH_BYTES_MAX)

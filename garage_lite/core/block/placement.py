@@ -35,7 +35,7 @@ def slice_of(block: BlockHash) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Share:
+class DirectoryWeight:
     """The id and weight of a data directory."""
 
     id: bytes
@@ -52,7 +52,7 @@ class Placement:
     former: tuple[tuple[bytes, ...], ...]
     """For each slice, the directories that may contain older blocks, most recent first."""
 
-    def home(self, block: BlockHash) -> bytes:
+    def primary_for(self, block: BlockHash) -> bytes:
         """Return the id of the primary directory for a block."""
         return self.primary[slice_of(block)]
 
@@ -74,7 +74,7 @@ class Placement:
             count[id] = count.get(id, 0) + 1
         return count
 
-    def settled(self) -> Placement:
+    def rebalanced(self) -> Placement:
         """Return the placement after a complete rebalance, when no blocks remain in former
         directories."""
         return replace(self, former=((),) * SLICES)
@@ -102,7 +102,7 @@ class Placement:
         return cls(tuple(ids[index] for index in primary), tuple(places))
 
 
-def quotas(shares: Sequence[Share]) -> dict[bytes, int]:
+def quotas(shares: Sequence[DirectoryWeight]) -> dict[bytes, int]:
     """Return the number of slices per directory, by the largest remainder method. Ties go to the
     smaller id.
 
@@ -122,7 +122,7 @@ def quotas(shares: Sequence[Share]) -> dict[bytes, int]:
     return result
 
 
-def place(shares: Sequence[Share], present: Placement | None = None) -> Placement:
+def place(shares: Sequence[DirectoryWeight], present: Placement | None = None) -> Placement:
     """Return the placement over these directories that moves the fewest slices from `present`.
 
     Directories that are no longer listed are dropped. Those with weight 0 keep their blocks, but

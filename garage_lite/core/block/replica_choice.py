@@ -36,7 +36,7 @@ class Maglev:
     def __init__(self, nodes: Iterable[NodeId], slots: int = SLOTS) -> None:
         """`slots` must be a prime greater than the number of nodes."""
         self.nodes = tuple(sorted(set(nodes)))
-        self._table = _filled(self.nodes, slots)
+        self._table = _populate(self.nodes, slots)
 
     def order(self, block: BlockHash, among: Collection[NodeId]) -> list[NodeId]:
         """Return the nodes in `among` in order of preference.
@@ -57,7 +57,7 @@ class Maglev:
         return found + sorted(wanted)
 
 
-def _filled(nodes: tuple[NodeId, ...], slots: int) -> list[NodeId]:
+def _populate(nodes: tuple[NodeId, ...], slots: int) -> list[NodeId]:
     """Build the table. The nodes take turns, and each claims the next free slot in its own
     permutation."""
     if not nodes:
@@ -85,41 +85,41 @@ def _permutation(node: NodeId, slots: int) -> tuple[int, int]:
     return offset, int.from_bytes(digest[8:16], "big") % (slots - 1) + 1
 
 
-PATIENCE_US_MIN: Final = 30_000
+HEDGE_DELAY_US_MIN: Final = 30_000
 """Long enough for a disk seek."""
-PATIENCE_US_MAX: Final = 3_000_000
-UNKNOWN_US: Final = 50_000
+HEDGE_DELAY_US_MAX: Final = 3_000_000
+DEFAULT_FIRST_BYTE_US: Final = 50_000
 """Assumed time to first byte, beyond the round trip, for a node that has not served a block yet."""
 AVOID_US: Final = 10_000_000
 """How long a node is tried last after a failure."""
 _NEAR_US: Final = 2000
 """Nodes with a round-trip time below this count as being on the same LAN."""
-_SHARE_OF_NEWS: Final = 0.2
+_EWMA_WEIGHT: Final = 0.2
 _LAST_BAND: Final = 1000
 
 
-class Nearness:
+class LatencyEstimates:
     """Each peer's average time to first byte, and the time until which the peer is avoided."""
 
     def __init__(self) -> None:
-        self._usual_us: dict[NodeId, float] = {}
+        self._average_us: dict[NodeId, float] = {}
         self._avoided_until_us: dict[NodeId, int] = {}
 
-    def answered(self, node: NodeId, took_us: int) -> None:
+    def record_response(self, node: NodeId, took_us: int) -> None:
         """Record that the first byte of a block arrived after `took_us`."""
-        usual = self._usual_us.get(node, float(took_us))
-        self._usual_us[node] = usual + (took_us - usual) * _SHARE_OF_NEWS
+        average = self._average_us.get(node, float(took_us))
+        self._average_us[node] = average + (took_us - average) * _EWMA_WEIGHT
         self._avoided_until_us.pop(node, None)
 
-    def failed(self, node: NodeId, now_us: int) -> None:
+    def record_failure(self, node: NodeId, now_us: int) -> None:
         """Record that the node had no valid copy or responded too late."""
         self._avoided_until_us[node] = now_us + AVOID_US
 
-    def patience_us(self, node: NodeId, round_trip_us: float) -> int:
+    def hedge_delay_us(self, node: NodeId, round_trip_us: float) -> int:
         """Return how long to wait for the first byte before also trying another node. This is about
         twice the node's average."""
-        usual = self._usual_us.get(node, round_trip_us + UNKNOWN_US)
-        return int(min(max(2 * usual, PATIENCE_US_MIN), PATIENCE_US_MAX))
+        average = self._average_us.get(node, round_trip_us + DEFAULT_FIRST_BYTE_US)
+        return int(min(max(2 * average, HEDGE_DELAY_US_MIN), HEDGE_DELAY_US_MAX))
 
     def band(self, node: NodeId, round_trip_us: float, now_us: int) -> int:
         """Return the node's distance band. Nodes in one band are equally near, and each band is

@@ -43,7 +43,7 @@ shortly."""
 _QUEUED: Final = b"\x01"
 _DROP: Final = b""
 """An empty value deletes a row from a local table."""
-_OWN_KEY = 2
+_KEY_PREFIX_BYTES = 2
 
 
 class ResyncEntry(NamedTuple):
@@ -52,7 +52,7 @@ class ResyncEntry(NamedTuple):
     due_us: int
     errors: int = 0
     """Number of consecutive failed attempts."""
-    dead_us: int = 0
+    unreferenced_since_us: int = 0
     """The time since which the block is known to have no live reference, or 0 if unknown."""
 
     def encode(self) -> bytes:
@@ -60,8 +60,8 @@ class ResyncEntry(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> ResyncEntry:
-        due_us, errors, dead_us = decode(data, TAG)
-        return cls(due_us, errors, dead_us)
+        due_us, errors, unreferenced_since_us = decode(data, TAG)
+        return cls(due_us, errors, unreferenced_since_us)
 
     @property
     def last_error_us(self) -> int | None:
@@ -84,23 +84,25 @@ def due_key(due_us: int, block: BlockHash) -> bytes:
 
 def due_of(key: bytes) -> tuple[int, BlockHash]:
     """Return the due time and the block in a RESYNC_DUE row's key."""
-    own = key[_OWN_KEY:]
+    own = key[_KEY_PREFIX_BYTES:]
     return int.from_bytes(own[:8], "big"), BlockHash(own[8:])
 
 
 def block_of(key: bytes) -> BlockHash:
     """Return the block in a RESYNC row's key."""
-    return BlockHash(key[_OWN_KEY:])
+    return BlockHash(key[_KEY_PREFIX_BYTES:])
 
 
-def resync_rows(block: BlockHash, due_us: int, errors: int = 0, dead_us: int = 0) -> list[Row]:
+def resync_rows(
+    block: BlockHash, due_us: int, errors: int = 0, unreferenced_since_us: int = 0
+) -> list[Row]:
     """Return the (key, value) rows that queue a block. Write them in the same record as their
     cause.
 
     To fetch or check a block now, use `resync_rows(block, now_us)`. For a block that just lost its
     last live reference, use `deletion_rows`.
     """
-    entry = ResyncEntry(due_us, errors, dead_us)
+    entry = ResyncEntry(due_us, errors, unreferenced_since_us)
     return [(due_key(due_us, block), _QUEUED), (entry_key(block), entry.encode())]
 
 
@@ -109,7 +111,7 @@ def deletion_rows(block: BlockHash, now_us: int) -> list[Row]:
     return resync_rows(block, now_us + DELETE_DELAY_US, 0, now_us)
 
 
-def looks_for(
+def arrival_rows(
     references: Iterable[Row], get: Callable[[bytes], bytes | None], now_us: int
 ) -> list[Row]:
     """Return the rows that queue the blocks of new block_ref rows that arrive without their blocks.
@@ -130,24 +132,24 @@ def stale_rows(block: BlockHash, due_us: int) -> list[Row]:
     return [(due_key(due_us, block), _DROP)]
 
 
-def settled_rows(block: BlockHash, due_us: int) -> list[Row]:
+def dequeue_rows(block: BlockHash, due_us: int) -> list[Row]:
     """Return the rows that dequeue a block that needs no more work. Its index row is at
     `due_us`."""
     return [(due_key(due_us, block), _DROP), (entry_key(block), _DROP)]
 
 
-def requeued_rows(block: BlockHash, met_due_us: int, entry: ResyncEntry) -> list[Row]:
+def requeued_rows(block: BlockHash, old_due_us: int, entry: ResyncEntry) -> list[Row]:
     """Return the rows that replace the entry indexed at `old_due_us` with `entry`."""
-    rows = stale_rows(block, met_due_us) if entry.due_us != met_due_us else []
+    rows = stale_rows(block, old_due_us) if entry.due_us != old_due_us else []
     return rows + resync_rows(block, *entry)
 
 
-def counts(due_us: int, entry: ResyncEntry | None) -> bool:
+def is_index_row_valid(due_us: int, entry: ResyncEntry | None) -> bool:
     """Return whether an index row at `due_us` is still valid for `entry`."""
     return entry is not None and due_us <= entry.due_us
 
 
-class Action(Enum):
+class ResyncAction(Enum):
     DROP = "drop"
     """Nothing needs to be done. Remove the entry."""
     FETCH = "fetch"
@@ -156,13 +158,13 @@ class Action(Enum):
     """The block has been unreferenced for long enough. Delete the file and remove the entry."""
     WAIT = "wait"
     """Check again at `entry.due_us`."""
-    OFFLOAD = "offload"
+    HANDOFF = "offload"
     """The file is here, but other nodes now own the block. Query them, then call
     `decide_handoff`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class LocalBlockState:
     """The state of a block on this node, read under the block's lock."""
 
     live: int
@@ -177,7 +179,7 @@ class Facts:
     rows. Otherwise it deletes nothing."""
 
 
-class Standing(IntEnum):
+class BlockStatus(IntEnum):
     """The status of a block that a node reports to its peers."""
 
     HELD = 0
@@ -188,51 +190,53 @@ class Standing(IntEnum):
     """The node owns the block and has the file, but no reference."""
     UNWANTED = 3
     """The node owns the block and has neither a reference nor the file."""
-    STRANGER = 4
+    UNKNOWN = 4
     """The node does not own the block according to its layout, or cannot determine the status
     yet."""
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    action: Action
+class ResyncDecision:
+    action: ResyncAction
     entry: ResyncEntry | None = None
     """The entry that replaces the current one. Set only for WAIT."""
 
 
-def decide(entry: ResyncEntry, facts: Facts, now_us: int) -> Verdict:
+def decide(entry: ResyncEntry, state: LocalBlockState, now_us: int) -> ResyncDecision:
     """Decide what to do with a block that is due.
 
     A file is deleted only if it was found or reported to be unreferenced a full deletion delay ago,
     is still unreferenced, and is not being read.
     """
-    if not facts.owner:
-        return Verdict(Action.OFFLOAD if facts.present else Action.DROP)
-    if facts.live:
-        return Verdict(Action.DROP if facts.present else Action.FETCH)
-    if not facts.present:
-        return Verdict(Action.DROP)
-    if not facts.complete:
-        return Verdict(Action.WAIT, ResyncEntry(now_us + DELETE_DELAY_US))
-    if not entry.dead_us or entry.dead_us > now_us:
+    if not state.owner:
+        return ResyncDecision(ResyncAction.HANDOFF if state.present else ResyncAction.DROP)
+    if state.live:
+        return ResyncDecision(ResyncAction.DROP if state.present else ResyncAction.FETCH)
+    if not state.present:
+        return ResyncDecision(ResyncAction.DROP)
+    if not state.complete:
+        return ResyncDecision(ResyncAction.WAIT, ResyncEntry(now_us + DELETE_DELAY_US))
+    if not entry.unreferenced_since_us or entry.unreferenced_since_us > now_us:
         # The block was not known to be unreferenced until now, or the clock has gone back since.
-        return Verdict(Action.WAIT, ResyncEntry(now_us + DELETE_DELAY_US, 0, now_us))
-    if now_us < entry.dead_us + DELETE_DELAY_US:
-        return Verdict(Action.WAIT, entry._replace(due_us=entry.dead_us + DELETE_DELAY_US))
-    if facts.leased:
-        return Verdict(Action.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
-    return Verdict(Action.DELETE)
+        return ResyncDecision(ResyncAction.WAIT, ResyncEntry(now_us + DELETE_DELAY_US, 0, now_us))
+    if now_us < entry.unreferenced_since_us + DELETE_DELAY_US:
+        return ResyncDecision(
+            ResyncAction.WAIT, entry._replace(due_us=entry.unreferenced_since_us + DELETE_DELAY_US)
+        )
+    if state.leased:
+        return ResyncDecision(ResyncAction.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
+    return ResyncDecision(ResyncAction.DELETE)
 
 
-def after_asking(
+def decide_handoff(
     entry: ResyncEntry,
-    said: Sequence[Standing],
+    statuses: Sequence[BlockStatus],
     write_quorum: int,
     read_quorum: int,
     *,
     leased: bool,
     now_us: int,
-) -> Verdict | None:
+) -> ResyncDecision | None:
     """Decide what to do with the file of a block that other nodes own, given their `statuses`.
 
     The file is deleted once a write quorum of owners has it, which is as many copies as an
@@ -244,17 +248,17 @@ def after_asking(
     complete before a new node has its rows, and a planned move should not lose a copy. Anti-entropy
     ends this wait.
     """
-    if sum(one is Standing.HELD for one in said) >= write_quorum:
-        if Standing.UNWANTED in said:
-            return Verdict(Action.WAIT, ResyncEntry(now_us + RETRY_FIRST_US))
+    if sum(one is BlockStatus.HELD for one in statuses) >= write_quorum:
+        if BlockStatus.UNWANTED in statuses:
+            return ResyncDecision(ResyncAction.WAIT, ResyncEntry(now_us + RETRY_FIRST_US))
         if leased:
-            return Verdict(Action.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
-        return Verdict(Action.DELETE)
-    unwanted = sum(one in (Standing.SPARE, Standing.UNWANTED) for one in said)
-    wanted = any(one in (Standing.HELD, Standing.NEEDED) for one in said)
+            return ResyncDecision(ResyncAction.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
+        return ResyncDecision(ResyncAction.DELETE)
+    unwanted = sum(one in (BlockStatus.SPARE, BlockStatus.UNWANTED) for one in statuses)
+    wanted = any(one in (BlockStatus.HELD, BlockStatus.NEEDED) for one in statuses)
     if unwanted < read_quorum or wanted:
         return None
-    return decide(entry, Facts(0, True, leased), now_us)
+    return decide(entry, LocalBlockState(0, True, leased), now_us)
 
 
 def after_failure(entry: ResyncEntry, now_us: int) -> ResyncEntry:

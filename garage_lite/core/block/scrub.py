@@ -24,26 +24,26 @@ CHECKPOINT_US: Final = 60_000_000
 RANDOM_BYTES: Final = 4
 
 
-class Phase(IntEnum):
+class ScrubPhase(IntEnum):
     WAITING = 0
     RUNNING = 1
     PAUSED = 2
 
 
-NEXT: Final[dict[tuple[Phase, str], Phase]] = {
-    (Phase.WAITING, "start"): Phase.RUNNING,
-    (Phase.RUNNING, "pause"): Phase.PAUSED,
-    (Phase.PAUSED, "pause"): Phase.PAUSED,
-    (Phase.PAUSED, "resume"): Phase.RUNNING,
-    (Phase.RUNNING, "cancel"): Phase.WAITING,
-    (Phase.PAUSED, "cancel"): Phase.WAITING,
+TRANSITIONS: Final[dict[tuple[ScrubPhase, str], ScrubPhase]] = {
+    (ScrubPhase.WAITING, "start"): ScrubPhase.RUNNING,
+    (ScrubPhase.RUNNING, "pause"): ScrubPhase.PAUSED,
+    (ScrubPhase.PAUSED, "pause"): ScrubPhase.PAUSED,
+    (ScrubPhase.PAUSED, "resume"): ScrubPhase.RUNNING,
+    (ScrubPhase.RUNNING, "cancel"): ScrubPhase.WAITING,
+    (ScrubPhase.PAUSED, "cancel"): ScrubPhase.WAITING,
     # These do nothing, so a script that pauses the scrub every morning need not check whether one
     # is running.
-    (Phase.WAITING, "pause"): Phase.WAITING,
-    (Phase.WAITING, "resume"): Phase.WAITING,
-    (Phase.WAITING, "cancel"): Phase.WAITING,
-    (Phase.RUNNING, "start"): Phase.RUNNING,
-    (Phase.RUNNING, "resume"): Phase.RUNNING,
+    (ScrubPhase.WAITING, "pause"): ScrubPhase.WAITING,
+    (ScrubPhase.WAITING, "resume"): ScrubPhase.WAITING,
+    (ScrubPhase.WAITING, "cancel"): ScrubPhase.WAITING,
+    (ScrubPhase.RUNNING, "start"): ScrubPhase.RUNNING,
+    (ScrubPhase.RUNNING, "resume"): ScrubPhase.RUNNING,
 }
 """Commands not listed here are rejected."""
 
@@ -52,7 +52,7 @@ NEXT: Final[dict[tuple[Phase, str], Phase]] = {
 class ScrubState:
     """The scrub state that persists across restarts."""
 
-    phase: Phase
+    phase: ScrubPhase
     due_us: int
     """In WAITING, the start of the next run. In PAUSED, the time at which the run resumes
     automatically."""
@@ -73,15 +73,15 @@ class ScrubState:
     @classmethod
     def decode(cls, data: bytes) -> ScrubState:
         phase, due_us, directory, leaf, completed_us, corruptions = decode(data, TAG)
-        return cls(Phase(phase), due_us, directory, leaf, completed_us, corruptions)
+        return cls(ScrubPhase(phase), due_us, directory, leaf, completed_us, corruptions)
 
     def after(self, command: str, now_us: int, random: bytes) -> ScrubState | None:
         """Return the state after an operator's command, or None if the command is invalid in this
         phase."""
-        phase = NEXT.get((self.phase, command))
+        phase = TRANSITIONS.get((self.phase, command))
         if phase is None:
             return None
-        if phase is self.phase and phase is not Phase.PAUSED:
+        if phase is self.phase and phase is not ScrubPhase.PAUSED:
             return self
         match command:
             case "start":
@@ -92,28 +92,30 @@ class ScrubState:
                 return self._waiting(now_us, random)
         return replace(self, phase=phase, due_us=0)
 
-    def on_time(self, now_us: int) -> ScrubState:
+    def advanced(self, now_us: int) -> ScrubState:
         """Return the state at `now_us`, starting a run or ending a pause if that is due."""
-        if self.phase is Phase.RUNNING or now_us < self.due_us:
+        if self.phase is ScrubPhase.RUNNING or now_us < self.due_us:
             return self
         return (
-            self._started() if self.phase is Phase.WAITING else replace(self, phase=Phase.RUNNING)
+            self._started()
+            if self.phase is ScrubPhase.WAITING
+            else replace(self, phase=ScrubPhase.RUNNING)
         )
 
     def completed(self, now_us: int, random: bytes) -> ScrubState:
         return replace(self._waiting(now_us, random), completed_us=now_us)
 
     def _started(self) -> ScrubState:
-        return replace(self, phase=Phase.RUNNING, due_us=0, directory=b"", leaf=0)
+        return replace(self, phase=ScrubPhase.RUNNING, due_us=0, directory=b"", leaf=0)
 
     def _waiting(self, now_us: int, random: bytes) -> ScrubState:
         due_us = next_run_us(now_us, random)
-        return replace(self, phase=Phase.WAITING, due_us=due_us, directory=b"", leaf=0)
+        return replace(self, phase=ScrubPhase.WAITING, due_us=due_us, directory=b"", leaf=0)
 
     def progress(self, ids: Sequence[bytes]) -> float:
         """Return the completed fraction of the run, from 0 to 1, given the ids of all
         directories."""
-        if self.phase is Phase.WAITING or not ids:
+        if self.phase is ScrubPhase.WAITING or not ids:
             return 0.0
         done = sum(id < self.directory for id in ids)
         inside = self.leaf / LEAVES if self.directory in ids else 0.0
@@ -122,7 +124,7 @@ class ScrubState:
 
 def first_state(now_us: int, random: bytes) -> ScrubState:
     """Return the state of a new node, whose first run starts after a full interval."""
-    return ScrubState(Phase.WAITING, next_run_us(now_us, random))
+    return ScrubState(ScrubPhase.WAITING, next_run_us(now_us, random))
 
 
 def next_run_us(now_us: int, random: bytes) -> int:

@@ -27,7 +27,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.limits import LINGERING_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.quorum import Verdict, verdict
+from garage_lite.core.quorum import QuorumResult, quorum_result
 from garage_lite.core.wire.mux import PeerFailed
 
 DEADLINE_SECONDS: Final = 10.0
@@ -36,7 +36,7 @@ HEDGE_SECONDS_MIN: Final = 0.02
 """Minimum hedging delay. A garbage collection pause or a disk sync should not trigger a hedge."""
 HEDGE_SECONDS_MAX: Final = 1.0
 HEDGE_ROUND_TRIPS: Final = 2.0
-OTHER_WAY_SECONDS_MIN: Final = 0.1
+FALLBACK_SECONDS_MIN: Final = 0.1
 """Minimum wait for the remaining nodes when a quorum has responded to a write but some responses do
 not count. The caller's fallback costs two more phases, so one slow disk sync should not trigger it.
 """
@@ -47,47 +47,47 @@ period probes it."""
 Send = Callable[[NodeId], Coroutine[Any, Any, Any]]
 
 
-class Round:
+class QuorumRound:
     """The responses to one request, and whether they form a quorum."""
 
     def __init__(self, sets: Sequence[NodeSet], counts: Callable[[Any], bool]) -> None:
         """`counts(response)` returns whether a response counts toward a quorum or as a failure."""
         self.sets = sets
-        self.answers: dict[NodeId, Any] = {}
+        self.responses: dict[NodeId, Any] = {}
         self.failures: dict[NodeId, Exception] = {}
         self._counts = counts
         self._good: set[NodeId] = set()
         self._bad: set[NodeId] = set()
 
-    def answered(self, node: NodeId, answer: Any) -> None:
-        self.answers[node] = answer
-        (self._good if self._counts(answer) else self._bad).add(node)
+    def add_response(self, node: NodeId, response: Any) -> None:
+        self.responses[node] = response
+        (self._good if self._counts(response) else self._bad).add(node)
 
-    def failed(self, node: NodeId, error: Exception) -> None:
+    def add_failure(self, node: NodeId, error: Exception) -> None:
         self.failures[node] = error
         self._bad.add(node)
 
-    def verdict(self) -> Verdict:
+    def verdict(self) -> QuorumResult:
         """Return DONE if every set has its quorum, IMPOSSIBLE if one cannot reach it, and else
         WAIT."""
         if self.failed_with(GivenUp):
-            return Verdict.IMPOSSIBLE
-        worst = Verdict.DONE
+            return QuorumResult.IMPOSSIBLE
+        worst = QuorumResult.DONE
         for one in self.sets:
             good = sum([node in self._good for node in one.nodes])
             bad = sum([node in self._bad for node in one.nodes])
-            found = verdict(one.needed, len(one.nodes), good, bad)
-            if found is Verdict.IMPOSSIBLE:
+            found = quorum_result(one.needed, len(one.nodes), good, bad)
+            if found is QuorumResult.IMPOSSIBLE:
                 return found
-            if found is Verdict.WAIT:
+            if found is QuorumResult.WAIT:
                 worst = found
         return worst
 
-    def heard(self) -> bool:
+    def quorum_responded(self) -> bool:
         """Return whether a quorum of each set has responded, including responses that do not
         count."""
         return all(
-            sum([node in self.answers for node in one.nodes]) >= one.needed for one in self.sets
+            sum([node in self.responses for node in one.nodes]) >= one.needed for one in self.sets
         )
 
     def failed_with(self, kind: type[GarageLiteError]) -> list[NodeId]:
@@ -159,9 +159,9 @@ class QuorumCalls:
         sets: Sequence[NodeSet],
         send: Send,
         size: int,
-        counts: Callable[[Any], bool] = lambda answer: True,
+        counts: Callable[[Any], bool] = lambda response: True,
         known: Mapping[NodeId, Any] | None = None,
-    ) -> Round:
+    ) -> QuorumRound:
         """Send a request to every node of the sets, to the local node last.
 
         Return once every set has its quorum or one cannot reach it; the caller checks `verdict()`.
@@ -171,51 +171,53 @@ class QuorumCalls:
         `size` is the message size in bytes. `known` holds responses that the caller already has;
         those nodes are not contacted.
         """
-        asked = Round(sets, counts)
-        for node, answer in (known or {}).items():
-            asked.answered(node, answer)
-        waiting = _Waiting(asked)
+        quorum_round = QuorumRound(sets, counts)
+        for node, response in (known or {}).items():
+            quorum_round.add_response(node, response)
+        waiting = _RoundWaiter(quorum_round)
         nodes = dict.fromkeys(node for one in sets for node in one.nodes)
         tasks = {
             node: self._start(node, send(node), waiting)
             for node in sorted(nodes, key=self._cluster.node.__eq__)
-            if node not in asked.answers
+            if node not in quorum_round.responses
         }
         try:
             await waiting.decided(DEADLINE_SECONDS, heard=True)
-            if asked.verdict() is Verdict.WAIT and asked.heard():
+            if quorum_round.verdict() is QuorumResult.WAIT and quorum_round.quorum_responded():
                 late = [node for node, task in tasks.items() if not task.done()]
-                await waiting.decided(max(self._patience(late), OTHER_WAY_SECONDS_MIN))
+                await waiting.decided(max(self._hedge_delay(late), FALLBACK_SECONDS_MIN))
         finally:
             for node, task in tasks.items():
                 if not task.done():
                     self._linger(node, task, size)
-        return asked
+        return quorum_round
 
-    async def read(self, asked: NodeSet, send: Send) -> Round:
+    async def read(self, quorum_round: NodeSet, send: Send) -> QuorumRound:
         """Send a request to as many nodes as needed, and to another for each that fails or is late.
 
         Return once there is a quorum or it cannot be reached; the caller checks `verdict()`. Unlike
         the round of a write, the returned round does not change afterwards.
         """
-        answers = Round((asked,), lambda answer: True)
-        waiting = _Waiting(answers)
-        order = self._by_promise(asked.nodes)
-        tasks = {node: self._start(node, send(node), waiting) for node in order[: asked.needed]}
-        rest = order[asked.needed :]
+        responses = QuorumRound((quorum_round,), lambda response: True)
+        waiting = _RoundWaiter(responses)
+        order = self._by_preference(quorum_round.nodes)
+        tasks = {
+            node: self._start(node, send(node), waiting) for node in order[: quorum_round.needed]
+        }
+        rest = order[quorum_round.needed :]
         until = asyncio.get_running_loop().time() + DEADLINE_SECONDS
         try:
-            while answers.verdict() is Verdict.WAIT:
-                failed = len(answers.failures)
+            while responses.verdict() is QuorumResult.WAIT:
+                failed = len(responses.failures)
                 left = until - asyncio.get_running_loop().time()
                 if left <= 0:
                     break
-                under_way = [node for node, task in tasks.items() if not task.done()]
-                patience = min(left, self._patience(under_way)) if rest else left
-                on_time = await waiting.decided(patience, failed)
+                in_flight = [node for node, task in tasks.items() if not task.done()]
+                delay = min(left, self._hedge_delay(in_flight)) if rest else left
+                on_time = await waiting.decided(delay, failed)
                 if not on_time:
-                    self._suspect(node for node in under_way if not tasks[node].done())
-                if rest and answers.verdict() is Verdict.WAIT:
+                    self._suspect(node for node in in_flight if not tasks[node].done())
+                if rest and responses.verdict() is QuorumResult.WAIT:
                     tasks[rest[0]] = self._start(rest[0], send(rest[0]), waiting)
                     rest = rest[1:]
         finally:
@@ -223,7 +225,7 @@ class QuorumCalls:
             waiting.over = True
             for task in tasks.values():
                 task.cancel()
-        return answers
+        return responses
 
     async def close(self) -> None:
         """Cancel all requests in flight."""
@@ -234,25 +236,25 @@ class QuorumCalls:
     # --- requests to one node
 
     def _start(
-        self, node: NodeId, call: Coroutine[Any, Any, Any], waiting: _Waiting
+        self, node: NodeId, call: Coroutine[Any, Any, Any], waiting: _RoundWaiter
     ) -> asyncio.Task[Any]:
         task = asyncio.create_task(call)
         self._running.add(task)
         task.add_done_callback(lambda done: self._ended(node, done, waiting))
         return task
 
-    def _ended(self, node: NodeId, task: asyncio.Task[Any], waiting: _Waiting) -> None:
+    def _ended(self, node: NodeId, task: asyncio.Task[Any], waiting: _RoundWaiter) -> None:
         self._running.discard(task)
         if task.cancelled():
             return
         error = task.exception()
         if error is None:
             self._suspects.pop(node, None)
-            waiting.answered(node, task.result())
+            waiting.add_response(node, task.result())
         elif isinstance(error, Exception):
             if isinstance(error, PeerFailed) and error.code == Recovering.__name__:
                 self._recovering[node] = asyncio.get_running_loop().time() + SUSPECT_SECONDS
-            waiting.failed(node, error)
+            waiting.add_failure(node, error)
         else:
             raise error
 
@@ -277,7 +279,7 @@ class QuorumCalls:
 
     # --- node order and hedging delay
 
-    def _by_promise(self, nodes: Sequence[NodeId]) -> list[NodeId]:
+    def _by_preference(self, nodes: Sequence[NodeId]) -> list[NodeId]:
         now = asyncio.get_running_loop().time()
 
         def rank(node: NodeId) -> tuple[bool, bool, bool, float]:
@@ -290,8 +292,8 @@ class QuorumCalls:
 
         return sorted(nodes, key=rank)
 
-    def _patience(self, under_way: Sequence[NodeId]) -> float:
-        usual = max([self._cluster.round_trip(node) for node in under_way], default=0.0)
+    def _hedge_delay(self, in_flight: Sequence[NodeId]) -> float:
+        usual = max([self._cluster.round_trip(node) for node in in_flight], default=0.0)
         return min(max(HEDGE_ROUND_TRIPS * usual, HEDGE_SECONDS_MIN), HEDGE_SECONDS_MAX)
 
     def _suspect(self, nodes: Iterable[NodeId]) -> None:
@@ -300,32 +302,32 @@ class QuorumCalls:
             self._suspects[node] = until
 
 
-class _Waiting:
+class _RoundWaiter:
     """Waits on a round, and is woken as its responses arrive."""
 
-    def __init__(self, asked: Round) -> None:
+    def __init__(self, quorum_round: QuorumRound) -> None:
         self.over = False
-        self._round = asked
+        self._round = quorum_round
         self._wake: asyncio.Future[None] | None = None
         self._failures: int | None = None
         self._heard = False
 
-    def answered(self, node: NodeId, answer: Any) -> None:
+    def add_response(self, node: NodeId, response: Any) -> None:
         if not self.over:
-            self._round.answered(node, answer)
-            self._look()
+            self._round.add_response(node, response)
+            self._wake_if_ready()
 
-    def failed(self, node: NodeId, error: Exception) -> None:
+    def add_failure(self, node: NodeId, error: Exception) -> None:
         if not self.over:
-            self._round.failed(node, error)
-            self._look()
+            self._round.add_failure(node, error)
+            self._wake_if_ready()
 
     def _ready(self) -> bool:
         more_failed = self._failures is not None and len(self._round.failures) > self._failures
-        heard = self._heard and self._round.heard()
-        return more_failed or heard or self._round.verdict() is not Verdict.WAIT
+        heard = self._heard and self._round.quorum_responded()
+        return more_failed or heard or self._round.verdict() is not QuorumResult.WAIT
 
-    def _look(self) -> None:
+    def _wake_if_ready(self) -> None:
         if self._wake is not None and not self._wake.done() and self._ready():
             self._wake.set_result(None)
 
@@ -343,7 +345,7 @@ class _Waiting:
             return True
         loop = asyncio.get_running_loop()
         wake = self._wake = loop.create_future()
-        timer = loop.call_later(seconds, _give_up, wake)
+        timer = loop.call_later(seconds, _wake_on_timeout, wake)
         try:
             await wake
         finally:
@@ -352,6 +354,6 @@ class _Waiting:
         return self._ready()
 
 
-def _give_up(wake: asyncio.Future[None]) -> None:
+def _wake_on_timeout(wake: asyncio.Future[None]) -> None:
     if not wake.done():
         wake.set_result(None)

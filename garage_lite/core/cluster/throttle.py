@@ -9,7 +9,7 @@ from typing import Final
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.ports import Clock
 
-_ASK_SECONDS: Final = 1.0
+_RECHECK_SECONDS: Final = 1.0
 """Maximum delay before a rate change takes effect."""
 
 
@@ -21,14 +21,14 @@ class Throttle:
         """Returns the current limit in bytes per second, or 0 for no limit."""
         self._clock = clock
         self._bucket = TokenBucket()
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def spend(self, amount: int) -> None:
         """Wait until `amount` bytes may be transferred. Callers are served in order of arrival."""
-        async with self._turn:
+        async with self._lock:
             wait_us = self._wait_us()
             while wait_us:
-                await asyncio.sleep(min(wait_us / 1_000_000, _ASK_SECONDS))
+                await asyncio.sleep(min(wait_us / 1_000_000, _RECHECK_SECONDS))
                 wait_us = self._wait_us()
             self._bucket.spend(amount)
 

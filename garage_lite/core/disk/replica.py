@@ -16,14 +16,14 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.apply import plan_changes
-from garage_lite.core.table.metrics import TableCounts
-from garage_lite.core.table.schema import Change, View, is_everywhere
+from garage_lite.core.table.metrics import TableMetrics
+from garage_lite.core.table.schema import Change, View, is_catalog
 
 Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
 
 _OBJECT: Final = int(Table.OBJECT)
-_TOLD: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
+_NOTIFIED_TABLES: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
 """Tables other than the object table whose changes trigger a notification."""
 
 
@@ -55,7 +55,7 @@ class Replica:
         self.durable: View = store
         self.cascades = asyncio.Event()
         """Set whenever a commit may have queued work for the cascade worker."""
-        self.counts = TableCounts()
+        self.counts = TableMetrics()
         self._store = store
         self._listeners: list[Listener] = []
         self.item_written: Callable[[bytes], None] = _ignored
@@ -75,7 +75,7 @@ class Replica:
         guard: Guard | None,
         deletes_only: bool,
         *,
-        alone: bool = False,
+        single_node: bool = False,
         decided: bool = False,
     ) -> None:
         """Apply the changes and return once they are durable.
@@ -96,7 +96,7 @@ class Replica:
                 raise
             if not changes:
                 await self.barrier()
-        rows = plan_changes(changes, self.latest, now_ms, alone=alone, decided=decided)
+        rows = plan_changes(changes, self.latest, now_ms, single_node=single_node, decided=decided)
         if not rows:
             if any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes):
                 # Another caller has made the same change, but it is not durable yet.
@@ -104,7 +104,7 @@ class Replica:
             return
         # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
         # caller is cancelled in the meantime.
-        await self._store.commit(rows, reserve=deletes_only, then=partial(self._tell, rows))
+        await self._store.commit(rows, reserve=deletes_only, then=partial(self._notify, rows))
 
     async def barrier(self) -> None:
         """Wait until everything that `latest` shows now is durable.
@@ -115,15 +115,15 @@ class Replica:
         if self._store.busy:
             await self._store.commit((), reserve=True)
 
-    def _tell(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
-        self.counts.changed(rows)
+    def _notify(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
+        self.counts.record_changes(rows)
         for key, value in rows:
             table = key[0]
             if table == _OBJECT:
                 self.object_written(key)
-            elif table not in _TOLD:
+            elif table not in _NOTIFIED_TABLES:
                 continue
-            elif is_everywhere(key):
+            elif is_catalog(key):
                 for listener in self._listeners:
                     listener(key, value)
             elif table == Table.K2V_ITEM:

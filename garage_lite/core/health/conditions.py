@@ -18,13 +18,13 @@ AWAY_SECONDS: Final = 300
 LOW_PERCENT: Final = 10
 FULL_PERCENT: Final = 5
 """Percentage of free space at which a disk is about to stop accepting data."""
-BACK_PERCENT: Final = 2
+HYSTERESIS_PERCENT: Final = 2
 """Additional percentage that must be free before a disk space condition clears."""
 SKEW_SECONDS: Final = 60
 """Clock skew that raises a condition, well below the 15 minutes at which S3 rejects requests."""
 
 
-class Kind(Enum):
+class ConditionKind(Enum):
     NODE_OFF = "node_off"
     DISK_FAILED = "disk_failed"
     METADATA_FAILED = "metadata_failed"
@@ -39,15 +39,15 @@ class Kind(Enum):
     """No node has some blocks that this node should store."""
 
 
-MOMENTARY: Final = frozenset({Kind.BLOCKS_DAMAGED})
+MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED})
 """Kinds that are reported as single events and have no duration."""
-OF_OTHERS: Final = frozenset({Kind.NODE_OFF, Kind.LAYOUT_STUCK})
+REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
-    kind: Kind
+class HealthCondition:
+    kind: ConditionKind
     node: str
     """Hex id of the affected node."""
     detail: dict[str, Any] = field(default_factory=dict)
@@ -59,7 +59,7 @@ class Condition:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeSeen:
+class NodeObservation:
     """One node of the layout, as seen by this node."""
 
     id: str
@@ -73,7 +73,7 @@ class NodeSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class DiskStatus:
     path: str
     free: int
     total: int
@@ -82,14 +82,14 @@ class Disk:
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class Observations:
     """All the observations from which a node derives its conditions."""
 
     me: str
     uptime_seconds: float
-    nodes: tuple[NodeSeen, ...]
+    nodes: tuple[NodeObservation, ...]
     """The nodes of the layout, including this one."""
-    disks: tuple[Disk, ...] = ()
+    disks: tuple[DiskStatus, ...] = ()
     metadata_failed: str | None = None
     metadata_damaged: str | None = None
     skew_seconds: float = 0
@@ -99,20 +99,20 @@ class Observed:
     """Total found over the lifetime of this node."""
     missing_blocks: int = 0
     """Blocks that this node needs and cannot fetch from any node."""
-    waited_for: tuple[str, ...] = ()
+    blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
     layout_version: int = 0
-    patience_seconds: float = AWAY_SECONDS
+    down_after_seconds: float = AWAY_SECONDS
     """How long a node may be unreachable before it is reported."""
 
     def name_of(self, node: str) -> str:
         return next((seen.name for seen in self.nodes if seen.id == node), "") or node[:16]
 
     @property
-    def left_to_others(self) -> Collection[Kind]:
+    def reported_by_peers(self) -> Collection[ConditionKind]:
         """The kinds that this node cannot record itself and that its peers can observe."""
         others = any(seen.is_up and seen.id != self.me for seen in self.nodes)
-        return {Kind.CLOCK_WRONG} if self.clock_holds_writes and others else set()
+        return {ConditionKind.CLOCK_WRONG} if self.clock_holds_writes and others else set()
 
     @property
     def is_reporter(self) -> bool:
@@ -120,74 +120,91 @@ class Observed:
 
 
 def conditions(
-    observed: Observed, open_keys: Collection[str] = (), *, to_show: bool = False
-) -> list[Condition]:
+    observed: Observations, open_keys: Collection[str] = (), *, to_show: bool = False
+) -> list[HealthCondition]:
     """Return all current conditions.
 
     `open_keys` are the keys of the conditions that are already active; these clear with hysteresis.
     `to_show` includes the conditions that only the reporter records.
     """
-    found = [*_of_this_node(observed, open_keys)]
+    found = [*_local_conditions(observed, open_keys)]
     if to_show or observed.is_reporter:
-        found += _of_others(observed, open_keys)
+        found += _peer_conditions(observed, open_keys)
     return found
 
 
-def _of_others(observed: Observed, open_keys: Collection[str]) -> Iterator[Condition]:
+def _peer_conditions(
+    observed: Observations, open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
     for seen in observed.nodes:
         away = observed.uptime_seconds
         if seen.away_seconds is not None:
             # all nodes may be starting together after an outage
             away = min(away, seen.away_seconds)
-        off = Condition(Kind.NODE_OFF, seen.id, {"name": observed.name_of(seen.id)})
+        off = HealthCondition(ConditionKind.NODE_OFF, seen.id, {"name": observed.name_of(seen.id)})
         # An active condition lasts until the node responds, even if the reporter restarts or
         # changes.
-        if not seen.is_up and (away >= observed.patience_seconds or off.key in open_keys):
+        if not seen.is_up and (away >= observed.down_after_seconds or off.key in open_keys):
             yield off
         if seen.is_up and seen.clock_ahead_seconds is not None:
             detail = {"name": observed.name_of(seen.id), "seconds": round(seen.clock_ahead_seconds)}
-            yield Condition(Kind.CLOCK_WRONG, seen.id, detail)
-    for node in observed.waited_for:
+            yield HealthCondition(ConditionKind.CLOCK_WRONG, seen.id, detail)
+    for node in observed.blocking_nodes:
         detail = {"name": observed.name_of(node), "version": observed.layout_version}
-        yield Condition(Kind.LAYOUT_STUCK, node, detail)
+        yield HealthCondition(ConditionKind.LAYOUT_STUCK, node, detail)
 
 
-def _of_this_node(observed: Observed, open_keys: Collection[str]) -> Iterator[Condition]:
+def _local_conditions(
+    observed: Observations, open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
     me = observed.me
     name = {"name": observed.name_of(me)}
     if observed.metadata_failed is not None:
-        yield Condition(Kind.METADATA_FAILED, me, {**name, "reason": observed.metadata_failed})
+        yield HealthCondition(
+            ConditionKind.METADATA_FAILED, me, {**name, "reason": observed.metadata_failed}
+        )
     if observed.metadata_damaged is not None:
-        yield Condition(Kind.METADATA_DAMAGED, me, {**name, "reason": observed.metadata_damaged})
+        yield HealthCondition(
+            ConditionKind.METADATA_DAMAGED, me, {**name, "reason": observed.metadata_damaged}
+        )
     failed = next((disk for disk in observed.disks if disk.failed is not None), None)
     if failed is not None:
         detail = {**name, "path": failed.path, "reason": failed.failed}
-        yield Condition(Kind.DISK_FAILED, me, detail)
-    yield from _of_space(observed, name, open_keys)
+        yield HealthCondition(ConditionKind.DISK_FAILED, me, detail)
+    yield from _space_conditions(observed, name, open_keys)
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
-        yield Condition(Kind.CLOCK_WRONG, me, {**name, "seconds": round(observed.skew_seconds)})
+        yield HealthCondition(
+            ConditionKind.CLOCK_WRONG, me, {**name, "seconds": round(observed.skew_seconds)}
+        )
     if observed.damaged_blocks:
-        yield Condition(Kind.BLOCKS_DAMAGED, me, {**name, "count": observed.damaged_blocks})
-    missing = Condition(Kind.BLOCKS_MISSING, me, {**name, "count": observed.missing_blocks})
+        yield HealthCondition(
+            ConditionKind.BLOCKS_DAMAGED, me, {**name, "count": observed.damaged_blocks}
+        )
+    missing = HealthCondition(
+        ConditionKind.BLOCKS_MISSING, me, {**name, "count": observed.missing_blocks}
+    )
     # A node that is down may have the blocks, so report only that node while it is down.
-    everybody = all(seen.is_up for seen in observed.nodes)
-    if observed.missing_blocks and (everybody or missing.key in open_keys):
+    all_up = all(seen.is_up for seen in observed.nodes)
+    if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
 
 
-def _of_space(
-    observed: Observed, name: dict[str, str], open_keys: Collection[str]
-) -> Iterator[Condition]:
+def _space_conditions(
+    observed: Observations, name: dict[str, str], open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
     """Yield the most severe space condition of the fullest disk."""
     living = [disk for disk in observed.disks if disk.failed is None and disk.total > 0]
     if not living:
         return
     fullest = min(living, key=lambda disk: disk.free / disk.total)
     percent = 100 * fullest.free / fullest.total
-    for kind, limit in ((Kind.DISK_FULL, FULL_PERCENT), (Kind.DISK_LOW, LOW_PERCENT)):
-        condition = Condition(
+    for kind, limit in (
+        (ConditionKind.DISK_FULL, FULL_PERCENT),
+        (ConditionKind.DISK_LOW, LOW_PERCENT),
+    ):
+        condition = HealthCondition(
             kind, observed.me, {**name, "path": fullest.path, "percent": int(percent)}
         )
-        if percent <= limit + (BACK_PERCENT if condition.key in open_keys else 0):
+        if percent <= limit + (HYSTERESIS_PERCENT if condition.key in open_keys else 0):
             yield condition
             return

@@ -12,57 +12,63 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
-from garage_lite.core.health.conditions import MOMENTARY, OF_OTHERS, Condition, Kind, Observed
+from garage_lite.core.health.conditions import (
+    MOMENTARY,
+    REPORTER_KINDS,
+    ConditionKind,
+    HealthCondition,
+    Observations,
+)
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
-MOMENTS_MS: Final = 24 * 3_600_000
+REPEAT_INTERVAL_MS: Final = 24 * 3_600_000
 """A recurring momentary condition is reported at most once a day."""
 
 
-class Turn(Enum):
+class Transition(Enum):
     BEGUN = "begun"
     ENDED = "ended"
     NOTICED = "noticed"
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class HealthEvent:
     at_ms: int
-    turn: Turn
-    about: Condition
+    turn: Transition
+    about: HealthCondition
 
-    def told(self) -> list[Any]:
+    def pack(self) -> list[Any]:
         """Return the event in its stored form."""
         about = self.about
         return [self.at_ms, self.turn.value, about.kind.value, about.node, about.detail]
 
 
-def read_events(stored: Any) -> list[Event]:
+def read_events(stored: Any) -> list[HealthEvent]:
     """Decode a list of `HealthEvent.pack` results, skipping entries that a newer version added."""
     events = []
     for each in stored if isinstance(stored, list) else []:
         match each:
             case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
                 try:
-                    about = Condition(Kind(kind), node, detail)
-                    events.append(Event(at_ms, Turn(turn), about))
+                    about = HealthCondition(ConditionKind(kind), node, detail)
+                    events.append(HealthEvent(at_ms, Transition(turn), about))
                 except ValueError:
                     continue
     return events
 
 
-def still_open(events: Iterable[Event]) -> dict[str, Event]:
+def still_open(events: Iterable[HealthEvent]) -> dict[str, HealthEvent]:
     """Return the start event of each active condition, by key, given the logs of all nodes."""
-    last: dict[str, Event] = {}
+    last: dict[str, HealthEvent] = {}
     for event in sorted(events, key=lambda event: (event.at_ms, event.turn.value)):
         last[event.about.key] = event
-    return {key: event for key, event in last.items() if event.turn is Turn.BEGUN}
+    return {key: event for key, event in last.items() if event.turn is Transition.BEGUN}
 
 
-def news(
-    now: Sequence[Condition], events: Sequence[Event], now_ms: int, seen: Observed
-) -> list[Event]:
+def new_events(
+    now: Sequence[HealthCondition], events: Sequence[HealthEvent], now_ms: int, seen: Observations
+) -> list[HealthEvent]:
     """Return the events that this node must append to its log.
 
     `now` are the conditions that this node currently detects. `events` are the logs of all nodes.
@@ -72,29 +78,29 @@ def news(
     found = []
     for condition in now:
         if condition.kind in MOMENTARY:
-            if _is_worth_telling(condition, events, now_ms):
-                found.append(Event(now_ms, Turn.NOTICED, condition))
-        elif condition.key not in opened and condition.kind not in seen.left_to_others:
-            found.append(Event(now_ms, Turn.BEGUN, condition))
+            if _should_report(condition, events, now_ms):
+                found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
+        elif condition.key not in opened and condition.kind not in seen.reported_by_peers:
+            found.append(HealthEvent(now_ms, Transition.BEGUN, condition))
     for key, event in opened.items():
-        about_others = event.about.kind in OF_OTHERS
+        about_others = event.about.kind in REPORTER_KINDS
         is_mine = seen.is_reporter if about_others else event.about.node == seen.me
         if is_mine and key not in present:
-            found.append(Event(max(now_ms, event.at_ms + 1), Turn.ENDED, event.about))
+            found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, event.about))
     return found
 
 
-def _is_worth_telling(condition: Condition, events: Sequence[Event], now_ms: int) -> bool:
+def _should_report(condition: HealthCondition, events: Sequence[HealthEvent], now_ms: int) -> bool:
     """Return whether the condition is new, or has grown and was last reported a day ago or more."""
     before = [event for event in events if event.about.key == condition.key]
     if not before:
         return True
     last = max(before, key=lambda event: event.at_ms)
     grown = condition.detail.get("count", 0) > last.about.detail.get("count", 0)
-    return bool(grown and now_ms - last.at_ms >= MOMENTS_MS)
+    return bool(grown and now_ms - last.at_ms >= REPEAT_INTERVAL_MS)
 
 
-def kept(events: Sequence[Event]) -> list[Event]:
+def trim_log(events: Sequence[HealthEvent]) -> list[HealthEvent]:
     """Trim a node's log to its limit, dropping the oldest events except those of active
     conditions."""
     if len(events) <= EVENTS_MAX:

@@ -13,17 +13,17 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple
 
-from garage_lite.core.health.conditions import Condition, Kind
+from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 
 
-class Call(NamedTuple):
+class AdminCall(NamedTuple):
     """A call of an Admin API operation."""
 
     operation: str
     parameters: dict[str, Any]
 
 
-class Refusal(Enum):
+class UnavailableReason(Enum):
     """The reason why an action is currently unavailable."""
 
     TOO_FEW_NODES = "too_few_nodes"
@@ -35,13 +35,13 @@ class Refusal(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class RemedyAction:
     name: str
-    calls: tuple[Call, ...] = ()
+    calls: tuple[AdminCall, ...] = ()
     """Empty for a manual action, which is explained by its text."""
     asks_for: tuple[str, ...] = ()
     """Names of the placeholders that the user fills in."""
-    refusal: Refusal | None = None
+    refusal: UnavailableReason | None = None
     is_final: bool = False
     """Whether the action is irreversible."""
 
@@ -57,7 +57,7 @@ class Safety(NamedTuple):
     readable: bool
 
 
-class RoleOf(NamedTuple):
+class NodeRoleStatus(NamedTuple):
     """A node's role in the layout."""
 
     node: str
@@ -73,7 +73,7 @@ class Situation:
     """The cluster state that determines which actions are offered."""
 
     safety: Safety
-    roles: tuple[RoleOf, ...]
+    roles: tuple[NodeRoleStatus, ...]
     spare: tuple[tuple[str, str], ...]
     """(id, name) of the nodes that are connected and have no role."""
     layout_version: int
@@ -82,54 +82,56 @@ class Situation:
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
-    condition: Condition
+class Problem:
+    condition: HealthCondition
     since_ms: int
     safety: Safety
-    actions: tuple[Action, ...] = field(default=())
+    actions: tuple[RemedyAction, ...] = field(default=())
 
 
-def troubles(open_now: Sequence[tuple[Condition, int]], situation: Situation) -> list[Trouble]:
+def problems_of(
+    open_now: Sequence[tuple[HealthCondition, int]], situation: Situation
+) -> list[Problem]:
     """Return a problem with its remedies for each active condition, given with its start time."""
     return [
-        Trouble(condition, since_ms, situation.safety, tuple(_actions(condition, situation)))
+        Problem(condition, since_ms, situation.safety, tuple(_actions(condition, situation)))
         for condition, since_ms in open_now
     ]
 
 
-def _actions(condition: Condition, situation: Situation) -> Iterator[Action]:
+def _actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
     match condition.kind:
-        case Kind.NODE_OFF:
-            yield from _node_off(condition.node, _unhindered(situation))
-        case Kind.LAYOUT_STUCK:
-            yield from _layout_stuck(condition.node, _unhindered(situation))
-        case Kind.DISK_FAILED:
-            repair = Call(
+        case ConditionKind.NODE_OFF:
+            yield from _node_off(condition.node, _ignoring_running_change(situation))
+        case ConditionKind.LAYOUT_STUCK:
+            yield from _layout_stuck(condition.node, _ignoring_running_change(situation))
+        case ConditionKind.DISK_FAILED:
+            repair = AdminCall(
                 "LaunchRepairOperation", {"node": condition.node, "body": {"repairType": "blocks"}}
             )
-            yield Action("restart")
-            yield Action("replace_disk")
-            yield Action("fetch_blocks", (repair,))
-        case Kind.METADATA_FAILED:
-            yield Action("restart")
-            yield Action("restore_kit")
+            yield RemedyAction("restart")
+            yield RemedyAction("replace_disk")
+            yield RemedyAction("fetch_blocks", (repair,))
+        case ConditionKind.METADATA_FAILED:
+            yield RemedyAction("restart")
+            yield RemedyAction("restore_kit")
             yield from _replacements(condition.node, situation)
-        case Kind.METADATA_DAMAGED:
-            yield Action("doctor")
-        case Kind.BLOCKS_MISSING:
-            yield Action("bring_back")
-            yield Action("see_hurt_files")
-            yield Action("store_again")
-        case Kind.DISK_LOW | Kind.DISK_FULL:
-            yield Action("see_buckets")
-            yield Action("set_quota")
-            yield Action("expire_old")
-            yield Action("add_node")
-        case Kind.CLOCK_WRONG:
-            yield Action("set_clock")
+        case ConditionKind.METADATA_DAMAGED:
+            yield RemedyAction("doctor")
+        case ConditionKind.BLOCKS_MISSING:
+            yield RemedyAction("bring_back")
+            yield RemedyAction("see_hurt_files")
+            yield RemedyAction("store_again")
+        case ConditionKind.DISK_LOW | ConditionKind.DISK_FULL:
+            yield RemedyAction("see_buckets")
+            yield RemedyAction("set_quota")
+            yield RemedyAction("expire_old")
+            yield RemedyAction("add_node")
+        case ConditionKind.CLOCK_WRONG:
+            yield RemedyAction("set_clock")
 
 
-def _unhindered(situation: Situation) -> Situation:
+def _ignoring_running_change(situation: Situation) -> Situation:
     """Return the situation with any running layout change ignored, for a node that is down.
 
     A layout change that involves this node cannot finish until the node is removed from the layout,
@@ -138,20 +140,20 @@ def _unhindered(situation: Situation) -> Situation:
     return replace(situation, change_running=False)
 
 
-def _node_off(node: str, situation: Situation) -> Iterator[Action]:
-    yield Action("wait")
-    yield Action(
+def _node_off(node: str, situation: Situation) -> Iterator[RemedyAction]:
+    yield RemedyAction("wait")
+    yield RemedyAction(
         "new_address",
-        (Call("ConnectClusterNodes", {"nodes": [f"{node}@$address"]}),),
+        (AdminCall("ConnectClusterNodes", {"nodes": [f"{node}@$address"]}),),
         asks_for=("address",),
     )
-    yield Action("restore_kit")
+    yield RemedyAction("restore_kit")
     yield from _replacements(node, situation)
     yield from _removal(node, situation)
-    yield Action("shut_out", (Call("RemoveClusterNode", {"id": node}),), is_final=True)
+    yield RemedyAction("shut_out", (AdminCall("RemoveClusterNode", {"id": node}),), is_final=True)
 
 
-def _removal(node: str, situation: Situation) -> Iterator[Action]:
+def _removal(node: str, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the action that removes the node from the layout, unless it has no role."""
     if all(role.node != node for role in situation.roles):
         return
@@ -159,52 +161,54 @@ def _removal(node: str, situation: Situation) -> Iterator[Action]:
     left = sum(role.node != node for role in storing)
     refusal = None
     if any(role.node == node for role in storing) and left < situation.safety.copies:
-        refusal = Refusal.TOO_FEW_NODES
-    yield _changing("remove_node", [{"id": node, "remove": True}], situation, refusal)
+        refusal = UnavailableReason.TOO_FEW_NODES
+    yield _layout_change("remove_node", [{"id": node, "remove": True}], situation, refusal)
 
 
-def _replacements(node: str, situation: Situation) -> Iterator[Action]:
+def _replacements(node: str, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the actions that give this node's role, zone and capacity to another node."""
     old = next((role for role in situation.roles if role.node == node), None)
     if old is None:
         return
     if not situation.spare:
-        yield Action("other_node", refusal=Refusal.NO_OTHER_NODE)
+        yield RemedyAction("other_node", refusal=UnavailableReason.NO_OTHER_NODE)
     for spare, name in situation.spare:
         changes: list[dict[str, Any]] = [
             {"id": spare, "zone": old.zone, "capacity": old.capacity, "tags": list(old.tags)},
             {"id": node, "remove": True},
         ]
-        yield _changing("replace_node", changes, situation, None, by=name or spare[:16])
+        yield _layout_change("replace_node", changes, situation, None, by=name or spare[:16])
 
 
-def _changing(
+def _layout_change(
     name: str,
     changes: list[dict[str, Any]],
     situation: Situation,
-    refusal: Refusal | None,
+    refusal: UnavailableReason | None,
     by: str = "",
-) -> Action:
+) -> RemedyAction:
     """Return an action that stages a layout change, previews it for the user, and applies it."""
     if refusal is None and situation.change_running:
-        refusal = Refusal.CHANGE_RUNNING
+        refusal = UnavailableReason.CHANGE_RUNNING
     calls = (
-        Call("UpdateClusterLayout", {"roles": changes}),
-        Call("PreviewClusterLayoutChanges", {}),
-        Call("ApplyClusterLayout", {"version": situation.layout_version + 1}),
+        AdminCall("UpdateClusterLayout", {"roles": changes}),
+        AdminCall("PreviewClusterLayoutChanges", {}),
+        AdminCall("ApplyClusterLayout", {"version": situation.layout_version + 1}),
     )
-    return Action(f"{name}:{by}" if by else name, calls if refusal is None else (), (), refusal)
+    return RemedyAction(
+        f"{name}:{by}" if by else name, calls if refusal is None else (), (), refusal
+    )
 
 
-def _layout_stuck(node: str, situation: Situation) -> Iterator[Action]:
+def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the remedies for a node that blocks a layout change.
 
     Skipping a dead node helps only once it has no role in the newest layout.
     """
-    yield Action("wait")
+    yield RemedyAction("wait")
     removal = tuple(_removal(node, situation))
     yield from removal
     ways = {"give_up_data": True} if removal else {"skip_dead": False, "give_up_data": True}
     for name, allow in ways.items():
         body = {"version": situation.layout_version, "allowMissingData": allow}
-        yield Action(name, (Call("ClusterLayoutSkipDeadNodes", body),), is_final=True)
+        yield RemedyAction(name, (AdminCall("ClusterLayoutSkipDeadNodes", body),), is_final=True)

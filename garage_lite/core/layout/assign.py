@@ -50,7 +50,7 @@ class Assignment:
 
     partition_size: int
     """In bytes. All partitions have the same size."""
-    holders: tuple[tuple[int, ...], ...]
+    replicas: tuple[tuple[int, ...], ...]
 
 
 def largest_partition_size(
@@ -114,13 +114,13 @@ def assign(
             "The nodes' capacities are too small: not one byte a partition could be stored."
         )
     graph, places = _graph(nodes, copies, spread, size, previous, partitions)
-    if graph.fill(_SOURCE, _SINK) != partitions * copies:
+    if graph.augment_to_max(_SOURCE, _SINK) != partitions * copies:
         raise InvariantBroken("the closed form promised a partition size that the flow can't reach")
-    holders = tuple(
+    replicas = tuple(
         tuple(sorted(node for node, arc in of_partition.items() if graph.used(arc)))
         for of_partition in places
     )
-    return Assignment(size, holders)
+    return Assignment(size, replicas)
 
 
 def _graph(

@@ -42,7 +42,7 @@ class Vote:
     accepted: Ballot = NONE
     version: LayoutVersion | None = None
 
-    def about(self, number: int) -> Vote:
+    def for_version(self, number: int) -> Vote:
         """Return the state for `number`: this one, or a fresh one if `number` is newer.
 
         Votes on an older number no longer matter, because that version is either known or not
@@ -89,12 +89,12 @@ def is_majority(voters: Sequence[NodeId], nodes: Collection[NodeId]) -> bool:
     return sum(voter in nodes for voter in voters) >= majority(voters)
 
 
-def to_propose(answers: Iterable[Vote], own: LayoutVersion) -> LayoutVersion:
+def to_propose(promises: Iterable[Vote], own: LayoutVersion) -> LayoutVersion:
     """Return the version to propose after a majority of promises.
 
     This is the version that may already have been chosen, if there is one, and otherwise `own`.
     """
-    newest = max(answers, key=lambda vote: vote.accepted, default=None)
+    newest = max(promises, key=lambda vote: vote.accepted, default=None)
     if newest is None or newest.version is None:
         return own
     return newest.version

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-_FAR: Final = 1 << 60
+_INFINITY: Final = 1 << 60
 
 
 class FlowGraph:
@@ -43,7 +43,7 @@ class FlowGraph:
         """Return whether any flow passes through `arc`."""
         return self.capacity[arc ^ 1] > 0
 
-    def fill(self, source: int, sink: int) -> int:
+    def augment_to_max(self, source: int, sink: int) -> int:
         """Send the maximum flow at minimum cost. Return the amount of flow added."""
         total = 0
         while self._raise_potentials(source, sink):
@@ -55,7 +55,7 @@ class FlowGraph:
         """Add the shortest distances from `source`, by reduced cost, to the potentials. Return
         whether `sink` is reachable."""
         heads, capacity, cost, potential = self.heads, self.capacity, self.cost, self.potential
-        distance = [_FAR] * len(potential)
+        distance = [_INFINITY] * len(potential)
         distance[source] = 0
         buckets: dict[int, deque[int]] = {0: deque((source,))}
         now = 0
@@ -77,7 +77,7 @@ class FlowGraph:
                             buckets.setdefault(reached, deque()).append(head)
             del buckets[now]
         end = distance[sink]
-        if end == _FAR:
+        if end == _INFINITY:
             return False
         for vertex, reached in enumerate(distance):
             potential[vertex] += min(reached, end)

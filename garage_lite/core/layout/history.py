@@ -33,7 +33,7 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.roles import Parameters, Role, Staging
+from garage_lite.core.layout.roles import NodeRole, Parameters, Staging
 from garage_lite.core.layout.trackers import Tracker, Trackers
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.quorum import Consistency, quorums
@@ -97,8 +97,8 @@ class LayoutHistory:
                 continue
             names = version.storage_nodes
             for assignment, needed in _write_quorums(version):
-                for holders in assignment:
-                    nodes = frozenset(names[index] for index in holders)
+                for replicas in assignment:
+                    nodes = frozenset(names[index] for index in replicas)
                     if nodes not in seen:
                         seen.add(nodes)
                         safe = min(safe, self._pushed(nodes, needed))
@@ -111,7 +111,7 @@ class LayoutHistory:
 
     # --- operator actions
 
-    def with_role(self, node: NodeId, role: Role | None, now_us: int) -> LayoutHistory:
+    def with_role(self, node: NodeId, role: NodeRole | None, now_us: int) -> LayoutHistory:
         """Stage a role, or the node's removal if `role` is None. Raises InvalidArgument."""
         return replace(self, staging=self.staging.with_role(node, role, now_us))
 
@@ -119,7 +119,7 @@ class LayoutHistory:
         """Stage parameters. Raises InvalidArgument."""
         return replace(self, staging=self.staging.with_parameters(parameters, now_us))
 
-    def staged_roles(self) -> dict[NodeId, Role | None]:
+    def staged_roles(self) -> dict[NodeId, NodeRole | None]:
         """Return the staged roles that differ from the current ones."""
         roles = self.current.roles
         return {n: r for n, r in self.staging.staged_roles().items() if roles.get(n) != r}
@@ -186,7 +186,7 @@ class LayoutHistory:
         known: dict[int, LayoutVersion] = {}
         for version in (*self.retired, *self.active, *other.retired, *other.active):
             mine = known.get(version.number)
-            known[version.number] = version if mine is None else _one_of(mine, version)
+            known[version.number] = version if mine is None else _resolve_fork(mine, version)
         floor = max(self.floor, other.floor)
         numbers = sorted(known)
         past = [known[number] for number in numbers if number < floor and known[number].ready]
@@ -209,21 +209,21 @@ class LayoutHistory:
 
         `oldest_write` is the oldest version under which one of the node's in-flight writes began.
         """
-        history = self.settled()
+        history = self.pruned()
         reached = history.current.number
         ack = reached if oldest_write is None else min(oldest_write, reached)
         trackers = history.trackers.raised(Tracker.ACK, node, ack)
         trackers = trackers.raised(Tracker.SYNC, node, history.floor)
         history = replace(history, trackers=trackers)
         trackers = trackers.raised(Tracker.SYNC_ACK, node, history.read_version())
-        return replace(history, trackers=trackers).settled()
+        return replace(history, trackers=trackers).pruned()
 
     def synced(self, node: NodeId, number: int) -> LayoutHistory:
         """Record that `node` pushed all its rows in a round that began when `ack_floor` was
         `number`."""
         return replace(self, trackers=self.trackers.raised(Tracker.SYNC, node, number))
 
-    def settled(self) -> LayoutHistory:
+    def pruned(self) -> LayoutHistory:
         """Return the history with the versions retired that no longer need to be active."""
         floor = self.trackers.least(Tracker.SYNC_ACK, self.current.roles, self.floor)
         if self.current.ready:
@@ -236,7 +236,7 @@ class LayoutHistory:
             active=tuple(v for v in self.active if v.number >= floor),
             retired=tuple(past[-RETIRED_MAX:]),
         )
-        return replace(kept, trackers=self.trackers.among(kept.nodes(), kept.floor))
+        return replace(kept, trackers=self.trackers.restricted_to(kept.nodes(), kept.floor))
 
     # --- serialization
 
@@ -274,11 +274,11 @@ def _write_quorums(
     ):
         if assignment is not None:
             needed = quorums(copies, Consistency.CONSISTENT).write
-            found.append((assignment.holders, needed))
+            found.append((assignment.replicas, needed))
     return found
 
 
-def _one_of(first: LayoutVersion, second: LayoutVersion) -> LayoutVersion:
+def _resolve_fork(first: LayoutVersion, second: LayoutVersion) -> LayoutVersion:
     """Choose between two versions with the same number, independently of argument order."""
     if first == second:
         return first

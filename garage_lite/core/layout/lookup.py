@@ -24,7 +24,7 @@ class NodeSet(NamedTuple):
     needed: int
 
 
-class _Holders(NamedTuple):
+class _VersionReplicas(NamedTuple):
     """The metadata and data replicas of each partition in one version, as node ids."""
 
     version: LayoutVersion
@@ -62,17 +62,17 @@ class Lookup:
         """
         known = self._sets.get((partition, data))
         if known is None:
-            known = [self._set(holders, partition, data, write=True) for holders in self._active]
+            known = [self._set(replicas, partition, data, write=True) for replicas in self._active]
             self._sets[partition, data] = known
         return known
 
     def read_set(self, partition: int, *, data: bool = False) -> NodeSet | None:
         """Return the replica set for a read, which needs `needed` responses, or None if there is no
         layout yet."""
-        holders = self._read or (self._active[-1] if self._active else None)
-        return None if holders is None else self._set(holders, partition, data, write=False)
+        replicas = self._read or (self._active[-1] if self._active else None)
+        return None if replicas is None else self._set(replicas, partition, data, write=False)
 
-    def everywhere_sets(self) -> list[NodeSet]:
+    def catalog_write_sets(self) -> list[NodeSet]:
         """Return the write sets for catalog rows, which every node stores."""
         return [
             NodeSet(held.version.number, nodes, quorums(len(nodes), self._mode).write)
@@ -80,12 +80,12 @@ class Lookup:
             for nodes in (tuple(sorted(held.version.roles)),)
         ]
 
-    def everywhere_readers(self) -> list[NodeSet]:
+    def catalog_read_sets(self) -> list[NodeSet]:
         """Return the read sets for catalog rows. A quorum of each set together has all of these
         rows."""
         return [
             held._replace(needed=quorums(len(held.nodes), self._mode).read)
-            for held in self.everywhere_sets()
+            for held in self.catalog_write_sets()
         ]
 
     def holds(self, node: NodeId, partition: int, *, data: bool = False) -> bool:
@@ -124,13 +124,13 @@ class Lookup:
             order += sorted(held.data[partition], key=distance)
         return list(dict.fromkeys(order))
 
-    def _set(self, held: _Holders, partition: int, data: bool, *, write: bool) -> NodeSet:
+    def _set(self, held: _VersionReplicas, partition: int, data: bool, *, write: bool) -> NodeSet:
         nodes = (held.data if data else held.metadata)[partition]
         sizes = quorums(len(nodes), self._mode)
         return NodeSet(held.version.number, nodes, sizes.write if write else sizes.read)
 
 
-def _unpacked(version: LayoutVersion) -> _Holders:
+def _unpacked(version: LayoutVersion) -> _VersionReplicas:
     names = version.storage_nodes
 
     @functools.cache
@@ -138,8 +138,8 @@ def _unpacked(version: LayoutVersion) -> _Holders:
         return tuple(names[index] for index in held)
 
     metadata, data = (
-        tuple(map(named, assignment.holders))
+        tuple(map(named, assignment.replicas))
         for assignment in (version.metadata, version.data)
         if assignment is not None
     )
-    return _Holders(version, metadata, data)
+    return _VersionReplicas(version, metadata, data)

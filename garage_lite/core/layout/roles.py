@@ -29,7 +29,7 @@ REPLICATION_FACTOR_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Role:
+class NodeRole:
     """The role of a node. `capacity` is in bytes, or None for a gateway, which stores no data."""
 
     zone: str
@@ -40,11 +40,11 @@ class Role:
         return [self.zone, self.capacity, list(self.tags)]
 
     @classmethod
-    def unpack(cls, data: list[Any]) -> Role:
+    def unpack(cls, data: list[Any]) -> NodeRole:
         zone, capacity, tags = data
         return cls(zone, capacity, tuple(tags))
 
-    def checked(self) -> Role:
+    def checked(self) -> NodeRole:
         """Validate and return this role. Raises InvalidArgument with a message for the user."""
         if self.capacity is not None and self.capacity < CAPACITY_BYTES_MIN:
             raise InvalidArgument("Capacity should be at least 1K (1024)")
@@ -114,20 +114,20 @@ class Staging:
 
     parameters: Lww[list[Any]]
     """The packed form of `Parameters`."""
-    stamp_us: int = 0
+    epoch_us: int = 0
     """The staging epoch. If two epochs differ, a merge discards the changes of the earlier one."""
     roles: LwwMap[list[Any]] = field(default_factory=LwwMap)
     """Maps a node id in hex to a packed `NodeRole`. An entry without a value is a staged
     removal."""
 
     def merge(self, other: Staging) -> Staging:
-        if self.stamp_us != other.stamp_us:
-            return self if self.stamp_us > other.stamp_us else other
+        if self.epoch_us != other.epoch_us:
+            return self if self.epoch_us > other.epoch_us else other
         return Staging(
-            self.parameters.merge(other.parameters), self.stamp_us, self.roles.merge(other.roles)
+            self.parameters.merge(other.parameters), self.epoch_us, self.roles.merge(other.roles)
         )
 
-    def with_role(self, node: NodeId, role: Role | None, now_us: int) -> Staging:
+    def with_role(self, node: NodeId, role: NodeRole | None, now_us: int) -> Staging:
         """Stage a role, or the node's removal if `role` is None. Raises InvalidArgument."""
         if len(node) != NODE_ID_BYTES:
             raise InvalidArgument("Invalid node identifier")
@@ -141,31 +141,31 @@ class Staging:
 
     def emptied(self, parameters: Parameters, now_us: int) -> Staging:
         """Return an empty set of changes in a new epoch, for use after an apply or a revert."""
-        ground = max(now_us, self.stamp_us + 1)
-        return Staging(Lww(ground, parameters.pack()), ground)
+        epoch_us = max(now_us, self.epoch_us + 1)
+        return Staging(Lww(epoch_us, parameters.pack()), epoch_us)
 
     @property
     def staged_parameters(self) -> Parameters:
         return Parameters.unpack(self.parameters.value)
 
-    def staged_roles(self) -> dict[NodeId, Role | None]:
+    def staged_roles(self) -> dict[NodeId, NodeRole | None]:
         """Return the staged roles, sorted by node id. None means that the node is to be removed."""
         return {
-            NodeId(bytes.fromhex(node)): None if packed is None else Role.unpack(packed)
+            NodeId(bytes.fromhex(node)): None if packed is None else NodeRole.unpack(packed)
             for node, packed in (
                 (node, self.roles.entries[node].value) for node in sorted(self.roles.entries)
             )
         }
 
-    def applied_to(self, roles: Mapping[NodeId, Role]) -> dict[NodeId, Role]:
+    def applied_to(self, roles: Mapping[NodeId, NodeRole]) -> dict[NodeId, NodeRole]:
         """Return `roles` with the staged changes applied, sorted by node id."""
         changed = {**roles, **self.staged_roles()}
         return {node: role for node, role in sorted(changed.items()) if role is not None}
 
     def pack(self) -> list[Any]:
-        return [self.parameters.pack(), self.stamp_us, self.roles.pack()]
+        return [self.parameters.pack(), self.epoch_us, self.roles.pack()]
 
     @classmethod
     def unpack(cls, data: list[Any]) -> Staging:
-        parameters, stamp, roles = data
-        return cls(Lww.unpack(parameters), stamp, LwwMap.unpack(roles))
+        parameters, epoch_us, roles = data
+        return cls(Lww.unpack(parameters), epoch_us, LwwMap.unpack(roles))

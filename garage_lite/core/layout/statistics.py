@@ -62,8 +62,8 @@ def statistics(version: LayoutVersion, previous: LayoutVersion | None) -> Statis
     if assignment is None:
         raise InvariantBroken("statistics of a version that holds nothing")
     before = previous.data if previous is not None else None
-    held_before = _holders(previous, before) if previous is not None and before else None
-    held = _holders(version, assignment)
+    held_before = _partitions_by_node(previous, before) if previous is not None and before else None
+    held = _partitions_by_node(version, assignment)
     names = sorted({version.roles[node].zone for node in version.storage_nodes})
     zones = tuple(_zone(name, version, assignment, held, held_before) for name in names)
     total = sum(zone.total_capacity for zone in zones)
@@ -85,12 +85,12 @@ def statistics(version: LayoutVersion, previous: LayoutVersion | None) -> Statis
     )
 
 
-def _holders(version: LayoutVersion, assignment: Assignment) -> dict[NodeId, set[int]]:
+def _partitions_by_node(version: LayoutVersion, assignment: Assignment) -> dict[NodeId, set[int]]:
     """Return the partitions of each storage node."""
     names = version.storage_nodes
     held: dict[NodeId, set[int]] = {node: set() for node in names}
-    for partition, holders in enumerate(assignment.holders):
-        for index in holders:
+    for partition, replicas in enumerate(assignment.replicas):
+        for index in replicas:
             held[names[index]].add(partition)
     return held
 

@@ -53,7 +53,7 @@ class Trackers:
             return self
         return replace(self, **{tracker.value: {**values, node: version}})
 
-    def among(self, nodes: Iterable[NodeId], floor: int) -> Trackers:
+    def restricted_to(self, nodes: Iterable[NodeId], floor: int) -> Trackers:
         """Return the trackers of `nodes` only, with every value raised to at least `floor`."""
         kept = tuple(nodes)
         return Trackers(

@@ -25,7 +25,7 @@ from garage_lite.core.layout.assign import (
     assign,
     largest_partition_size,
 )
-from garage_lite.core.layout.roles import STORAGE_NODES_MAX, Parameters, Role, Staging
+from garage_lite.core.layout.roles import STORAGE_NODES_MAX, NodeRole, Parameters, Staging
 
 TAG: Final = 1
 
@@ -36,7 +36,7 @@ class LayoutVersion:
 
     number: int
     parameters: Parameters
-    roles: Mapping[NodeId, Role] = field(default_factory=dict)
+    roles: Mapping[NodeId, NodeRole] = field(default_factory=dict)
     metadata: Assignment | None = None
     data_only: Assignment | None = None
     """The assignment for blocks, if it differs from the one for metadata."""
@@ -70,9 +70,9 @@ class LayoutVersion:
 
     def spread(self, copies: int) -> int:
         """Return the minimum number of zones that each partition is spread over."""
-        asked = self.parameters.zone_redundancy
+        requested = self.parameters.zone_redundancy
         zones = {role.zone for role in self.roles.values() if role.capacity is not None}
-        return min(len(zones), copies) if asked is None else min(asked, copies)
+        return min(len(zones), copies) if requested is None else min(requested, copies)
 
     def partitions_on(self, node: NodeId) -> int:
         """Return the number of data partitions that `node` stores."""
@@ -80,7 +80,7 @@ class LayoutVersion:
         if self.data is None or node not in nodes:
             return 0
         index = nodes.index(node)
-        return sum(index in held for held in self.data.holders)
+        return sum(index in held for held in self.data.replicas)
 
     def next(self, staging: Staging) -> LayoutVersion:
         """Return the version that results from applying the staged changes to this one.
@@ -108,7 +108,7 @@ class LayoutVersion:
             version = cls(
                 number,
                 Parameters.unpack(parameters),
-                {NodeId(node): Role.unpack(role) for node, role in roles},
+                {NodeId(node): NodeRole.unpack(role) for node, role in roles},
             )
             return cls(
                 version.number,
@@ -136,7 +136,7 @@ class LayoutVersion:
             (self.metadata, self.copies),
             (self.data_only, self.data_copies),
         ):
-            if assignment is not None and (fault := _fault(self, assignment, copies)):
+            if assignment is not None and (fault := _violation(self, assignment, copies)):
                 raise StorageFailed(f"layout version {self.number}: {fault}")
         return self
 
@@ -144,7 +144,7 @@ class LayoutVersion:
 def compute(
     number: int,
     parameters: Parameters,
-    roles: Mapping[NodeId, Role],
+    roles: Mapping[NodeId, NodeRole],
     previous: LayoutVersion | None,
 ) -> LayoutVersion:
     """Compute version `number`, moving as little from `previous` as the optimal partition size
@@ -159,11 +159,13 @@ def compute(
             " This is not allowed."
         )
     nodes = _nodes(plan)
-    metadata = assign(nodes, plan.copies, plan.spread(plan.copies), _held(plan, previous, False))
+    metadata = assign(
+        nodes, plan.copies, plan.spread(plan.copies), _previous_replicas(plan, previous, False)
+    )
     data = None
     if plan.data_copies != plan.copies:
         spread = plan.spread(plan.data_copies)
-        data = assign(nodes, plan.data_copies, spread, _held(plan, previous, True))
+        data = assign(nodes, plan.data_copies, spread, _previous_replicas(plan, previous, True))
     return LayoutVersion(number, parameters, plan.roles, metadata, data)
 
 
@@ -174,7 +176,7 @@ def _nodes(version: LayoutVersion) -> list[StorageNode]:
     ]
 
 
-def _held(
+def _previous_replicas(
     plan: LayoutVersion, previous: LayoutVersion | None, data: bool
 ) -> list[frozenset[int]] | None:
     """Return the replicas of `previous` in the node numbering of `plan`, without nodes that have
@@ -188,23 +190,23 @@ def _held(
     moved = [place.get(node) for node in previous.storage_nodes]
     return [
         frozenset(new for new in (moved[old] for old in held) if new is not None)
-        for held in assignment.holders
+        for held in assignment.replicas
     ]
 
 
-def _fault(version: LayoutVersion, assignment: Assignment, copies: int) -> str | None:
+def _violation(version: LayoutVersion, assignment: Assignment, copies: int) -> str | None:
     """Describe the constraint that an assignment violates, or return None if it is valid."""
     nodes = _nodes(version)
     spread = version.spread(copies)
     held_by = [0] * len(nodes)
-    if len(assignment.holders) != PARTITIONS:
+    if len(assignment.replicas) != PARTITIONS:
         return "wrong number of partitions"
-    for holders, partitions in Counter(assignment.holders).items():
-        if len(set(holders)) != copies or not all(0 <= i < len(nodes) for i in holders):
+    for replicas, partitions in Counter(assignment.replicas).items():
+        if len(set(replicas)) != copies or not all(0 <= i < len(nodes) for i in replicas):
             return f"a partition is not on {copies} different storage nodes"
-        if len({nodes[i].zone for i in holders}) < spread:
+        if len({nodes[i].zone for i in replicas}) < spread:
             return f"a partition is in fewer than {spread} zones"
-        for index in holders:
+        for index in replicas:
             held_by[index] += partitions
     for node, count in zip(nodes, held_by, strict=True):
         if count * assignment.partition_size > node.capacity:
@@ -217,7 +219,7 @@ def _fault(version: LayoutVersion, assignment: Assignment, copies: int) -> str |
 def _pack_assignment(assignment: Assignment | None) -> list[Any] | None:
     if assignment is None:
         return None
-    return [assignment.partition_size, bytes(chain.from_iterable(assignment.holders))]
+    return [assignment.partition_size, bytes(chain.from_iterable(assignment.replicas))]
 
 
 def _unpack_assignment(data: list[Any] | None, copies: int) -> Assignment | None:
@@ -226,5 +228,5 @@ def _unpack_assignment(data: list[Any] | None, copies: int) -> Assignment | None
     size, flat = data
     if len(flat) != copies * PARTITIONS:
         raise ValueError("an assignment has a wrong length")
-    holders = tuple(tuple(flat[start : start + copies]) for start in range(0, len(flat), copies))
-    return Assignment(size, holders)
+    replicas = tuple(tuple(flat[start : start + copies]) for start in range(0, len(flat), copies))
+    return Assignment(size, replicas)

@@ -18,36 +18,36 @@ from itertools import groupby
 from typing import Final
 
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.manifest import Range, SegmentEntry
+from garage_lite.core.lsm.manifest import Range, SSTableEntry
 
 FAN_IN: Final = 4
 FAN_IN_MAX: Final = 8
 """Maximum number of runs merged at once when flushes have outpaced compaction."""
-SEGMENT_ROWS_MAX: Final = 1_000_000
+SSTABLE_ROWS_MAX: Final = 1_000_000
 """Writing an SSTable holds 4 bytes per row in memory for its Bloom filter."""
-SEGMENT_BYTES_MAX: Final = 256 * MIB
+SSTABLE_BYTES_MAX: Final = 256 * MIB
 
-Run = tuple[SegmentEntry, ...]
+SortedRun = tuple[SSTableEntry, ...]
 
 
-def runs_of(segments: Sequence[SegmentEntry]) -> list[Run]:
+def runs_of(sstables: Sequence[SSTableEntry]) -> list[SortedRun]:
     """Group SSTables, given newest first, by sorted run."""
-    return [tuple(group) for _, group in groupby(segments, key=lambda s: s.run)]
+    return [tuple(group) for _, group in groupby(sstables, key=lambda s: s.run)]
 
 
 def choose(
-    segments: Sequence[SegmentEntry], damaged: Collection[int], fan_in: int = FAN_IN
-) -> list[Run]:
+    sstables: Sequence[SSTableEntry], damaged: Collection[int], fan_in: int = FAN_IN
+) -> list[SortedRun]:
     """Return the runs to compact next, newest first, or an empty list if there is nothing to do.
 
     Runs that have an SSTable number in `damaged` are skipped, because their full contents are
     unknown.
     """
 
-    def kind(run: Run) -> tuple[int, bool]:
-        return run[0].tier, any(segment.number in damaged for segment in run)
+    def kind(run: SortedRun) -> tuple[int, bool]:
+        return run[0].tier, any(sstable.number in damaged for sstable in run)
 
-    for (_, is_damaged), group in groupby(runs_of(segments), key=kind):
+    for (_, is_damaged), group in groupby(runs_of(sstables), key=kind):
         neighbours = list(group)
         if len(neighbours) >= fan_in and not is_damaged:
             return neighbours[-FAN_IN_MAX:]
@@ -55,12 +55,12 @@ def choose(
 
 
 def after_merge_step(
-    segments: Sequence[SegmentEntry],
+    sstables: Sequence[SSTableEntry],
     inputs: Collection[int],
-    made: SegmentEntry | None,
+    made: SSTableEntry | None,
     run: int,
     low: bytes | None,
-) -> tuple[SegmentEntry, ...]:
+) -> tuple[SSTableEntry, ...]:
     """Return the list of SSTables after the output `made`, which covers all keys below `low`, is
     finished.
 
@@ -68,38 +68,38 @@ def after_merge_step(
     `run`. Inputs entirely below `low` are removed, and the others hide their rows below it. If
     `low` is None, all inputs are removed.
     """
-    place = max([i + 1 for i, s in enumerate(segments) if s.number in inputs], default=0)
+    place = max([i + 1 for i, s in enumerate(sstables) if s.number in inputs], default=0)
     if not place:  # The previous step removed all inputs and left no rows for this one.
-        return tuple(segments)
-    kept: list[SegmentEntry] = []
-    for segment in segments[:place]:
-        if segment.number not in inputs:
-            kept.append(segment)
-        elif low is not None and segment.last >= low:
-            kept.append(replace(segment, low=max(low, segment.low)))
-    while place < len(segments) and segments[place].run == run:
-        kept.append(segments[place])
+        return tuple(sstables)
+    kept: list[SSTableEntry] = []
+    for sstable in sstables[:place]:
+        if sstable.number not in inputs:
+            kept.append(sstable)
+        elif low is not None and sstable.last >= low:
+            kept.append(replace(sstable, low=max(low, sstable.low)))
+    while place < len(sstables) and sstables[place].run == run:
+        kept.append(sstables[place])
         place += 1
-    return (*kept, *([made] if made else []), *segments[place:])
+    return (*kept, *([made] if made else []), *sstables[place:])
 
 
 def drops_since(
-    planned: Sequence[SegmentEntry], segments: Sequence[SegmentEntry]
+    planned: Sequence[SSTableEntry], sstables: Sequence[SSTableEntry]
 ) -> tuple[Range, ...]:
     """Return the range drops recorded since the SSTables were `planned` for compaction.
 
     The compaction's output still contains those rows and must hide them too.
     """
     before = {s.number: len(s.drops) for s in planned}
-    learnt = [d for s in segments if s.number in before for d in s.drops[before[s.number] :]]
-    return tuple(dict.fromkeys(learnt))
+    new_drops = [d for s in sstables if s.number in before for d in s.drops[before[s.number] :]]
+    return tuple(dict.fromkeys(new_drops))
 
 
-def with_drop(segments: Sequence[SegmentEntry], dropped: Range) -> tuple[SegmentEntry, ...]:
+def with_drop(sstables: Sequence[SSTableEntry], dropped: Range) -> tuple[SSTableEntry, ...]:
     """Return the list of SSTables after a range drop. The rows are hidden immediately and deleted
     by a later compaction."""
     start, end = dropped
     return tuple(
         replace(s, drops=(*s.drops, dropped)) if s.first < end and s.last >= start else s
-        for s in segments
+        for s in sstables
     )

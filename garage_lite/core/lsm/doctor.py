@@ -17,7 +17,13 @@ import zstandard
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.lsm.bloom import key_hash, probe
 from garage_lite.core.lsm.memtable import Batch
-from garage_lite.core.lsm.sstable import PLACE, TRAILER_BYTES, Footer, decode_footer, decode_trailer
+from garage_lite.core.lsm.sstable import (
+    BLOCK_HANDLE,
+    TRAILER_BYTES,
+    Footer,
+    decode_footer,
+    decode_trailer,
+)
 from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.core.ports import Buffer
 
@@ -110,14 +116,14 @@ def _next_block(view: memoryview, after: int) -> FoundBlock | None:
     return None
 
 
-class Gap(NamedTuple):
+class LostRange(NamedTuple):
     """A range after < key < before whose rows may be lost. None means unbounded."""
 
     after: bytes | None
     before: bytes | None
 
 
-class SegmentCheck:
+class SSTableCheck:
     """A full check of one SSTable. Exhaust `rows` first, then read the attributes."""
 
     def __init__(self, data: Buffer, number: int, suffix_bytes: Mapping[int, int]) -> None:
@@ -125,7 +131,7 @@ class SegmentCheck:
         self._suffix_bytes = suffix_bytes
         self.problems: list[str] = []
         """Descriptions of the problems found."""
-        self.gaps: list[Gap] = []
+        self.gaps: list[LostRange] = []
         """Key ranges in which rows may be missing."""
         self.rows_found = 0
         self.first: bytes | None = None
@@ -178,22 +184,22 @@ class SegmentCheck:
                 lost = True
             offset = found.end
             if isinstance(found.values, bytes):
-                self._met_index(found)
+                self._check_index(found)
                 continue
-            batch = self._met_rows(found, lost)
+            batch = self._check_data_block(found, lost)
             if batch is not None:
                 lost = False
                 yield batch
         self._finish(lost)
 
-    def _met_rows(self, found: FoundBlock, lost: bool) -> Batch | None:
+    def _check_data_block(self, found: FoundBlock, lost: bool) -> Batch | None:
         keys, values = found.keys, found.values
         ascending = all(one < other for one, other in zip(keys, keys[1:], strict=False))
         if len(keys) != len(values) or not ascending or (self.last or b"") >= keys[0]:
             self.problems.append(f"the rows of the block at byte {found.offset} are out of order")
             return None
         if lost:
-            self.gaps.append(Gap(self.last, keys[0]))
+            self.gaps.append(LostRange(self.last, keys[0]))
         self.first = keys[0] if self.first is None else self.first
         self.last = keys[-1]
         self.rows_found += len(keys)
@@ -204,13 +210,13 @@ class SegmentCheck:
                 self._hidden += self._words[position * self._word_count >> 32] & mask != mask
         return keys, list(values)
 
-    def _met_index(self, found: FoundBlock) -> None:
+    def _check_index(self, found: FoundBlock) -> None:
         """Check that an index lists the blocks since the previous index and separates their
         keys."""
         blocks, self._waiting = self._waiting, []
         self._indexes.append(found)
-        places = b"".join(PLACE.pack(b.offset, b.end - b.offset) for b in blocks)
-        if not self.gaps and not self.problems and places != found.values:
+        handles = b"".join(BLOCK_HANDLE.pack(b.offset, b.end - b.offset) for b in blocks)
+        if not self.gaps and not self.problems and handles != found.values:
             self.problems.append(f"the index at byte {found.offset} does not name its blocks")
             return
         if len(blocks) == len(found.keys) and any(
@@ -223,28 +229,30 @@ class SegmentCheck:
         if self._hidden:
             self.problems.append(f"its bloom filter hides {self._hidden} rows")
         if lost:
-            self.gaps.append(Gap(self.last, None))
+            self.gaps.append(LostRange(self.last, None))
         if footer is None:
             return
         if self.rows_found == footer.rows:
             self.gaps.clear()  # The unreadable bytes held no rows.
         elif not self.gaps:
             self.problems.append(f"it holds {self.rows_found} rows, and should {footer.rows}")
-            self.gaps.append(Gap(None, None))
-        tops = tuple(index.keys[0] for index in self._indexes)
-        places = b"".join(PLACE.pack(i.offset, i.end - i.offset) for i in self._indexes)
-        if not self.problems and (tops != footer.tops or places != footer.places):
+            self.gaps.append(LostRange(None, None))
+        index_keys = tuple(index.keys[0] for index in self._indexes)
+        handles = b"".join(BLOCK_HANDLE.pack(i.offset, i.end - i.offset) for i in self._indexes)
+        if not self.problems and (
+            index_keys != footer.index_keys or handles != footer.index_handles
+        ):
             self.problems.append("its footer does not name its indexes")
 
     @property
-    def sound(self) -> bool:
+    def is_intact(self) -> bool:
         return not self.problems
 
 
 # --- WAL
 
 
-def torn_at(data: Buffer, end: int, use: int) -> bool:
+def torn_at(data: Buffer, end: int, generation: int) -> bool:
     """Return whether the WAL has a torn tail, as a power failure leaves it.
 
     This is the case if a record of this generation starts at `end`, where the last valid record
@@ -252,6 +260,6 @@ def torn_at(data: Buffer, end: int, use: int) -> bool:
     """
     view = memoryview(data)
     for offset in {end, end + -end % PAGE_BYTES}:
-        if view[offset + 8 : offset + 16] == use.to_bytes(8, "little"):
+        if view[offset + 8 : offset + 16] == generation.to_bytes(8, "little"):
             return True
     return False

@@ -40,7 +40,7 @@ FORMAT_MIN: Final = 1
 _MAGIC: Final = b"garage-lite metadata manifest\n".ljust(32, b"\n")
 _CRC: Final = struct.Struct("<I")
 _CRC_POLYNOMIAL: Final = 0xEDB88320
-_MENDED_BYTES_MAX: Final = 11_000
+_CORRECTABLE_BYTES_MAX: Final = 11_000
 """Maximum manifest size for single-bit error correction.
 
 Up to this size, a single bit flip changes a CRC-32 in a way that no two or three other flips
@@ -53,7 +53,7 @@ Range = tuple[bytes, bytes]
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentEntry:
+class SSTableEntry:
     """A live SSTable. `first` and `last` are its smallest and largest keys as written. `size` is in
     bytes."""
 
@@ -69,20 +69,20 @@ class SegmentEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class Manifest:
+class LsmManifest:
     store_id: bytes
     sequence: int = 0
     next_number: int = 1
     """Greater than the number of every WAL file, spare file, SSTable and run that was created
     before this manifest. Files created later are found by their names."""
     damage: tuple[str, ...] = ()
-    segments: tuple[SegmentEntry, ...] = ()
+    sstables: tuple[SSTableEntry, ...] = ()
 
 
-def encode_manifest(manifest: Manifest) -> bytes:
-    segments = [
+def encode_manifest(manifest: LsmManifest) -> bytes:
+    sstables = [
         [s.number, s.run, s.tier, s.rows, s.size, s.first, s.last, s.low, s.drops]
-        for s in manifest.segments
+        for s in manifest.sstables
     ]
     body: bytes = msgpack.packb(
         [
@@ -91,13 +91,13 @@ def encode_manifest(manifest: Manifest) -> bytes:
             manifest.sequence,
             manifest.next_number,
             manifest.damage,
-            segments,
+            sstables,
         ]
     )
     return _MAGIC + _CRC.pack(crc32(body)) + body
 
 
-def decode_manifest(data: bytes) -> Manifest:
+def decode_manifest(data: bytes) -> LsmManifest:
     """Decode a manifest.
 
     Raises StorageFailed if it is corrupt, and DataDirError if its format is too new or too old.
@@ -116,17 +116,17 @@ def decode_manifest(data: bytes) -> Manifest:
             f"the metadata were written by a very old version of garage-lite (format {fields[0]},"
             f" this one reads from {FORMAT_MIN}): update in steps"
         )
-    _, store_id, sequence, next_number, damage, segments = fields
-    return Manifest(
+    _, store_id, sequence, next_number, damage, sstables = fields
+    return LsmManifest(
         store_id,
         sequence,
         next_number,
         tuple(damage),
-        tuple([_segment_entry(fields) for fields in segments]),
+        tuple([_sstable_entry(fields) for fields in sstables]),
     )
 
 
-def with_right_bit(data: bytes) -> bytes | None:
+def correct_bit_flip(data: bytes) -> bytes | None:
     """Repair a manifest that has one flipped bit. Return None if no single flip explains the
     damage.
 
@@ -134,7 +134,7 @@ def with_right_bit(data: bytes) -> bytes | None:
     found by stepping that difference through the bits, from last to first.
     """
     body = data[len(_MAGIC) + _CRC.size :]
-    if not body or len(body) > _MENDED_BYTES_MAX:
+    if not body or len(body) > _CORRECTABLE_BYTES_MAX:
         return None
     found = crc32(body)
     wrong = found ^ int.from_bytes(data[len(_MAGIC) :][: _CRC.size], "little")
@@ -150,6 +150,6 @@ def with_right_bit(data: bytes) -> bytes | None:
     return None
 
 
-def _segment_entry(fields: list[Any]) -> SegmentEntry:
+def _sstable_entry(fields: list[Any]) -> SSTableEntry:
     drops = tuple([(start, end) for start, end in fields[8]])
-    return replace(SegmentEntry(*fields[:8]), drops=drops)
+    return replace(SSTableEntry(*fields[:8]), drops=drops)

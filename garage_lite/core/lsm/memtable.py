@@ -17,7 +17,7 @@ Batch = tuple[list[bytes], list[bytes | None]]
 
 ROW_OVERHEAD_BYTES: Final = 180
 """Memory per row for two bytes objects, a dict entry and a list slot."""
-SETTLE_EVERY: Final = 512
+SORT_EVERY: Final = 512
 _INSORT_MAX: Final = 12
 SCAN_ROWS: Final = 64
 
@@ -29,7 +29,7 @@ class Memtable:
         self.rows: dict[bytes, bytes | None] = {}
         self.bytes = 0
         self._sorted: list[bytes] = []
-        self._young: list[bytes] = []
+        self._recent: list[bytes] = []
         """Keys that are not yet in `_sorted`, in ascending order."""
 
     def __len__(self) -> int:
@@ -40,42 +40,42 @@ class Memtable:
         overhead."""
         self.rows.update(rows)
         self.bytes += size
-        if len(self.rows) - len(self._sorted) >= SETTLE_EVERY:
+        if len(self.rows) - len(self._sorted) >= SORT_EVERY:
             self.keys()
 
     def drop(self, start: bytes, end: bytes) -> None:
         """Remove the rows with start <= key < end."""
         if any(start <= key < end for key in self.rows):
             self.rows = {k: v for k, v in self.rows.items() if not start <= k < end}
-            self._sorted, self._young = sorted(self.rows), []
+            self._sorted, self._recent = sorted(self.rows), []
 
     def keys(self) -> list[bytes]:
         """Return all keys in ascending order. The list is not a copy and is valid only until the
         next update."""
-        if young := self._fresh():
-            _sort_in(self._sorted, young)
-            self._young = []
+        if recent := self._recent_keys():
+            _sort_in(self._sorted, recent)
+            self._recent = []
         return self._sorted
 
-    def _fresh(self) -> list[bytes]:
+    def _recent_keys(self) -> list[bytes]:
         """Return the keys that are not yet in `_sorted`, in ascending order."""
-        if new := len(self.rows) - len(self._sorted) - len(self._young):
-            _sort_in(self._young, list(islice(reversed(self.rows), new)))
-        return self._young
+        if new := len(self.rows) - len(self._sorted) - len(self._recent):
+            _sort_in(self._recent, list(islice(reversed(self.rows), new)))
+        return self._recent
 
-    def with_prefix(self, prefix: bytes, most: int | None = None) -> list[bytes]:
+    def with_prefix(self, prefix: bytes, limit: int | None = None) -> list[bytes]:
         """Return the keys that start with `prefix` in ascending order, up to `limit` of them."""
         found: list[bytes] = []
-        for keys in (self._sorted, self._fresh()):
+        for keys in (self._sorted, self._recent_keys()):
             first = place = bisect_left(keys, prefix)
-            while place < len(keys) and keys[place].startswith(prefix) and place - first != most:
+            while place < len(keys) and keys[place].startswith(prefix) and place - first != limit:
                 found.append(keys[place])
                 place += 1
-        return sorted(found)[:most] if len(found) > 1 else found
+        return sorted(found)[:limit] if len(found) > 1 else found
 
     def any_within(self, start: bytes, end: bytes) -> bool:
         """Return whether any key satisfies start <= key < end."""
-        for keys in (self._sorted, self._fresh()):
+        for keys in (self._sorted, self._recent_keys()):
             first = bisect_left(keys, start)
             if first < len(keys) and keys[first] < end:
                 return True

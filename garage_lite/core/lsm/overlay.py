@@ -57,7 +57,7 @@ class Overlay:
                 merged[key] = self.rows[key]
         return merged
 
-    def before(
+    def prepend_to(
         self, sources: list[Iterator[Batch]], start: bytes, end: bytes
     ) -> list[Iterator[Batch]]:
         """Prepend this overlay's rows with start <= key < end to `sources`, which yield the older

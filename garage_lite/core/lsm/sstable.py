@@ -45,7 +45,7 @@ _MAGIC: Final = b"GLseg\r\n\x1a"
 _TRAILER: Final = struct.Struct("<II8s")
 TRAILER_BYTES: Final = _TRAILER.size
 _CRC: Final = struct.Struct("<I")
-PLACE: Final = struct.Struct("<QI")
+BLOCK_HANDLE: Final = struct.Struct("<QI")
 _ZSTD_LEVEL: Final = -1
 _PLAIN: Final = b"\x00"
 _ZSTD: Final = b"\x01"
@@ -102,9 +102,9 @@ class Footer:
     bloom_offset: int
     bloom_words: int
     bloom_crc: int
-    tops: tuple[bytes, ...]
+    index_keys: tuple[bytes, ...]
     """The first separator of each index block."""
-    places: bytes
+    index_handles: bytes
     """The concatenated BLOCK_HANDLE of each index block."""
 
 
@@ -129,7 +129,7 @@ def decode_footer(data: bytes, crc: int, number: int) -> Footer:
     return Footer(*fields)
 
 
-class SegmentBuilder:
+class SSTableBuilder:
     """An incremental SSTable encoder. The caller adds rows in key order and writes out what `take`
     returns."""
 
@@ -144,28 +144,28 @@ class SegmentBuilder:
         self.first = b""
         self.last = b""
         self._hashes = array("I")
-        self._strings: list[bytes] = []
-        self._places: list[bytes] = []
-        self._tops: list[bytes] = []
-        self._top_places: list[bytes] = []
+        self._separators: list[bytes] = []
+        self._handles: list[bytes] = []
+        self._index_keys: list[bytes] = []
+        self._index_handles: list[bytes] = []
 
     def add(self, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
         """Add one non-empty block of rows, whose keys must be greater than all earlier keys."""
         first = keys[0]
         if not self.rows:
             self.first = first
-        self._strings.append(separator(self.last, first) if self.rows else first)
-        self._places.append(self._emit_block(keys, values))
+        self._separators.append(separator(self.last, first) if self.rows else first)
+        self._handles.append(self._emit_block(keys, values))
         self.rows += len(keys)
         self.last = keys[-1]
-        self._remember(keys)
-        if len(self._strings) == INDEX_BLOCKS:
+        self._add_hashes(keys)
+        if len(self._separators) == INDEX_BLOCKS:
             self._close_index()
 
     def finish(self) -> Iterator[None]:
         """Emit everything that follows the data blocks. Yields wherever the caller may write and
         pause."""
-        if self._strings:
+        if self._separators:
             self._close_index()
         self._emit(bytes(-self.size % 8))
         words = array("Q", bytes(8 * word_count(len(self._hashes))))
@@ -188,8 +188,8 @@ class SegmentBuilder:
                 bloom_offset,
                 len(words),
                 crc,
-                self._tops,
-                b"".join(self._top_places),
+                self._index_keys,
+                b"".join(self._index_handles),
             ]
         )
         self._emit(footer)
@@ -202,7 +202,7 @@ class SegmentBuilder:
         self.ready_bytes = 0
         return ready
 
-    def _remember(self, keys: Sequence[bytes]) -> None:
+    def _add_hashes(self, keys: Sequence[bytes]) -> None:
         suffix_bytes = self._suffix_bytes
         before = self._hashes[-1] if self._hashes else -1
         for key in keys:
@@ -215,7 +215,7 @@ class SegmentBuilder:
         offset = self.size
         block = encode_block(keys, values, offset, self._compressor)
         self._emit(block)
-        return PLACE.pack(offset, len(block))
+        return BLOCK_HANDLE.pack(offset, len(block))
 
     def _emit(self, data: bytes) -> None:
         self._ready.append(data)
@@ -223,7 +223,7 @@ class SegmentBuilder:
         self.size += len(data)
 
     def _close_index(self) -> None:
-        self._tops.append(self._strings[0])
-        self._top_places.append(self._emit_block(self._strings, b"".join(self._places)))
-        self._strings = []
-        self._places = []
+        self._index_keys.append(self._separators[0])
+        self._index_handles.append(self._emit_block(self._separators, b"".join(self._handles)))
+        self._separators = []
+        self._handles = []

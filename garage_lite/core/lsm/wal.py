@@ -54,11 +54,11 @@ _PREFIX: Final = struct.Struct("<IIQI")
 _crc_bytes: Final[Callable[[int], bytes]] = struct.Struct("<I").pack
 _packer: Final = msgpack.Packer(use_bin_type=True, autoreset=True)
 
-Rows = list[tuple[bytes, bytes | None]]
+WalRows = list[tuple[bytes, bytes | None]]
 
 
-class Record(NamedTuple):
-    use: int
+class WalRecord(NamedTuple):
+    generation: int
     batch: int
     kind: int
     sequence: int
@@ -74,9 +74,9 @@ def pack_rows(rows: Any) -> bytes:
     return packed
 
 
-def header(payload: bytes, use: int, batch: int, kind: int, sequence: int) -> bytes:
+def header(payload: bytes, generation: int, batch: int, kind: int, sequence: int) -> bytes:
     """Return the 32-byte header that precedes a payload."""
-    after = _AFTER_CRC.pack(len(payload), use, batch, kind, sequence)
+    after = _AFTER_CRC.pack(len(payload), generation, batch, kind, sequence)
     return _crc_bytes(crc32(payload, crc32(after))) + after
 
 
@@ -85,14 +85,14 @@ def padding(length: int) -> bytes:
     return bytes(-length % PAGE_BYTES)
 
 
-def read_record(data: Buffer, offset: int, use: int) -> Record | None:
+def read_record(data: Buffer, offset: int, generation: int) -> WalRecord | None:
     """Return the record at `offset`, or None if there is no intact record of this generation."""
     view = memoryview(data)
     if offset + HEADER_BYTES > len(view):
         return None
-    crc, length, found_use, batch, kind, sequence = _HEADER.unpack_from(view, offset)
+    crc, length, found_generation, batch, kind, sequence = _HEADER.unpack_from(view, offset)
     end = offset + HEADER_BYTES + length
-    if found_use != use or end > len(view) or batch * PAGE_BYTES > offset:
+    if found_generation != generation or end > len(view) or batch * PAGE_BYTES > offset:
         return None
     if crc32(view[offset + 4 : end]) != crc:
         return None
@@ -102,10 +102,10 @@ def read_record(data: Buffer, offset: int, use: int) -> Record | None:
         return None
     if not isinstance(rows, list) or kind not in (ROWS, DROP):
         return None
-    return Record(found_use, batch, kind, sequence, rows, end)
+    return WalRecord(found_generation, batch, kind, sequence, rows, end)
 
 
-class LogReader:
+class WalReader:
     """A reader for one generation of a WAL file. Iterate once, then check `end` and `damage`.
 
     A torn tail is cut at the first invalid record. Valid records after a corrupt region are still
@@ -114,25 +114,25 @@ class LogReader:
     """
 
     def __init__(
-        self, data: Buffer, use: int, holes: Sequence[int] = (), needless: int = 0
+        self, data: Buffer, generation: int, holes: Sequence[int] = (), flushed_sequence: int = 0
     ) -> None:
         """`holes` lists the pages that could not be read, which `data` fills with zeros. Missing
         records with a sequence up to `flushed_sequence` do not count as damage."""
         self._view = memoryview(data)
-        self._use = use
+        self._generation = generation
         self._holes = holes
-        self._needless = needless
+        self._flushed_sequence = flushed_sequence
         self.end = 0
         """The offset just past the last valid record."""
         self.damage = ""
         """A description of the corruption, or an empty string if there is none."""
 
-    def __iter__(self) -> Iterator[Record]:
+    def __iter__(self) -> Iterator[WalRecord]:
         start: int | None = 0
         sequence: int | None = None
         while start is not None:
             for record in self._walk(start):
-                is_missed = record.sequence - 1 > self._needless
+                is_missed = record.sequence - 1 > self._flushed_sequence
                 if sequence is None:
                     self.damage = "its first record is damaged" if start and is_missed else ""
                 elif record.sequence <= sequence or (record.sequence > sequence + 1 and is_missed):
@@ -149,21 +149,21 @@ class LogReader:
         for offset in {self.end, self.end + -self.end % PAGE_BYTES}:
             end = offset + HEADER_BYTES
             if end <= len(self._view):
-                _, length, use, _ = _PREFIX.unpack_from(self._view, offset)
-                end += length if use == self._use else 0
+                _, length, generation, _ = _PREFIX.unpack_from(self._view, offset)
+                end += length if generation == self._generation else 0
             pages = range(offset // PAGE_BYTES, -(-end // PAGE_BYTES))
             if any(hole in pages for hole in self._holes):
                 return True
         return False
 
-    def _walk(self, offset: int) -> Iterator[Record]:
+    def _walk(self, offset: int) -> Iterator[WalRecord]:
         """Yield consecutive records, from the start of a batch until no valid record follows."""
         batch = offset // PAGE_BYTES
         while True:
-            record = read_record(self._view, offset, self._use)
+            record = read_record(self._view, offset, self._generation)
             if record is None:
                 offset += -offset % PAGE_BYTES
-                record = read_record(self._view, offset, self._use)
+                record = read_record(self._view, offset, self._generation)
                 if record is None or record.batch * PAGE_BYTES != offset:
                     return
             elif record.batch != batch and record.batch * PAGE_BYTES != offset:
@@ -178,7 +178,11 @@ class LogReader:
         view = self._view
         for page in range(bad // PAGE_BYTES + 1, len(view) // PAGE_BYTES):
             offset = page * PAGE_BYTES
-            _, _, use, batch = _PREFIX.unpack_from(view, offset)
-            if use == self._use and batch == page and read_record(view, offset, use):
+            _, _, generation, batch = _PREFIX.unpack_from(view, offset)
+            if (
+                generation == self._generation
+                and batch == page
+                and read_record(view, offset, generation)
+            ):
                 return offset
         return None

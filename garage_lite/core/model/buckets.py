@@ -18,18 +18,18 @@ from garage_lite.core.codec import Migration, decode, encode, row_decoder
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.ids import BucketId
 
-_NEVER: Lww[Any] = Lww(0, None)
+_UNSET: Lww[Any] = Lww(0, None)
 
 TAG = 1
-CLOSING_BYTES: Final = 12
+DELETION_ID_BYTES: Final = 12
 """Length of the id of a bucket deletion attempt."""
 _WITH_TAGS: Final = 2
-_WITH_CLOSINGS: Final = 3
+_WITH_DELETIONS: Final = 3
 _WITH_POLICY: Final = 4
 _MIGRATIONS: Final[dict[int, Migration]] = {
-    TAG: lambda fields: [*fields, _NEVER.pack()],
+    TAG: lambda fields: [*fields, _UNSET.pack()],
     _WITH_TAGS: lambda fields: [*fields, []],
-    _WITH_CLOSINGS: lambda fields: [*fields, _NEVER.pack(), _NEVER.pack()],
+    _WITH_DELETIONS: lambda fields: [*fields, _UNSET.pack(), _UNSET.pack()],
 }
 
 
@@ -47,7 +47,7 @@ class Versioning(IntEnum):
     SUSPENDED = 2
 
 
-class Closing(IntEnum):
+class DeletionPhase(IntEnum):
     """The progress of an attempt to delete a bucket. The later phase wins a merge.
 
     A replica in COMMITTED rejects ABORTING, and a replica in ABORTING or ABORTED rejects COMMITTED.
@@ -55,13 +55,13 @@ class Closing(IntEnum):
     replicas, which is harmless.
     """
 
-    BEGUN = 1
+    STARTED = 1
     """Writes to the bucket are rejected while the emptiness check runs."""
-    HELD = 2
+    ABORTING = 2
     """Another request is aborting the attempt, because its coordinator may have failed."""
-    GOING = 3
+    COMMITTED = 3
     """The bucket was empty and will be deleted."""
-    OVER = 4
+    ABORTED = 4
     """The attempt was canceled, either by its own coordinator or by one that wrote ABORTING to a
     quorum."""
 
@@ -81,29 +81,36 @@ class Bucket:
     aliases: LwwMap[bool] = LwwMap()
     local_aliases: LwwMap[bool] = LwwMap()
     keys: LwwMap[int] = LwwMap()
-    website: Lww[Any] = _NEVER
-    cors: Lww[Any] = _NEVER
-    lifecycle: Lww[Any] = _NEVER
-    quotas: Lww[Any] = _NEVER
+    website: Lww[Any] = _UNSET
+    cors: Lww[Any] = _UNSET
+    lifecycle: Lww[Any] = _UNSET
+    quotas: Lww[Any] = _UNSET
     """[max_size | None, max_objects | None]"""
     versioning: Lww[int] = Lww(0, 0)
-    tags: Lww[Any] = _NEVER
-    closings: tuple[tuple[bytes, int], ...] = ()
+    tags: Lww[Any] = _UNSET
+    deletion_attempts: tuple[tuple[bytes, int], ...] = ()
     """Sorted pairs of (attempt id, DeletionPhase). An attempt id is the start time (us, 8 bytes)
     followed by random bytes."""
-    policy: Lww[Any] = _NEVER
+    policy: Lww[Any] = _UNSET
     """The bucket policy, which grants public access. See policy.py."""
-    acl: Lww[Any] = _NEVER
+    acl: Lww[Any] = _UNSET
     """`PUBLIC_READ`, or None for a private bucket."""
 
     @property
-    def closing(self) -> list[tuple[bytes, Closing]]:
+    def active_deletions(self) -> list[tuple[bytes, DeletionPhase]]:
         """The deletion attempts that have not been aborted."""
-        return [(name, Closing(state)) for name, state in self.closings if state < Closing.OVER]
+        return [
+            (name, DeletionPhase(state))
+            for name, state in self.deletion_attempts
+            if state < DeletionPhase.ABORTED
+        ]
 
-    def closed(self, attempt: bytes, state: Closing) -> Bucket:
+    def with_deletion_phase(self, attempt: bytes, state: DeletionPhase) -> Bucket:
         """Return the bucket with a deletion attempt advanced to `state`."""
-        return replace(self, closings=_furthest(self.closings, ((attempt, int(state)),)))
+        return replace(
+            self,
+            deletion_attempts=_merge_deletions(self.deletion_attempts, ((attempt, int(state)),)),
+        )
 
     def permissions_of(self, access_key_id: str) -> Permission:
         return Permission(self.keys.get(access_key_id) or 0)
@@ -113,15 +120,15 @@ class Bucket:
         settings = [self.website, self.cors, self.lifecycle, self.quotas, self.versioning]
         packed = [register.pack() for register in settings]
         fields = [self.created_ms, self.deleted, *maps, *packed]
-        closings = [list(closing) for closing in self.closings]
-        added = [self.tags.pack(), closings]
-        if self.policy != _NEVER or self.acl != _NEVER:
+        attempts = [list(closing) for closing in self.deletion_attempts]
+        added = [self.tags.pack(), attempts]
+        if self.policy != _UNSET or self.acl != _UNSET:
             tag = _WITH_POLICY
             added += [self.policy.pack(), self.acl.pack()]
-        elif self.closings:
-            tag = _WITH_CLOSINGS
+        elif self.deletion_attempts:
+            tag = _WITH_DELETIONS
         else:
-            tag = TAG if self.tags == _NEVER else _WITH_TAGS
+            tag = TAG if self.tags == _UNSET else _WITH_TAGS
         return encode(tag, [*fields, *(added if tag == _WITH_POLICY else added[: tag - TAG])])
 
     @classmethod
@@ -129,7 +136,7 @@ class Bucket:
     def decode(cls, bucket: BucketId, data: bytes) -> Bucket:
         fields = decode(data, _WITH_POLICY, _MIGRATIONS)
         created, deleted, aliases, local, keys, *settings = fields
-        website, cors, lifecycle, quotas, versioning, tags, closings, policy, acl = settings
+        website, cors, lifecycle, quotas, versioning, tags, attempts, policy, acl = settings
         return cls(
             bucket,
             created,
@@ -143,7 +150,7 @@ class Bucket:
             Lww.unpack(quotas),
             Lww.unpack(versioning),
             Lww.unpack(tags),
-            tuple((name, state) for name, state in closings),
+            tuple((name, state) for name, state in attempts),
             Lww.unpack(policy),
             Lww.unpack(acl),
         )
@@ -164,13 +171,13 @@ class Bucket:
             self.quotas.merge(other.quotas),
             self.versioning.merge(other.versioning),
             self.tags.merge(other.tags),
-            _furthest(self.closings, other.closings),
+            _merge_deletions(self.deletion_attempts, other.deletion_attempts),
             self.policy.merge(other.policy),
             self.acl.merge(other.acl),
         )
 
 
-def _furthest(
+def _merge_deletions(
     one: tuple[tuple[bytes, int], ...], other: tuple[tuple[bytes, int], ...]
 ) -> tuple[tuple[bytes, int], ...]:
     if not other or one == other:

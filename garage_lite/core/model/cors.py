@@ -135,7 +135,7 @@ def allowed(
     return None
 
 
-def of_answer(document: CorsDocument | None, origin: str | None, method: str) -> HeaderList:
+def response_headers(document: CorsDocument | None, origin: str | None, method: str) -> HeaderList:
     """Return the CORS headers for the response to an actual request, whether it succeeds or fails.
 
     If the bucket has any rules, every response includes `Vary: Origin`. Otherwise a cache could
@@ -150,13 +150,13 @@ def of_answer(document: CorsDocument | None, origin: str | None, method: str) ->
 def _headers(
     rule: CorsRule, origin: str, method: str, requested_headers: list[str] | None
 ) -> HeaderList:
-    anybody = "*" in rule["origins"]
+    any_origin = "*" in rule["origins"]
     methods = method if "*" in rule["methods"] else ", ".join(rule["methods"])
     headers = [
-        ("Access-Control-Allow-Origin", "*" if anybody else origin),
+        ("Access-Control-Allow-Origin", "*" if any_origin else origin),
         ("Access-Control-Allow-Methods", methods),
     ]
-    if not anybody:
+    if not any_origin:
         headers.append(("Access-Control-Allow-Credentials", "true"))
     if rule.get("expose"):
         headers.append(("Access-Control-Expose-Headers", ", ".join(rule["expose"])))
@@ -166,8 +166,8 @@ def _headers(
         headers.append(("Access-Control-Allow-Headers", ", ".join(requested_headers)))
     if "max_age" in rule:
         headers.append(("Access-Control-Max-Age", str(rule["max_age"])))
-    asked = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
-    return [*headers, ("Vary", asked)]
+    vary = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
+    return [*headers, ("Vary", vary)]
 
 
 def _allows_all(patterns: list[str], names: list[str]) -> bool:

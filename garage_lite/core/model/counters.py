@@ -45,7 +45,7 @@ class Counters(NamedTuple):
 
 
 @row_decoder
-def counted_on(stored: bytes | None, change: Iterable[int]) -> bytes:
+def add_to_encoded(stored: bytes | None, change: Iterable[int]) -> bytes:
     """Add `change` to the leading fields of an encoded `Counters` row and return the new row.
 
     `stored` is None if no row exists. No field drops below zero. Raises StorageFailed.

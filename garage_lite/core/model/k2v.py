@@ -35,7 +35,7 @@ from zlib import error as ZlibError
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.errors import InvalidArgument, InvalidToken, StorageFailed
-from garage_lite.core.limits import K2V_ANSWER_BYTES_MAX
+from garage_lite.core.limits import K2V_RESPONSE_BYTES_MAX
 
 TAG = 1
 DOTS_MAX: Final = 512
@@ -76,36 +76,36 @@ _TOKEN_BYTES: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 _STANDARD: Final = bytes.maketrans(b"-_", b"+/")
 
 
-class Written(NamedTuple):
+class TimedValue(NamedTuple):
     """One write. A value of None is a deletion."""
 
     time: int
     value: bytes | None
 
 
-class Writes(NamedTuple):
+class ReplicaValues(NamedTuple):
     """The values that one replica timestamped and that have not been overwritten."""
 
     discarded: int = 0
     """All values up to and including this time are discarded."""
-    kept: tuple[Written, ...] = ()
+    kept: tuple[TimedValue, ...] = ()
     """The remaining values in ascending time order, all later than `discarded`."""
 
     @property
     def newest(self) -> int:
         return self.kept[-1].time if self.kept else self.discarded
 
-    def merge(self, other: Writes) -> Writes:
+    def merge(self, other: ReplicaValues) -> ReplicaValues:
         discarded = max(self.discarded, other.discarded)
-        by_time: dict[int, Written] = {}
+        by_time: dict[int, TimedValue] = {}
         for one in (*self.kept, *other.kept):
             if one.time > discarded:
                 same = by_time.get(one.time, one)
                 by_time[one.time] = max(one, same, key=_order)
-        return Writes(discarded, tuple(by_time[time] for time in sorted(by_time)))
+        return ReplicaValues(discarded, tuple(by_time[time] for time in sorted(by_time)))
 
 
-def _order(one: Written) -> bytes:
+def _order(one: TimedValue) -> bytes:
     return b"" if one.value is None else b"\x01" + one.value
 
 
@@ -113,7 +113,7 @@ def _order(one: Written) -> bytes:
 class Item:
     """All values stored under one partition key and sort key."""
 
-    writes: Mapping[int, Writes] = field(default_factory=dict)
+    writes: Mapping[int, ReplicaValues] = field(default_factory=dict)
 
     def merge(self, other: Item) -> Item:
         merged = dict(self.writes)
@@ -122,14 +122,16 @@ class Item:
             merged[replica] = theirs if mine is None else mine.merge(theirs)
         return Item(merged)
 
-    def written(self, replica: int, time: int, value: bytes | None, seen: Context) -> Item:
+    def with_write(self, replica: int, time: int, value: bytes | None, seen: Context) -> Item:
         """Return the item after a write that `replica` timestamped with `time`.
 
         `time` must exceed all earlier times of that replica. The values that the writer has `seen`
         are discarded.
         """
-        discards = {other: Writes(up_to) for other, up_to in seen.items()}
-        own = Writes(discards.pop(replica, Writes()).discarded, (Written(time, value),))
+        discards = {other: ReplicaValues(up_to) for other, up_to in seen.items()}
+        own = ReplicaValues(
+            discards.pop(replica, ReplicaValues()).discarded, (TimedValue(time, value),)
+        )
         return self.merge(Item({**discards, replica: own}))
 
     @property
@@ -141,7 +143,7 @@ class Item:
         """Return the concurrent values without duplicates. A retried write is stored twice."""
         return list(dict.fromkeys(one.value for one in self._kept()))
 
-    def _kept(self) -> Iterator[Written]:
+    def _kept(self) -> Iterator[TimedValue]:
         for replica in sorted(self.writes):
             yield from self.writes[replica].kept
 
@@ -160,7 +162,7 @@ class Item:
 
     def bytes_of(self, replica: int) -> int:
         """Return the size in bytes of the values that `replica` timestamped."""
-        kept = self.writes.get(replica, Writes()).kept
+        kept = self.writes.get(replica, ReplicaValues()).kept
         return sum([_DOT_BYTES + len(one.value or b"") for one in kept])
 
     def encode(self) -> bytes:
@@ -186,13 +188,13 @@ def _id(replica: Any) -> int:
     return replica
 
 
-def _writes(discarded: Any, kept: Any) -> Writes:
+def _writes(discarded: Any, kept: Any) -> ReplicaValues:
     times = [discarded, *(time for time, _ in kept)]
     if any(type(time) is not int for time in times) or times != sorted(set(times)):
         raise ValueError("times must be ascending")
     if any(not isinstance(value, bytes | None) for _, value in kept):
         raise TypeError("a value is bytes or nothing")
-    return Writes(discarded, tuple(Written(time, value) for time, value in kept))
+    return ReplicaValues(discarded, tuple(TimedValue(time, value) for time, value in kept))
 
 
 def is_newer(context: Context, seen: Context) -> bool:
@@ -200,7 +202,7 @@ def is_newer(context: Context, seen: Context) -> bool:
     return any(time > seen.get(replica, 0) for replica, time in context.items())
 
 
-def joined(one: Context, other: Context) -> dict[int, int]:
+def merge_contexts(one: Context, other: Context) -> dict[int, int]:
     """Return the context that covers everything in either argument."""
     return {replica: max(one.get(replica, 0), other.get(replica, 0)) for replica in {*one, *other}}
 
@@ -239,7 +241,7 @@ def counts_of(item: Item) -> Counts:
     return Counts(int(bool(sizes)), int(len(values) > 1), len(sizes), sum(sizes))
 
 
-def highest(counted: Iterable[Counts]) -> Counts:
+def max_counts(counted: Iterable[Counts]) -> Counts:
     """Combine the counts of several replicas by maximum. Each replica counts only what it has
     received."""
     return Counts(*map(max, zip(*counted, strict=True)))
@@ -249,7 +251,7 @@ _TOKEN: Final = bytes.maketrans(b"-_", b"+/")
 
 
 @dataclass(frozen=True, slots=True)
-class Marker:
+class SeenMarker:
     clock: Context = field(default_factory=dict)
     """For each replica id, the time up to which all dots were seen, in every item."""
     items: Mapping[bytes, Context] = field(default_factory=dict)
@@ -259,23 +261,25 @@ class Marker:
         """Return whether an item with this context holds nothing unseen."""
         if not is_newer(context, self.clock):
             return True
-        return not is_newer(context, joined(self.clock, self.items.get(sort_key, {})))
+        return not is_newer(context, merge_contexts(self.clock, self.items.get(sort_key, {})))
 
-    def after(self, items: Mapping[bytes, Item], clocks: Context) -> Marker:
+    def after(self, items: Mapping[bytes, Item], clocks: Context) -> SeenMarker:
         """Return the marker of a client that has also seen `items`, and thereby everything up to
         `clocks`."""
-        clock = joined(self.clock, clocks)
+        clock = merge_contexts(self.clock, clocks)
         seen = dict(self.items)
         for sort_key, item in items.items():
-            seen[sort_key] = joined(seen.get(sort_key, {}), item.context)
-        return Marker(clock, {key: seen[key] for key in sorted(seen) if is_newer(seen[key], clock)})
+            seen[sort_key] = merge_contexts(seen.get(sort_key, {}), item.context)
+        return SeenMarker(
+            clock, {key: seen[key] for key in sorted(seen) if is_newer(seen[key], clock)}
+        )
 
     def encode(self) -> bytes:
         items = [[key, _flat(context)] for key, context in self.items.items()]
         return encode(TAG, [_flat(self.clock), items])
 
     @classmethod
-    def decode(cls, data: bytes) -> Marker:
+    def decode(cls, data: bytes) -> SeenMarker:
         """Decode a marker. Raises InvalidArgument."""
         try:
             clock, items = decode(data, TAG)
@@ -288,17 +292,17 @@ class Marker:
         return urlsafe_b64encode(compress(self.encode())).rstrip(b"=").decode()
 
 
-def marker_from(text: str) -> Marker:
+def parse_marker(text: str) -> SeenMarker:
     """Parse the result of `SeenMarker.text`. Raises InvalidArgument."""
     try:
         packed = a2b_base64(text.encode("ascii").translate(_TOKEN) + b"=" * (-len(text) % 4))
         stream = decompressobj()
-        data = stream.decompress(packed, K2V_ANSWER_BYTES_MAX)
+        data = stream.decompress(packed, K2V_RESPONSE_BYTES_MAX)
     except (UnicodeEncodeError, Error, ZlibError) as error:
         raise InvalidArgument("That is no seen marker.") from error
     if not stream.eof:
         raise InvalidArgument("That is no seen marker.")
-    return Marker.decode(data)
+    return SeenMarker.decode(data)
 
 
 def _flat(context: Context) -> list[int]:

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, NotRequired, TypedDict
 
 from garage_lite.core.errors import InvalidArgument, InvalidSetting
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.tags import Tags, check, of_document
+from garage_lite.core.model.tags import Tags, check, from_document
 
 RULES_MAX: Final = 1000
 DOCUMENT_CHARACTERS_MAX: Final = 128 * 1024
@@ -64,7 +64,7 @@ class LifecycleDocument(TypedDict):
 # --- validation
 
 
-def completed(rules: Sequence[LifecycleRule]) -> LifecycleDocument:
+def build_document(rules: Sequence[LifecycleRule]) -> LifecycleDocument:
     """Validate the rules, give each one an id if it has none, and return the configuration.
 
     Raises InvalidArgument, InvalidSetting or InvalidTag, with AWS's message where one exists.
@@ -137,7 +137,7 @@ def _check_tags(rule: LifecycleRule) -> None:
     keys = [key for key, _ in rule["tags"]]
     if len(set(keys)) < len(keys):
         raise InvalidSetting("Duplicate Tag Keys are not allowed.")
-    for tag in of_document(rule["tags"]):
+    for tag in from_document(rule["tags"]):
         check(tag)
     if "abort_days" in rule:
         raise InvalidSetting("AbortIncompleteMultipartUpload cannot be specified with Tags.")
@@ -169,7 +169,7 @@ def read_date(text: str) -> str | None:
 # --- time
 
 
-def _greenwich(now_ms: int) -> int:
+def _utc_offset(now_ms: int) -> int:
     return 0
 
 
@@ -179,7 +179,7 @@ class Calendar:
 
     day_ms: int = DAY_MS
     """Length of a day. Tests use shorter days."""
-    offset_ms: Callable[[int], int] = _greenwich
+    offset_ms: Callable[[int], int] = _utc_offset
     """Returns the offset of local time ahead of UTC at a given UTC time."""
 
     def day(self, at_ms: int) -> int:
@@ -209,7 +209,7 @@ class Expiry(NamedTuple):
     rule_id: str
 
 
-class Seen(NamedTuple):
+class VersionSummary(NamedTuple):
     """The properties of a version that lifecycle rules depend on."""
 
     size: int
@@ -218,8 +218,8 @@ class Seen(NamedTuple):
     tags: Tags = ()
 
 
-class Verdict(Enum):
-    STAY = "stay"
+class LifecycleAction(Enum):
+    KEEP = "stay"
     EXPIRE = "expire"
     """Delete the current version as a client would. In a versioned bucket, this adds a delete
     marker."""
@@ -227,15 +227,15 @@ class Verdict(Enum):
     """Permanently delete a noncurrent version."""
 
 
-def _takes(rule: LifecycleRule, key: str) -> bool:
+def _matches_key(rule: LifecycleRule, key: str) -> bool:
     return rule["enabled"] and key.startswith(rule.get("prefix", ""))
 
 
-def _fits(rule: LifecycleRule, seen: Seen) -> bool:
+def _matches_version(rule: LifecycleRule, version: VersionSummary) -> bool:
     return (
-        seen.size > rule.get("larger_than", -1)
-        and ("smaller_than" not in rule or seen.size < rule["smaller_than"])
-        and set(of_document(rule.get("tags"))).issubset(seen.tags)
+        version.size > rule.get("larger_than", -1)
+        and ("smaller_than" not in rule or version.size < rule["smaller_than"])
+        and set(from_document(rule.get("tags"))).issubset(version.tags)
     )
 
 
@@ -244,17 +244,19 @@ def rules_for(document: LifecycleDocument | None, key: bytes) -> list[LifecycleR
     if document is None:
         return []
     text = key.decode("utf-8", "replace")
-    return [rule for rule in document["rules"] if _takes(rule, text)]
+    return [rule for rule in document["rules"] if _matches_key(rule, text)]
 
 
-def expiry(rules: Sequence[LifecycleRule], seen: Seen, calendar: Calendar) -> Expiry | None:
+def expiry(
+    rules: Sequence[LifecycleRule], version: VersionSummary, calendar: Calendar
+) -> Expiry | None:
     """Return the earliest expiry of a current version and the rule that causes it, if any."""
     found: list[Expiry] = []
     for rule in rules:
-        if not _fits(rule, seen):
+        if not _matches_version(rule, version):
             continue
         if "days" in rule:
-            found.append(Expiry(calendar.after(seen.mtime_ms, rule["days"]), rule["id"]))
+            found.append(Expiry(calendar.after(version.mtime_ms, rule["days"]), rule["id"]))
         elif "date" in rule:
             found.append(Expiry(calendar.of_date(rule["date"]), rule["id"]))
     return min(found, default=None)
@@ -272,7 +274,7 @@ def upload_expiry(
     return min(found, default=None)
 
 
-class KeyJudge:
+class KeyEvaluator:
     """An evaluator of the rules for the live versions of one key, newest first.
 
     It takes one version at a time and remembers only the newest and the previous one, however many
@@ -284,42 +286,52 @@ class KeyJudge:
         self._rules = rules
         self._now_ms = now_ms
         self._calendar = calendar
-        self._met = 0
-        self._newest: Seen | None = None
-        self._newer: Seen | None = None
+        self._count = 0
+        self._newest: VersionSummary | None = None
+        self._newer: VersionSummary | None = None
 
-    def judge(self, seen: Seen) -> Verdict:
+    def evaluate(self, version: VersionSummary) -> LifecycleAction:
         """Return the action for the next older version."""
-        newer, self._newer = self._newer, seen
-        self._met += 1
+        newer, self._newer = self._newer, version
+        self._count += 1
         if newer is None:
-            self._newest = seen
-            return Verdict.EXPIRE if not seen.is_marker and self._is_due(seen) else Verdict.STAY
-        return Verdict.REMOVE if self._noncurrent_is_due(seen, newer) else Verdict.STAY
+            self._newest = version
+            return (
+                LifecycleAction.EXPIRE
+                if not version.is_marker and self._is_due(version)
+                else LifecycleAction.KEEP
+            )
+        return (
+            LifecycleAction.REMOVE
+            if self._noncurrent_is_due(version, newer)
+            else LifecycleAction.KEEP
+        )
 
     @property
-    def lone_marker_goes(self) -> bool:
+    def has_expired_marker(self) -> bool:
         """Whether the key has only a delete marker that hides nothing and is due for removal.
 
         Valid only after all versions have been evaluated.
         """
         marker = self._newest
-        if marker is None or self._met > 1 or not marker.is_marker:
+        if marker is None or self._count > 1 or not marker.is_marker:
             return False
-        wanted = any(rule.get("expired_marker") and _fits(rule, marker) for rule in self._rules)
+        wanted = any(
+            rule.get("expired_marker") and _matches_version(rule, marker) for rule in self._rules
+        )
         return wanted or self._is_due(marker)
 
-    def _is_due(self, seen: Seen) -> bool:
-        due = expiry(self._rules, seen, self._calendar)
+    def _is_due(self, version: VersionSummary) -> bool:
+        due = expiry(self._rules, version, self._calendar)
         return due is not None and due.at_ms <= self._now_ms
 
-    def _noncurrent_is_due(self, seen: Seen, newer: Seen) -> bool:
+    def _noncurrent_is_due(self, version: VersionSummary, newer: VersionSummary) -> bool:
         """Return whether a noncurrent version has expired. It became noncurrent when `newer` was
         created."""
-        newer_noncurrent = self._met - 2
+        newer_noncurrent = self._count - 2
         return any(
             "noncurrent_days" in rule
-            and _fits(rule, seen)
+            and _matches_version(rule, version)
             and newer_noncurrent >= rule.get("newer_noncurrent", 0)
             and self._calendar.after(newer.mtime_ms, rule["noncurrent_days"]) <= self._now_ms
             for rule in self._rules

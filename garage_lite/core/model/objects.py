@@ -29,19 +29,19 @@ import msgpack
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.ids import VersionId
-from garage_lite.core.model.rowkeys import Stamp
+from garage_lite.core.model.rowkeys import VersionTimestamp
 
 TAG = 1
-TAG_WITH_REGISTERS: Final = 2
+TAG_WITH_ATTRIBUTES: Final = 2
 _TAG_AT: Final = 1
 """Offset of the format tag in a row. A msgpack array this short has a one-byte header."""
 _KIND_AT: Final = 2
 NULL_VERSION_ID: Final = "null"
-MOVED: Final = "x-amz-website-redirect-location"
+REDIRECT_LOCATION_HEADER: Final = "x-amz-website-redirect-location"
 """The stored header that makes an object redirect website visitors."""
 
 
-class Kind(IntEnum):
+class VersionKind(IntEnum):
     DELETE_MARKER = 0
     INLINE = 1
     """The content is in the inline row with the same version id."""
@@ -51,7 +51,7 @@ class Kind(IntEnum):
     """The version's part lists give the data id of each part."""
 
 
-class Floor(IntEnum):
+class Supersedes(IntEnum):
     NONE = 0
     NULL = 1
     """Older null versions are removed (versioning suspended)."""
@@ -116,11 +116,11 @@ class ObjectMeta(NamedTuple):
     encryption: Encryption | None = None
 
 
-_KINDS: Final = {int(kind): kind for kind in Kind}
-_FLOORS: Final = {int(floor): floor for floor in Floor}
+_KINDS: Final = {int(kind): kind for kind in VersionKind}
+_SUPERSEDES: Final = {int(supersedes): supersedes for supersedes in Supersedes}
 """A dict lookup is ten times faster than calling the enum class."""
 _pack: Final = msgpack.Packer().pack
-_NO_REGISTERS: Final[LwwMap[Any]] = LwwMap()
+_NO_ATTRIBUTES: Final[LwwMap[Any]] = LwwMap()
 
 
 class ObjectVersion(NamedTuple):
@@ -130,8 +130,8 @@ class ObjectVersion(NamedTuple):
     dataclass with this many fields is four times slower to create or copy.
     """
 
-    stamp: Stamp
-    kind: Kind
+    timestamp: VersionTimestamp
+    kind: VersionKind
     mtime_ms: int
     """The LastModified time."""
     size: int = 0
@@ -142,33 +142,33 @@ class ObjectVersion(NamedTuple):
     """Number of parts (the ETag's `-N` suffix), or 0 if the object is not multipart."""
     null: bool = True
     removed: bool = False
-    settled: bool = False
-    floor: Floor = Floor.NONE
+    order_final: bool = False
+    supersedes: Supersedes = Supersedes.NONE
     meta: ObjectMeta = ObjectMeta()
-    replaces: Stamp | None = None
+    replaces: VersionTimestamp | None = None
     """An older version that this one stands in for. That version is ignored wherever it is
     found."""
     ballot: tuple[int, bytes] | None = None
-    void: bool = False
+    aborted: bool = False
     """The write never reached a quorum and never will. The version is removed and supersedes
     nothing."""
-    sure: bool = False
+    quorum_confirmed: bool = False
     """The version is known to be stored on a quorum, so it can no longer be aborted."""
-    registers: LwwMap[Any] = _NO_REGISTERS
+    attributes: LwwMap[Any] = _NO_ATTRIBUTES
     """Documents by name. Those supplied when the version was created have timestamp 0."""
 
     @property
     def id(self) -> VersionId:
-        return self.stamp.id
+        return self.timestamp.id
 
     @property
     def version_id(self) -> str:
         """The version id that clients see: "null", or the timestamp, which locates the row."""
-        return NULL_VERSION_ID if self.null else self.stamp.text
+        return NULL_VERSION_ID if self.null else self.timestamp.text
 
     @property
     def has_data(self) -> bool:
-        return self.kind is not Kind.DELETE_MARKER
+        return self.kind is not VersionKind.DELETE_MARKER
 
     @property
     def is_tombstone(self) -> bool:
@@ -176,15 +176,19 @@ class ObjectVersion(NamedTuple):
 
         Clients never see a tombstone, whereas the delete markers of a versioned bucket are listed.
         """
-        return self.kind is Kind.DELETE_MARKER and self.floor is Floor.ALL
+        return self.kind is VersionKind.DELETE_MARKER and self.supersedes is Supersedes.ALL
 
     @property
-    def may_be_void(self) -> bool:
+    def may_be_aborted(self) -> bool:
         """Whether this version supersedes others while its data could still be aborted by nodes
         that have not seen it."""
-        removes = self.floor is not Floor.NONE or self.replaces is not None
-        has_blocks = self.kind is Kind.BLOCKS or self.kind is Kind.MULTIPART
-        return has_blocks and removes and not (self.sure or self.settled or self.void)
+        removes = self.supersedes is not Supersedes.NONE or self.replaces is not None
+        has_blocks = self.kind is VersionKind.BLOCKS or self.kind is VersionKind.MULTIPART
+        return (
+            has_blocks
+            and removes
+            and not (self.quorum_confirmed or self.order_final or self.aborted)
+        )
 
     @property
     def etag_text(self) -> str:
@@ -192,8 +196,10 @@ class ObjectVersion(NamedTuple):
         return f"{self.etag.hex()}-{self.parts}" if self.parts else self.etag.hex()
 
     def encode(self) -> bytes:
-        flags = (1 if self.null else 0) | (2 if self.removed else 0) | (4 if self.settled else 0)
-        flags |= (8 if self.void else 0) | (16 if self.sure else 0)
+        flags = (
+            (1 if self.null else 0) | (2 if self.removed else 0) | (4 if self.order_final else 0)
+        )
+        flags |= (8 if self.aborted else 0) | (16 if self.quorum_confirmed else 0)
         meta = self.meta
         extra = b""
         if meta != _NO_META or self.replaces or self.ballot:
@@ -213,24 +219,24 @@ class ObjectVersion(NamedTuple):
             self.etag,
             self.parts,
             flags,
-            self.floor,
+            self.supersedes,
             extra,
         )
-        if not self.registers.entries:
+        if not self.attributes.entries:
             return encode(TAG, fields)
-        return encode(TAG_WITH_REGISTERS, [*fields, self.registers.pack()])
+        return encode(TAG_WITH_ATTRIBUTES, [*fields, self.attributes.pack()])
 
     @classmethod
     @row_decoder
-    def decode(cls, stamp: Stamp, data: bytes) -> ObjectVersion:
+    def decode(cls, timestamp: VersionTimestamp, data: bytes) -> ObjectVersion:
         """Decode a row. `timestamp` comes from the row's key. Raises StorageFailed."""
-        registers = _NO_REGISTERS
-        if data[_TAG_AT] == TAG_WITH_REGISTERS:  # A migration here would slow listings by 10%.
-            *fields, packed = decode(data, TAG_WITH_REGISTERS)
-            registers = LwwMap.unpack(packed)
+        attributes = _NO_ATTRIBUTES
+        if data[_TAG_AT] == TAG_WITH_ATTRIBUTES:  # A migration here would slow listings by 10%.
+            *fields, packed = decode(data, TAG_WITH_ATTRIBUTES)
+            attributes = LwwMap.unpack(packed)
         else:
             fields = decode(data, TAG)
-        kind, mtime_ms, size, etag, parts, flags, floor, extra = fields
+        kind, mtime_ms, size, etag, parts, flags, supersedes, extra = fields
         meta, replaces, ballot = _NO_META, None, None
         if extra:
             headers, checksum, encryption, replaces, ballot = msgpack.unpackb(extra, raw=False)
@@ -240,7 +246,7 @@ class ObjectVersion(NamedTuple):
                 Encryption.unpack(encryption),
             )
         return cls(
-            stamp,
+            timestamp,
             _KINDS[kind],
             mtime_ms,
             size,
@@ -249,42 +255,46 @@ class ObjectVersion(NamedTuple):
             bool(flags & 1),
             bool(flags & 2),
             bool(flags & 4),
-            _FLOORS[floor],
+            _SUPERSEDES[supersedes],
             meta,
-            Stamp(*replaces) if replaces else None,
+            VersionTimestamp(*replaces) if replaces else None,
             tuple(ballot) if ballot else None,
             bool(flags & 8),
             bool(flags & 16),
-            registers,
+            attributes,
         )
 
     def merge(self, other: ObjectVersion) -> ObjectVersion:
         """Merge two copies of the same version (equal timestamps)."""
         if self == other:
             return self
-        is_alike = _FIXED(self) == _FIXED(other)
-        base = self if is_alike else max(self, other, key=_fixed_part)
+        is_alike = _IMMUTABLE_FIELDS(self) == _IMMUTABLE_FIELDS(other)
+        base = self if is_alike else max(self, other, key=_encode_immutable_fields)
         return base._replace(
             removed=self.removed or other.removed,
-            settled=self.settled or other.settled,
-            floor=max(self.floor, other.floor),
+            order_final=self.order_final or other.order_final,
+            supersedes=max(self.supersedes, other.supersedes),
             ballot=max(self.ballot or (0, b""), other.ballot or (0, b""))
             if (self.ballot or other.ballot)
             else None,
-            void=self.void or other.void,
-            sure=self.sure or other.sure,
-            registers=self.registers.merge(other.registers),
+            aborted=self.aborted or other.aborted,
+            quorum_confirmed=self.quorum_confirmed or other.quorum_confirmed,
+            attributes=self.attributes.merge(other.attributes),
         )
 
-    def gone(self) -> ObjectVersion:
+    def as_removed(self) -> ObjectVersion:
         """Return this version marked as removed, for replicas to merge. Attributes are omitted
         because the merge does not need them."""
-        return self._replace(removed=True, registers=_NO_REGISTERS)
+        return self._replace(removed=True, attributes=_NO_ATTRIBUTES)
 
 
 _NO_META = ObjectMeta()
-_FIXED: Final = attrgetter("kind", "mtime_ms", "size", "etag", "parts", "null", "meta", "replaces")
-_WITHOUT_BLOCKS: Final = frozenset(bytes((kind,)) for kind in (Kind.INLINE, Kind.DELETE_MARKER))
+_IMMUTABLE_FIELDS: Final = attrgetter(
+    "kind", "mtime_ms", "size", "etag", "parts", "null", "meta", "replaces"
+)
+_WITHOUT_BLOCKS: Final = frozenset(
+    bytes((kind,)) for kind in (VersionKind.INLINE, VersionKind.DELETE_MARKER)
+)
 
 
 def is_without_blocks(data: bytes) -> bool:
@@ -297,93 +307,95 @@ def is_without_blocks(data: bytes) -> bool:
 
 
 @row_decoder
-def plain_outline(data: bytes) -> tuple[Kind | None, int, Floor]:
+def decode_summary(data: bytes) -> tuple[VersionKind | None, int, Supersedes]:
     """Return the `kind`, `size` and `supersedes` fields of an encoded version.
 
     The kind is None if the version is removed or aborted, replaces another, or has a ballot. Raises
     StorageFailed.
     """
-    fields = decode(data, TAG_WITH_REGISTERS if data[_TAG_AT] == TAG_WITH_REGISTERS else TAG)
-    kind, _, size, _, _, flags, floor, extra = fields[:8]
+    fields = decode(data, TAG_WITH_ATTRIBUTES if data[_TAG_AT] == TAG_WITH_ATTRIBUTES else TAG)
+    kind, _, size, _, _, flags, supersedes, extra = fields[:8]
     is_special = flags & (2 | 8) or (extra and any(msgpack.unpackb(extra)[3:]))
-    return None if is_special else _KINDS[kind], size, _FLOORS[floor]
+    return None if is_special else _KINDS[kind], size, _SUPERSEDES[supersedes]
 
 
-def _fixed_part(version: ObjectVersion) -> bytes:
+def _encode_immutable_fields(version: ObjectVersion) -> bytes:
     """Encode the immutable fields of a version.
 
     Copies differ in these fields only after a fault. The byte order of the encoding then picks the
     winner.
     """
-    plain = version._replace(removed=False, settled=False, floor=Floor.NONE, ballot=None)
-    return plain._replace(void=False, sure=False, registers=_NO_REGISTERS).encode()
+    plain = version._replace(
+        removed=False, order_final=False, supersedes=Supersedes.NONE, ballot=None
+    )
+    return plain._replace(aborted=False, quorum_confirmed=False, attributes=_NO_ATTRIBUTES).encode()
 
 
-def survivors(versions: list[ObjectVersion]) -> list[ObjectVersion]:
+def live_versions(versions: list[ObjectVersion]) -> list[ObjectVersion]:
     """Return the versions that are neither removed nor superseded.
 
     `versions` are those of one key, newest first. A removed version that nothing supersedes is not
     live, but it keeps its row because the `removed` flag must reach every replica.
     """
     alive: list[ObjectVersion] = []
-    replaced = {v.replaces for v in versions if v.replaces and not v.void}
+    replaced = {v.replaces for v in versions if v.replaces and not v.aborted}
     all_below = null_below = False
     for version in versions:
         if all_below:
             break
-        if version.void:
+        if version.aborted:
             continue
-        if not (version.removed or version.stamp in replaced or (null_below and version.null)):
+        if not (version.removed or version.timestamp in replaced or (null_below and version.null)):
             alive.append(version)
-        if version.stamp not in replaced:
-            all_below = version.floor is Floor.ALL
-            null_below = null_below or version.floor is Floor.NULL
+        if version.timestamp not in replaced:
+            all_below = version.supersedes is Supersedes.ALL
+            null_below = null_below or version.supersedes is Supersedes.NULL
     return alive
 
 
-class Newer:
+class LiveVersionFilter:
     """The incremental form of `live_versions`, which is given one row at a time, newest first."""
 
     __slots__ = ("_all", "_null", "_replaced")
 
     def __init__(self) -> None:
         self._all = self._null = False
-        self._replaced: set[Stamp] = set()
+        self._replaced: set[VersionTimestamp] = set()
 
     def admit(self, version: ObjectVersion) -> bool:
         """Return whether the next older version is live, and record its effect on still older
         ones."""
-        replaced = version.stamp in self._replaced
-        if version.void:
+        replaced = version.timestamp in self._replaced
+        if version.aborted:
             return False
         alive = not (version.removed or replaced or self._all or (self._null and version.null))
         if not replaced:
-            self._all = self._all or version.floor is Floor.ALL
-            self._null = self._null or version.floor is Floor.NULL
+            self._all = self._all or version.supersedes is Supersedes.ALL
+            self._null = self._null or version.supersedes is Supersedes.NULL
         if version.replaces:
             self._replaced.add(version.replaces)
         return alive
 
 
-def below_floor(versions: list[ObjectVersion]) -> list[ObjectVersion]:
+def prunable_versions(versions: list[ObjectVersion]) -> list[ObjectVersion]:
     """Return the superseded versions whose rows can be deleted immediately.
 
     `versions` are those of one key, newest first. A null version superseded through
     `Supersedes.NULL` keeps its row if it has `Supersedes.ALL` itself or replaces another version.
     Without that row, an older version that arrived later would reappear.
     """
-    gone: list[ObjectVersion] = []
-    replaced = {v.replaces for v in versions if v.replaces and not v.void}
+    prunable: list[ObjectVersion] = []
+    replaced = {v.replaces for v in versions if v.replaces and not v.aborted}
     all_below = null_below = False
     for version in versions:
-        if version.void:
+        if version.aborted:
             if all_below:
-                gone.append(version)
+                prunable.append(version)
             continue
-        stays = version.floor is Floor.ALL or version.replaces is not None
+        stays = version.supersedes is Supersedes.ALL or version.replaces is not None
         if all_below or (null_below and version.null and not stays):
-            gone.append(version)
-        if version.stamp not in replaced:
-            all_below = all_below or version.floor is Floor.ALL
-            null_below = null_below or version.floor is Floor.NULL
-    return gone
+            prunable.append(version)
+        if version.timestamp not in replaced:
+            all_below = all_below or version.supersedes is Supersedes.ALL
+            null_below = null_below or version.supersedes is Supersedes.NULL
+    return prunable

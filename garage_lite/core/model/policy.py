@@ -29,27 +29,29 @@ class PolicyDocument(TypedDict):
     """Whether anyone may read the bucket's region."""
 
 
-def everybody_reads(document: PolicyDocument | None, key: bytes) -> bool:
+def allows_public_read(document: PolicyDocument | None, key: bytes) -> bool:
     """Return whether anyone may read the current version of `key`."""
-    return document is not None and _fits(document["read"], key.decode())
+    return document is not None and _matches_any(document["read"], key.decode())
 
 
-def everybody_lists(document: PolicyDocument | None, prefix: str | None) -> bool:
+def allows_public_list(document: PolicyDocument | None, prefix: str | None) -> bool:
     """Return whether anyone may list with `prefix`, which is None if the request has no prefix."""
     if document is None:
         return False
     prefixes = document["list"]
     if None in prefixes:
         return True
-    return prefix is not None and _fits((each for each in prefixes if each is not None), prefix)
+    return prefix is not None and _matches_any(
+        (each for each in prefixes if each is not None), prefix
+    )
 
 
-def everybody_locates(document: PolicyDocument | None) -> bool:
+def allows_public_location(document: PolicyDocument | None) -> bool:
     """Return whether anyone may read the bucket's region."""
     return document is not None and document.get("locate", False)
 
 
-def _fits(names: Iterable[str], name: str) -> bool:
+def _matches_any(names: Iterable[str], name: str) -> bool:
     return any(
         name.startswith(each[:-1]) if each.endswith(EVERYTHING) else name == each for each in names
     )

@@ -77,7 +77,7 @@ class Table(IntEnum):
     """Tombstones queued for garbage collection. Key: due time, us (8) | row key."""
     NODE = 0x84
     """Small named values of node state: the newest timestamp, the layout, restart counters."""
-    BURIED = 0x85
+    DEEP_VERSION = 0x85
     """The deep-version index, keyed like object rows.
 
     It lists the versions that older or newer rows depend on and that have many newer versions above
@@ -117,35 +117,35 @@ class CascadeKind:
     FENCE: Final = b"f"
     """Fenced data or a fenced upload. Either it is removed, or the fence turns out to have
     failed."""
-    SETTLE: Final = b"s"
+    SUPERSEDED: Final = b"s"
     """A version superseded by one that has blocks. It is deleted once the newer version can no
     longer be aborted."""
 
 
-STAMP_BYTES: Final = 26
+TIMESTAMP_BYTES: Final = 26
 SUFFIX_BYTES: Final[dict[int, int]] = {
-    Table.OBJECT: STAMP_BYTES,
+    Table.OBJECT: TIMESTAMP_BYTES,
     Table.UPLOAD: 16,
-    Table.PART: 2 + STAMP_BYTES,
+    Table.PART: 2 + TIMESTAMP_BYTES,
     Table.PAGE: 8,
     Table.PART_LIST: 8,
     Table.BLOCK_REF: 16,
-    Table.BURIED: STAMP_BYTES,
-    Table.UNDECIDED: STAMP_BYTES,
+    Table.DEEP_VERSION: TIMESTAMP_BYTES,
+    Table.UNDECIDED: TIMESTAMP_BYTES,
 }
 """Number of trailing key bytes that the Bloom filters ignore, by table. The default is 0."""
 
 KEY_END: Final = b"\x00\x01"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
-_STAMP: Final = Struct(">QH16s")
+_TIMESTAMP: Final = Struct(">QH16s")
 _OBJECT: Final = bytes((Table.OBJECT,))
 _INLINE: Final = bytes((Table.INLINE,))
-_BURIED: Final = bytes((Table.BURIED,))
+_DEEP_VERSION: Final = bytes((Table.DEEP_VERSION,))
 _BALLOT: Final = bytes((Table.BALLOT,))
 _UNDECIDED: Final = bytes((Table.UNDECIDED,))
 
 
-class Stamp(NamedTuple):
+class VersionTimestamp(NamedTuple):
     """The sort key of a version among the versions of its object key. The greatest is current."""
 
     clock: int
@@ -159,18 +159,18 @@ class Stamp(NamedTuple):
     def text(self) -> str:
         """The version id that clients see. It locates the row directly, however many versions
         exist."""
-        return _plain_stamp(self).hex()
+        return _pack_timestamp(self).hex()
 
 
-def stamp_from_text(text: str) -> Stamp | None:
+def timestamp_from_text(text: str) -> VersionTimestamp | None:
     """Parse the result of `VersionTimestamp.text`. Return None if `text` is invalid."""
     try:
         plain = bytes.fromhex(text)
     except ValueError:
         return None
-    if len(plain) != STAMP_BYTES or plain.hex() != text:
+    if len(plain) != TIMESTAMP_BYTES or plain.hex() != text:
         return None
-    return Stamp(*_STAMP.unpack(plain))
+    return VersionTimestamp(*_TIMESTAMP.unpack(plain))
 
 
 def escape(name: bytes) -> bytes:
@@ -201,17 +201,17 @@ def object_prefix(bucket: BucketId, name: bytes) -> bytes:
     return b"".join((_OBJECT, bucket[:1], bucket, escape(name), KEY_END))
 
 
-def object_row(prefix: bytes, stamp: Stamp) -> bytes:
-    return prefix + _plain_stamp(stamp).translate(_INVERT)
+def object_row(prefix: bytes, timestamp: VersionTimestamp) -> bytes:
+    return prefix + _pack_timestamp(timestamp).translate(_INVERT)
 
 
-def buried_row(object_row_key: bytes) -> bytes:
+def deep_version_row(object_row_key: bytes) -> bytes:
     """Convert an object row's key, or a prefix of one, to its DEEP_VERSION counterpart."""
-    return _BURIED + object_row_key[1:]
+    return _DEEP_VERSION + object_row_key[1:]
 
 
-def object_row_of(buried_row_key: bytes) -> bytes:
-    return _OBJECT + buried_row_key[1:]
+def object_row_of(deep_version_key: bytes) -> bytes:
+    return _OBJECT + deep_version_key[1:]
 
 
 def ballot_row(register: bytes) -> bytes:
@@ -227,10 +227,10 @@ def register_of(ballot_row_key: bytes) -> bytes | None:
     Objects and aliases cannot be confused. A bucket id in partition 0 starts with a zero byte, and
     an alias never does.
     """
-    own = ballot_row_key[2:]
-    if not own:
+    rest = ballot_row_key[2:]
+    if not rest:
         return None
-    is_object = own[0] == ballot_row_key[1]
+    is_object = rest[0] == ballot_row_key[1]
     return (_OBJECT if is_object else bytes((Table.ALIAS,))) + ballot_row_key[1:]
 
 
@@ -239,22 +239,26 @@ def undecided_row(row_key: bytes) -> bytes:
     return _UNDECIDED + row_key[1:]
 
 
-def _plain_stamp(stamp: Stamp) -> bytes:
-    return stamp.clock.to_bytes(8, "big") + stamp.successor.to_bytes(2, "big") + stamp.id
+def _pack_timestamp(timestamp: VersionTimestamp) -> bytes:
+    return (
+        timestamp.clock.to_bytes(8, "big") + timestamp.successor.to_bytes(2, "big") + timestamp.id
+    )
 
 
-def _stamp_bytes(stamp: Stamp) -> bytes:
-    return _plain_stamp(stamp).translate(_INVERT)
+def _inverted_timestamp(timestamp: VersionTimestamp) -> bytes:
+    return _pack_timestamp(timestamp).translate(_INVERT)
 
 
-def stamp_of(row_key: bytes) -> Stamp:
+def timestamp_of(row_key: bytes) -> VersionTimestamp:
     """Return the timestamp at the end of an object or part row's key."""
-    return tuple.__new__(Stamp, _STAMP.unpack(row_key[-STAMP_BYTES:].translate(_INVERT)))
+    return tuple.__new__(
+        VersionTimestamp, _TIMESTAMP.unpack(row_key[-TIMESTAMP_BYTES:].translate(_INVERT))
+    )
 
 
 def object_name_of(row_key: bytes) -> bytes:
     """Return the object key contained in an object row's key."""
-    return unescape(row_key[34 : -STAMP_BYTES - 2])
+    return unescape(row_key[34 : -TIMESTAMP_BYTES - 2])
 
 
 def inline_row(bucket: BucketId, version: VersionId) -> bytes:
@@ -281,12 +285,14 @@ def part_number_prefix(bucket: BucketId, upload: VersionId, number: int) -> byte
     return parts_prefix(bucket, upload) + number.to_bytes(2, "big")
 
 
-def part_row(bucket: BucketId, upload: VersionId, number: int, stamp: Stamp) -> bytes:
-    return part_number_prefix(bucket, upload, number) + _stamp_bytes(stamp)
+def part_row(
+    bucket: BucketId, upload: VersionId, number: int, timestamp: VersionTimestamp
+) -> bytes:
+    return part_number_prefix(bucket, upload, number) + _inverted_timestamp(timestamp)
 
 
 def part_number_of(row_key: bytes) -> int:
-    return int.from_bytes(row_key[-STAMP_BYTES - 2 : -STAMP_BYTES], "big")
+    return int.from_bytes(row_key[-TIMESTAMP_BYTES - 2 : -TIMESTAMP_BYTES], "big")
 
 
 def pages_prefix(bucket: BucketId, data: DataId) -> bytes:
@@ -337,8 +343,8 @@ def k2v_prefix(bucket: BucketId, partition_key: bytes) -> bytes:
     nodes.
     """
     partition = blake3(bucket + partition_key).digest(1)
-    own = bucket + escape(partition_key) + KEY_END
-    return bytes((Table.K2V_ITEM,)) + partition + own
+    rest = bucket + escape(partition_key) + KEY_END
+    return bytes((Table.K2V_ITEM,)) + partition + rest
 
 
 def k2v_prefix_of(row_key: bytes) -> bytes:
@@ -391,12 +397,12 @@ def due_us_of(row_key: bytes) -> int:
     return int.from_bytes(row_key[2:10], "big")
 
 
-def everywhere_row(table: Table, own: bytes) -> bytes:
+def catalog_row(table: Table, rest: bytes) -> bytes:
     """Return the key of a catalog row (bucket, alias, key, token, setting), which every node
     stores."""
-    return bytes((table, 0)) + own
+    return bytes((table, 0)) + rest
 
 
-def local_row(table: Table, own: bytes) -> bytes:
+def local_row(table: Table, rest: bytes) -> bytes:
     """Return the key of a node-local row."""
-    return bytes((table, 0)) + own
+    return bytes((table, 0)) + rest

@@ -17,7 +17,7 @@ BUCKET_TAGS_MAX: Final = 50
 KEY_CHARACTERS_MAX: Final = 128
 VALUE_CHARACTERS_MAX: Final = 256
 RESERVED_PREFIX: Final = "aws:"
-REGISTER: Final = "tags"
+ATTRIBUTE: Final = "tags"
 """Name of the version attribute that holds the tags."""
 
 _UNTAGGED: Final[LwwMap[Any]] = LwwMap()
@@ -36,12 +36,12 @@ Tags = tuple[Tag, ...]
 """Tags sorted by key."""
 
 
-def checked(tags: Sequence[Tag], most: int) -> Tags:
+def checked(tags: Sequence[Tag], limit: int) -> Tags:
     """Validate the tags of an object or bucket that allows at most `limit` tags, and return them
     sorted. Raises InvalidTag."""
-    if len(tags) > most:
-        whose = "Object" if most == OBJECT_TAGS_MAX else "Bucket"
-        raise InvalidTag(f"{whose} tags cannot be greater than {most}")
+    if len(tags) > limit:
+        whose = "Object" if limit == OBJECT_TAGS_MAX else "Bucket"
+        raise InvalidTag(f"{whose} tags cannot be greater than {limit}")
     for tag in tags:
         check(tag)
     if len({tag.key for tag in tags}) < len(tags):
@@ -68,16 +68,16 @@ def document(tags: Sequence[Tag]) -> list[list[str]]:
     return [[tag.key, tag.value] for tag in tags]
 
 
-def of_document(stored: Sequence[Sequence[str]] | None) -> Tags:
+def from_document(stored: Sequence[Sequence[str]] | None) -> Tags:
     """Return the tags in a stored document, or no tags if it is None."""
     return tuple(Tag(key, value) for key, value in stored or ())
 
 
-def of_registers(registers: LwwMap[Any]) -> Tags:
+def from_attributes(attributes: LwwMap[Any]) -> Tags:
     """Return the tags in a version's attributes."""
-    return of_document(registers.get(REGISTER))
+    return from_document(attributes.get(ATTRIBUTE))
 
 
-def made_with(tags: Sequence[Tag]) -> LwwMap[Any]:
+def initial_attributes(tags: Sequence[Tag]) -> LwwMap[Any]:
     """Return the attributes of a version created with `tags`. Any later update wins over them."""
-    return LwwMap({REGISTER: Lww(0, document(tags))}) if tags else _UNTAGGED
+    return LwwMap({ATTRIBUTE: Lww(0, document(tags))}) if tags else _UNTAGGED

@@ -18,10 +18,10 @@ from garage_lite.core.codec import Migration, decode, encode, row_decoder
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.ids import DataId
 from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
-from garage_lite.core.model.rowkeys import Stamp
+from garage_lite.core.model.rowkeys import VersionTimestamp
 
 TAG = 1
-_WITH_REGISTERS: Final = 2
+_WITH_ATTRIBUTES: Final = 2
 _MIGRATIONS: Final[dict[int, Migration]] = {TAG: lambda fields: [*fields, []]}
 
 
@@ -32,7 +32,7 @@ class UploadState(IntEnum):
     REMOVED = 3
 
 
-NEXT: Final[dict[tuple[UploadState, str], UploadState]] = {
+TRANSITIONS: Final[dict[tuple[UploadState, str], UploadState]] = {
     (UploadState.OPEN, "complete"): UploadState.COMPLETED,
     (UploadState.COMPLETED, "complete"): UploadState.COMPLETED,
     (UploadState.OPEN, "fence"): UploadState.FENCED,
@@ -46,7 +46,7 @@ cannot be aborted."""
 
 
 @dataclass(frozen=True, slots=True)
-class Completed:
+class CompletionResult:
     """The result of CompleteMultipartUpload, kept in order to respond to retries."""
 
     etag: bytes
@@ -56,20 +56,22 @@ class Completed:
     the completion was inferred from the version alone."""
     checksum: Checksum | None
     at_ms: int
-    stamp: Stamp
+    timestamp: VersionTimestamp
     """Timestamp of the resulting version."""
 
     def pack(self) -> list[Any]:
         checksum = self.checksum.pack() if self.checksum else None
         head = [self.etag, self.parts, self.parts_digest, checksum, self.at_ms]
-        return [*head, list(self.stamp)]
+        return [*head, list(self.timestamp)]
 
     @classmethod
-    def unpack(cls, data: list[Any] | None) -> Completed | None:
+    def unpack(cls, data: list[Any] | None) -> CompletionResult | None:
         if data is None:
             return None
-        etag, parts, digest, checksum, at_ms, stamp = data
-        return cls(etag, parts, digest, Checksum.unpack(checksum), at_ms, Stamp(*stamp))
+        etag, parts, digest, checksum, at_ms, timestamp = data
+        return cls(
+            etag, parts, digest, Checksum.unpack(checksum), at_ms, VersionTimestamp(*timestamp)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +86,8 @@ class Upload:
     """Metadata for the resulting object. `meta.checksum` is unused."""
     checksum_algorithm: str | None = None
     checksum_type: ChecksumType | None = None
-    completed: Completed | None = None
-    registers: LwwMap[Any] = LwwMap()
+    completed: CompletionResult | None = None
+    attributes: LwwMap[Any] = LwwMap()
     """Attributes for the resulting version."""
 
     def encode(self) -> bytes:
@@ -99,15 +101,15 @@ class Upload:
             None if self.checksum_type is None else int(self.checksum_type),
             self.completed.pack() if self.completed else None,
         ]
-        if not self.registers.entries:
+        if not self.attributes.entries:
             return encode(TAG, fields)
-        return encode(_WITH_REGISTERS, [*fields, self.registers.pack()])
+        return encode(_WITH_ATTRIBUTES, [*fields, self.attributes.pack()])
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> Upload:
-        state, started, initiator, headers, *more = decode(data, _WITH_REGISTERS, _MIGRATIONS)
-        encryption, algorithm, kind, done, registers = more
+        state, started, initiator, headers, *more = decode(data, _WITH_ATTRIBUTES, _MIGRATIONS)
+        encryption, algorithm, kind, done, attributes = more
         meta = ObjectMeta(
             tuple((name, value) for name, value in headers), None, Encryption.unpack(encryption)
         )
@@ -118,8 +120,8 @@ class Upload:
             meta,
             algorithm,
             None if kind is None else ChecksumType(kind),
-            Completed.unpack(done),
-            LwwMap.unpack(registers),
+            CompletionResult.unpack(done),
+            LwwMap.unpack(attributes),
         )
 
     def merge(self, other: Upload) -> Upload:
@@ -128,21 +130,21 @@ class Upload:
         return max(
             self,
             other,
-            key=lambda upload: (upload.state, upload.knows_request, upload.encode()),
+            key=lambda upload: (upload.state, upload.has_parts_digest, upload.encode()),
         )
 
     @property
-    def knows_request(self) -> bool:
+    def has_parts_digest(self) -> bool:
         return self.completed is not None and self.completed.parts_digest != b""
 
     def after(self, event: str) -> Upload | None:
         """Return the upload after an event in `TRANSITIONS`, or None if the event is rejected."""
-        state = NEXT.get((self.state, event))
+        state = TRANSITIONS.get((self.state, event))
         return None if state is None else replace(self, state=state)
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class UploadPart:
     """One uploaded part. Among parts with the same number, the newest timestamp wins."""
 
     data: DataId
@@ -163,11 +165,11 @@ class Part:
 
     @classmethod
     @row_decoder
-    def decode(cls, data: bytes) -> Part:
+    def decode(cls, data: bytes) -> UploadPart:
         data_id, size, etag, mtime, checksum, removed = decode(data, TAG)
         return cls(DataId(data_id), size, etag, mtime, Checksum.unpack(checksum), removed)
 
-    def merge(self, other: Part) -> Part:
+    def merge(self, other: UploadPart) -> UploadPart:
         """Merge two copies. Removal is permanent."""
         winner = max(self, other, key=lambda part: replace(part, removed=False).encode())
         return replace(winner, removed=self.removed or other.removed)

@@ -23,8 +23,8 @@ DOCUMENT_BYTES_MAX: Final = 128 * 1024
 DEFAULT_INDEX: Final = "index.html"
 DEFAULT_CODE: Final = 302
 """Garage's default. AWS uses 301, which browsers cache permanently, even if it was a mistake."""
-MOVED_CODES: Final = frozenset([301, 302, 303, 307, 308])
-SHOW_CODES: Final = frozenset([200, 404])
+REDIRECT_CODES: Final = frozenset([301, 302, 303, 307, 308])
+SERVE_CODES: Final = frozenset([200, 404])
 PROTOCOLS: Final = ("http", "https")
 FOLDER_CODE: Final = 302
 
@@ -107,12 +107,12 @@ def _check_rule(rule: RoutingRule) -> None:
     if "replace_key" in redirect and "replace_prefix" in redirect:
         raise InvalidSetting("You can only define ReplaceKeyPrefix or ReplaceKey but not both.")
     code, host, protocol = redirect["code"], redirect.get("host"), redirect.get("protocol")
-    if code not in MOVED_CODES and code not in SHOW_CODES:
+    if code not in REDIRECT_CODES and code not in SERVE_CODES:
         raise InvalidSetting(
             f"The provided HTTP redirect code ({code}) is not valid."
             " Valid codes are 301, 302, 303, 307, 308, 200 and 404."
         )
-    if code in SHOW_CODES and (host is not None or protocol is not None):
+    if code in SERVE_CODES and (host is not None or protocol is not None):
         raise InvalidSetting(
             f"An HttpRedirectCode of {code} is not acceptable alongside HostName or Protocol."
         )
@@ -144,7 +144,7 @@ def _document_bytes(document: WebsiteDocument) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Show:
+class ServeStep:
     """A routing step that serves the object, if it exists."""
 
     key: bytes
@@ -152,7 +152,7 @@ class Show:
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class RedirectStep:
     """A routing step that redirects the client. If `if_exists` is set, that object must exist."""
 
     location: str
@@ -160,11 +160,11 @@ class Move:
     if_exists: bytes | None = None
 
 
-Step = Show | Move
+RoutingStep = ServeStep | RedirectStep
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class WebsiteRequest:
     """The parts of a website request that routing depends on."""
 
     domain: str
@@ -180,7 +180,7 @@ class Asked:
         return self.path[1:]
 
 
-def steps(document: WebsiteDocument, asked: Asked) -> Iterator[Step]:
+def steps(document: WebsiteDocument, request: WebsiteRequest) -> Iterator[RoutingStep]:
     """Lazily yield the steps to try, in order. If none applies, the response is 404.
 
     The order follows AWS. Rules without an error condition come first, then the object itself.
@@ -189,25 +189,27 @@ def steps(document: WebsiteDocument, asked: Asked) -> Iterator[Step]:
     """
     every = document.get("redirect_all")
     if every is not None:
-        yield Move(_location(every["host"], every.get("protocol"), asked.key, asked), 301)
+        yield RedirectStep(
+            _location(every["host"], every.get("protocol"), request.key, request), 301
+        )
         return
-    key = asked.key
+    key = request.key
     rule = find_rule(document, key, None)
     status = 200
     if rule is not None:
-        step = follow(document, rule, asked)
-        if isinstance(step, Move):
+        step = follow(document, rule, request)
+        if isinstance(step, RedirectStep):
             yield step
             return
-        key, status = _target_key(rule, asked.key), step.status
-    yield Show(_with_index(document, key), status)
+        key, status = _target_key(rule, request.key), step.status
+    yield ServeStep(_with_index(document, key), status)
     if status == 200 and key and not key.endswith(b"/"):
         folder = key + b"/"
-        location = _location(None, None, folder, asked)
-        yield Move(location, FOLDER_CODE, if_exists=_with_index(document, folder))
-    fallback = find_rule(document, asked.key, 404)
+        location = _location(None, None, folder, request)
+        yield RedirectStep(location, FOLDER_CODE, if_exists=_with_index(document, folder))
+    fallback = find_rule(document, request.key, 404)
     if fallback is not None:
-        yield follow(document, fallback, asked)
+        yield follow(document, fallback, request)
 
 
 def find_rule(document: WebsiteDocument, key: bytes, error: int | None) -> RoutingRule | None:
@@ -226,14 +228,14 @@ def find_rule(document: WebsiteDocument, key: bytes, error: int | None) -> Routi
     return None
 
 
-def follow(document: WebsiteDocument, rule: RoutingRule, asked: Asked) -> Step:
+def follow(document: WebsiteDocument, rule: RoutingRule, request: WebsiteRequest) -> RoutingStep:
     """Return the step that results from applying `rule` to the request."""
     redirect = rule["redirect"]
-    target = _target_key(rule, asked.key)
-    if redirect["code"] in SHOW_CODES:
-        return Show(_with_index(document, target), redirect["code"])
-    location = _location(redirect.get("host"), redirect.get("protocol"), target, asked)
-    return Move(location, redirect["code"])
+    target = _target_key(rule, request.key)
+    if redirect["code"] in SERVE_CODES:
+        return ServeStep(_with_index(document, target), redirect["code"])
+    location = _location(redirect.get("host"), redirect.get("protocol"), target, request)
+    return RedirectStep(location, redirect["code"])
 
 
 def _target_key(rule: RoutingRule, key: bytes) -> bytes:
@@ -252,14 +254,14 @@ def _with_index(document: WebsiteDocument, key: bytes) -> bytes:
     return key
 
 
-def _location(host: str | None, protocol: str | None, key: bytes, asked: Asked) -> str:
+def _location(host: str | None, protocol: str | None, key: bytes, request: WebsiteRequest) -> str:
     """Return the URL of `key`, with the request's query. The URL is on the same site unless a host
     or a protocol is given."""
     path = quote_from_bytes(key, safe=_PATH_SAFE)
-    query = f"?{asked.query}" if asked.query else ""
+    query = f"?{request.query}" if request.query else ""
     if host is None and protocol is None:
         # A URL that starts with two slashes would point to another site.
         path = f"%2F{path[1:]}" if path.startswith("/") else path
         return f"/{path}{query}"
-    site = (host or asked.domain).rstrip("/")
+    site = (host or request.domain).rstrip("/")
     return f"{protocol}://{site}/{path}{query}" if protocol else f"//{site}/{path}{query}"

@@ -6,39 +6,39 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import InvalidArgument, KeyAlreadyExists, NoSuchAccessKey
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.catalog.bucket_rows import (
     bucket_update,
     key_update,
     local_aliases_of,
     stored_key,
 )
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.names import check_access_key, new_key_id, new_secret
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.table.schema import Update, View
 
 _MATCHES_SHOWN: Final = 10
-_BUCKETS_AT_ONCE: Final = 500
+_BUCKETS_PER_RECORD: Final = 500
 """Bucket rows updated per WAL record when a key is deleted. This stays far below the maximum record
 size."""
 
 
-class Keys:
+class AccessKeys:
     """All changes to access keys. Each change is durable on return.
 
     Reads are served by `catalog/cache.py`. All methods raise NoSuchAccessKey if the key does not
     exist.
     """
 
-    def __init__(self, tables: Tables, directory: Directory) -> None:
+    def __init__(self, tables: TableCoordinator, catalog: CatalogCache) -> None:
         self._tables = tables
-        self._directory = directory
+        self._catalog = catalog
 
     async def create(self, name: str, *, expiration_ms: int | None = None) -> AccessKey:
         """Create a key with a generated id and secret, and no permissions."""
@@ -61,7 +61,7 @@ class Keys:
         made: list[AccessKey] = []
 
         def edit(view: View, stamp: int) -> list[Update]:
-            if view.get(everywhere_row(Table.KEY, key_id.encode())) is not None:
+            if view.get(catalog_row(Table.KEY, key_id.encode())) is not None:
                 raise KeyAlreadyExists
             key = AccessKey(key_id, secret, created_ms, name=Lww(stamp, name))
             if expiration_ms is not None:
@@ -101,11 +101,11 @@ class Keys:
             return [key_update(replace(stored_key(view, key_id), secret="", deleted=True))]
 
         await write_edit(self._tables, edit)
-        held = [bucket for bucket in self._directory.buckets() if _mentions(bucket, key_id)]
-        for start in range(0, len(held), _BUCKETS_AT_ONCE):
-            await self._forget(key_id, held[start : start + _BUCKETS_AT_ONCE])
+        held = [bucket for bucket in self._catalog.buckets() if _mentions(bucket, key_id)]
+        for start in range(0, len(held), _BUCKETS_PER_RECORD):
+            await self._remove_from_buckets(key_id, held[start : start + _BUCKETS_PER_RECORD])
 
-    async def _forget(self, key_id: str, held: Sequence[Bucket]) -> None:
+    async def _remove_from_buckets(self, key_id: str, held: Sequence[Bucket]) -> None:
         def edit(view: View, stamp: int) -> list[Update]:
             return [bucket_update(_mentions_removed(bucket, key_id, stamp)) for bucket in held]
 
@@ -114,7 +114,7 @@ class Keys:
     async def delete_expired(self) -> list[str]:
         """Delete all expired keys and return their ids."""
         now_ms = self._tables.now_ms()
-        expired = [key.id for key in self._directory.access_keys() if key.expired(now_ms)]
+        expired = [key.id for key in self._catalog.access_keys() if key.expired(now_ms)]
         for key_id in expired:
             await self.delete(key_id)
         return expired
@@ -125,13 +125,13 @@ class Keys:
         An exact id wins. Otherwise return the only key whose id starts with `pattern` or whose name
         equals `pattern`, ignoring case. Raises InvalidArgument if several keys match.
         """
-        exact = self._directory.key(pattern)
+        exact = self._catalog.key(pattern)
         if exact is not None:
             return exact
         text = pattern.lower()
         matches = [
             key
-            for key in self._directory.access_keys()
+            for key in self._catalog.access_keys()
             if text and (key.id.lower().startswith(text) or key.name.value.lower() == text)
         ]
         if not matches:

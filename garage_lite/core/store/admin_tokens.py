@@ -12,15 +12,15 @@ from typing import Final, NamedTuple
 
 from blake3 import blake3
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidArgument, NoSuchAdminToken
 from garage_lite.core.limits import ADMIN_TOKENS_MAX, TOKENS_REMEMBERED_MAX
 from garage_lite.core.model.admin_tokens import EVERYTHING, AdminToken
-from garage_lite.core.model.rowkeys import Table, everywhere_row
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.transactions import write_edit
-from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.table.schema import Update, View
 
 _ID_BYTES: Final = 12
@@ -48,16 +48,18 @@ class TokenChange(NamedTuple):
         return token
 
 
-class Tokens:
+class AdminTokens:
     """All changes to admin tokens, and verification of presented tokens. Each change is durable on
     return."""
 
-    def __init__(self, tables: Tables, directory: Directory, slow_hash: SlowHash) -> None:
+    def __init__(
+        self, tables: TableCoordinator, catalog: CatalogCache, slow_hash: PasswordHasher
+    ) -> None:
         self._tables = tables
-        self._directory = directory
-        self.slow_hash = slow_hash
-        self._memory_key = tables.entropy.token(blake3.key_size)
-        self._remembered: OrderedDict[bytes, str] = OrderedDict()
+        self._catalog = catalog
+        self.hasher = slow_hash
+        self._cache_key = tables.entropy.token(blake3.key_size)
+        self._verified_cache: OrderedDict[bytes, str] = OrderedDict()
         """Maps the keyed hash of a verified token to the password hash that it matched."""
         self._checks: dict[bytes, asyncio.Task[bool]] = {}
         """Verifications in flight, by keyed hash of the token. Bounded by the password hasher's
@@ -69,13 +71,13 @@ class Tokens:
         The token has full scope unless `change` restricts it. Raises InvalidArgument if there are
         too many tokens, TooBusy, or QuorumNotReached.
         """
-        if len(self._directory.admin_tokens()) >= ADMIN_TOKENS_MAX:
+        if len(self._catalog.admin_tokens()) >= ADMIN_TOKENS_MAX:
             raise InvalidArgument("There are too many admin tokens: delete some first.")
         entropy = self._tables.entropy
         token_id = entropy.token(_ID_BYTES).hex()
         secret = urlsafe_b64encode(entropy.token(_SECRET_BYTES)).rstrip(b"=").decode()
         text = f"{token_id}.{secret}"
-        hashed = await self.slow_hash.make(text.encode())
+        hashed = await self.hasher.make(text.encode())
         created_ms = self._tables.now_ms()
         made: list[AdminToken] = []
 
@@ -113,56 +115,56 @@ class Tokens:
         text = pattern.lower()
         matches = [
             token
-            for token in self._directory.admin_tokens()
+            for token in self._catalog.admin_tokens()
             if text and (token.id.startswith(text) or token.name.value.lower() == text)
         ]
         if len(matches) != 1:
             raise InvalidArgument(f"{len(matches)} matching admin tokens")
         return matches[0]
 
-    async def fresh(self) -> None:
+    async def ensure_fresh(self) -> None:
         """Ensure that this node has every change acknowledged before the call. Raises
         QuorumNotReached."""
-        if not self._directory.is_fresh:
-            await self._directory.fresh()
+        if not self._catalog.is_fresh:
+            await self._catalog.ensure_fresh()
 
-    async def look(self, text: str) -> None:
+    async def fetch_if_unknown(self, text: str) -> None:
         """Ensure that this node has the token named in `text`, if it exists. Raises
         QuorumNotReached."""
         form = _TOKEN.fullmatch(text)
-        if form is not None and self._directory.admin_token(form[1]) is None:
-            await self._directory.look()
+        if form is not None and self._catalog.admin_token(form[1]) is None:
+            await self._catalog.fetch_latest()
 
-    def remembered(self, text: str) -> AdminToken | None:
+    def verify_cached(self, text: str) -> AdminToken | None:
         """Like `verify`, but return None unless the token was verified before. Takes about a
         microsecond."""
-        token = self._named(text)
+        token = self._lookup(text)
         if token is None:
             return None
         digest = self._digest(text)
-        if self._remembered.get(digest) != token.hashed:
+        if self._verified_cache.get(digest) != token.hashed:
             return None
-        self._remembered.move_to_end(digest)
+        self._verified_cache.move_to_end(digest)
         return token
 
-    async def verified(self, text: str) -> AdminToken | None:
+    async def verify(self, text: str) -> AdminToken | None:
         """Verify `text` against this node's tokens and return the matching token.
 
         Return None if the token is unknown or expired, or if the secret is wrong. Raises TooBusy or
         StorageFailed.
         """
-        known = self.remembered(text)
+        known = self.verify_cached(text)
         if known is not None:
             return known
-        token = self._named(text)
-        if token is None or not await self._is_right(text, token.hashed):
+        token = self._lookup(text)
+        if token is None or not await self._secret_matches(text, token.hashed):
             return None
-        self._remembered[self._digest(text)] = token.hashed
-        if len(self._remembered) > TOKENS_REMEMBERED_MAX:
-            self._remembered.popitem(last=False)
-        return self.remembered(text)  # the token may have been deleted during hashing
+        self._verified_cache[self._digest(text)] = token.hashed
+        if len(self._verified_cache) > TOKENS_REMEMBERED_MAX:
+            self._verified_cache.popitem(last=False)
+        return self.verify_cached(text)  # the token may have been deleted during hashing
 
-    async def _is_right(self, text: str, hashed: str) -> bool:
+    async def _secret_matches(self, text: str, hashed: str) -> bool:
         """Return whether `text` matches `hashed`, hashing once for all concurrent callers.
 
         A dashboard that has just been opened presents the same token in many requests at once.
@@ -170,23 +172,23 @@ class Tokens:
         digest = self._digest(text)
         check = self._checks.get(digest)
         if check is None:
-            check = asyncio.create_task(self.slow_hash.matches(text.encode(), hashed))
+            check = asyncio.create_task(self.hasher.matches(text.encode(), hashed))
             self._checks[digest] = check
             check.add_done_callback(lambda _: self._checks.pop(digest, None))
         return await asyncio.shield(check)
 
-    def _named(self, text: str) -> AdminToken | None:
+    def _lookup(self, text: str) -> AdminToken | None:
         """Return the unexpired token whose id is in `text`, or None."""
         form = _TOKEN.fullmatch(text)
-        token = None if form is None else self._directory.admin_token(form[1])
+        token = None if form is None else self._catalog.admin_token(form[1])
         return None if token is None or token.expired(self._tables.now_ms()) else token
 
     def _digest(self, text: str) -> bytes:
-        return blake3(text.encode(), key=self._memory_key).digest()
+        return blake3(text.encode(), key=self._cache_key).digest()
 
 
 def _stored(view: View, token_id: str) -> AdminToken:
-    row = view.get(everywhere_row(Table.TOKEN, token_id.encode()))
+    row = view.get(catalog_row(Table.TOKEN, token_id.encode()))
     token = None if row is None else AdminToken.decode(token_id, row)
     if token is None or token.deleted:
         raise NoSuchAdminToken(f"Admin token not found: {token_id[:100]}")
@@ -194,4 +196,4 @@ def _stored(view: View, token_id: str) -> AdminToken:
 
 
 def _update(token: AdminToken) -> Update:
-    return Update(everywhere_row(Table.TOKEN, token.id.encode()), token.encode())
+    return Update(catalog_row(Table.TOKEN, token.id.encode()), token.encode())

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
@@ -40,7 +40,7 @@ from garage_lite.core.model.rowkeys import (
     upload_name_of,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.store.catalog.bucket_deletion import Told, close
+from garage_lite.core.store.catalog.bucket_deletion import FencedScan, close_for_deletion
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
     bucket_update,
@@ -54,15 +54,15 @@ from garage_lite.core.store.catalog.bucket_rows import (
     target_of,
     with_alias,
     with_local_alias,
-    with_right,
+    with_permissions,
     without_alias,
     without_local_alias,
 )
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.store.catalog.transactions import write_edit
-from garage_lite.core.store.k2v.index import any_counted
+from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.commit import counted
+from garage_lite.core.store.objects.commit import read_counters
 from garage_lite.core.table.schema import Update, View
 
 Setting = Literal["website", "cors", "lifecycle", "quotas", "tags", "policy", "acl"]
@@ -101,7 +101,7 @@ class Buckets:
 
     def __init__(
         self,
-        tables: Tables,
+        tables: TableCoordinator,
         *,
         allow_punycode: bool = False,
         holds_items: HoldsItems | None = None,
@@ -130,7 +130,7 @@ class Buckets:
                 raise BucketAlreadyOwned if owned else BucketAlreadyExists
             if not key.create_bucket.value:
                 raise AccessDenied("Access Denied: this key may not create buckets.")
-            bucket = with_right(with_alias(new, name, stamp), key, Permission.ALL, stamp)
+            bucket = with_permissions(with_alias(new, name, stamp), key, Permission.ALL, stamp)
             return [bucket_update(bucket), alias_update(view, name, new.id, stamp)]
 
         await write_edit(self._tables, edit, new=True)
@@ -161,7 +161,7 @@ class Buckets:
                     raise BucketAlreadyExists
                 bucket = with_local_alias(bucket, key, local_alias.name, stamp)
                 if local_alias.permissions:
-                    bucket = with_right(bucket, key, local_alias.permissions, stamp)
+                    bucket = with_permissions(bucket, key, local_alias.permissions, stamp)
                 updates.append(local_alias_update(key, local_alias.name, new.id, stamp))
             return [bucket_update(bucket), *updates]
 
@@ -184,7 +184,7 @@ class Buckets:
         bucket = target_of(view, name, key)
         if bucket is None:
             raise NoSuchBucket
-        if _names(bucket) <= 1:
+        if _alias_count(bucket) <= 1:
             await self.delete(bucket.id)
         elif local_target(view, name, key) is not None:
             await self.remove_local_alias(bucket.id, access_key_id, name)
@@ -207,15 +207,15 @@ class Buckets:
         counters = counter_row(bucket_id)
         before = self._tables.latest().get(counters)
         await self._check_empty(bucket_id)
-        alone = self._tables.alone
-        if not alone:
-            await close(self._tables, bucket_id, self._check_empty)
+        single_node = self._tables.single_node
+        if not single_node:
+            await close_for_deletion(self._tables, bucket_id, self._check_empty)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
-            if alone and view.get(counters) != before:
+            if single_node and view.get(counters) != before:
                 raise _BeingWritten
-            if alone and any_counted(view, bucket_id):
+            if single_node and has_local_items(view, bucket_id):
                 raise BucketNotEmpty("The bucket holds K2V items.")
             updates = [bucket_update(replace(bucket, deleted=True))]
             for name in global_aliases_of(bucket):
@@ -232,13 +232,13 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
-    async def _check_empty(self, bucket_id: BucketId, told: Sequence[Update] = ()) -> None:
-        listing = Listing(Told(self._tables, told))
+    async def _check_empty(self, bucket_id: BucketId, pushed_rows: Sequence[Update] = ()) -> None:
+        listing = Listing(FencedScan(self._tables, pushed_rows))
         if (await listing.versions(bucket_id, limit=1)).entries:
             raise BucketNotEmpty
-        if self._holds_items is not None and await self._holds_items(bucket_id, told):
+        if self._holds_items is not None and await self._holds_items(bucket_id, pushed_rows):
             raise BucketNotEmpty("The bucket holds K2V items.")
-        async for _ in self._open_uploads(bucket_id, told):
+        async for _ in self._open_uploads(bucket_id, pushed_rows):
             raise UploadsInProgress
 
     # --- aliases
@@ -308,7 +308,7 @@ class Buckets:
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
             wanted = bucket.permissions_of(key.id) | rights
-            return [bucket_update(with_right(bucket, key, wanted, stamp))]
+            return [bucket_update(with_permissions(bucket, key, wanted, stamp))]
 
         await write_edit(self._tables, edit)
 
@@ -318,7 +318,7 @@ class Buckets:
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
             wanted = bucket.permissions_of(key.id) & ~rights
-            return [bucket_update(with_right(bucket, key, wanted, stamp))]
+            return [bucket_update(with_permissions(bucket, key, wanted, stamp))]
 
         await write_edit(self._tables, edit)
 
@@ -346,26 +346,26 @@ class Buckets:
         """
         await self._tables.settings.fresh()
         before = stored_bucket(self._tables.latest(), bucket_id).versioning
-        said = before.set(int(state), self._tables.stamp())
+        versioning = before.set(int(state), self._tables.next_timestamp())
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
             if state is Versioning.OFF and bucket.versioning.value != Versioning.OFF:
                 raise NotAllowedHere("Versioning can be suspended, not switched off.")
-            return [bucket_update(replace(bucket, versioning=bucket.versioning.merge(said)))]
+            return [bucket_update(replace(bucket, versioning=bucket.versioning.merge(versioning)))]
 
         edit(self._tables.latest(), 0)
         # Write the state row first, so that replicas reject writers with the old state before any
         # writer acts on the new one.
         row = bucket_state_row(bucket_id)
-        await self._tables.write([Update(row, BucketState(said).encode())])
+        await self._tables.write([Update(row, BucketState(versioning).encode())])
         await write_edit(self._tables, edit)
 
     # --- contents
 
     async def counters(self, bucket_id: BucketId) -> Counters:
         """Return the bucket's usage counters."""
-        return await counted(self._tables, bucket_id)
+        return await read_counters(self._tables, bucket_id)
 
     async def cleanup_incomplete_uploads(
         self, bucket_id: BucketId, older_than_ms: int, abort: AbortUpload
@@ -382,20 +382,22 @@ class Buckets:
         return aborted
 
     async def _open_uploads(
-        self, bucket_id: BucketId, told: Sequence[Update] = ()
+        self, bucket_id: BucketId, pushed_rows: Sequence[Update] = ()
     ) -> AsyncIterator[tuple[bytes, Upload]]:
         start = in_bucket(Table.UPLOAD, bucket_id)
-        async for keys, values in self._tables.scan(start, after_prefix(start), told=told):
+        async for keys, values in self._tables.scan(
+            start, after_prefix(start), pushed_rows=pushed_rows
+        ):
             for key, value in zip(keys, values, strict=True):
                 upload = Upload.decode(value)
                 if upload.state <= UploadState.FENCED:
                     yield key, upload
 
 
-def _names(bucket: Bucket) -> int:
+def _alias_count(bucket: Bucket) -> int:
     return len(global_aliases_of(bucket)) + len(local_aliases_of(bucket))
 
 
 def _check_not_last(bucket: Bucket) -> None:
-    if _names(bucket) <= 1:
+    if _alias_count(bucket) <= 1:
         raise NotAllowedHere("This is the bucket's last name; delete the bucket instead.")

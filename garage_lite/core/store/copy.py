@@ -22,16 +22,28 @@ from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.block_lists import PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import MOVED, Checksum, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.objects import (
+    REDIRECT_LOCATION_HEADER,
+    Checksum,
+    ObjectMeta,
+    ObjectVersion,
+    VersionKind,
+)
 from garage_lite.core.model.rowkeys import (
     inline_row,
     object_prefix,
 )
-from garage_lite.core.model.tags import Tags, made_with, of_registers
-from garage_lite.core.model.uploads import Part
+from garage_lite.core.model.tags import Tags, from_attributes, initial_attributes
+from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.multipart.part_copy import SharedRange
 from garage_lite.core.store.multipart.service import PartRequest, Uploads
-from garage_lite.core.store.objects.commit import asking, find, newest, publish, unplaced
+from garage_lite.core.store.objects.commit import (
+    commit_version,
+    find,
+    newest_live_version,
+    placeholder_timestamp,
+    prefetch_newest_clock,
+)
 from garage_lite.core.store.objects.reader import (
     ByteStream,
     RowsGone,
@@ -49,13 +61,13 @@ from garage_lite.core.store.objects.requests import (
 )
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
-from garage_lite.core.store.objects.writer import Attempt, Storage
+from garage_lite.core.store.objects.writer import DataWriter, Storage
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import side_by_side
+from garage_lite.core.tasks import map_bounded
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class CopySource:
     """The source of a copy."""
 
     bucket: BucketId
@@ -67,12 +79,12 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class CopyRequest:
-    source: Source
+    source: CopySource
     bucket: Bucket
     key: bytes
     headers: tuple[tuple[str, str], ...] | None = None
     """Headers of the copy (directive REPLACE), or None to keep the source's (directive COPY)."""
-    own: tuple[tuple[str, str], ...] = ()
+    extra_headers: tuple[tuple[str, str], ...] = ()
     """Headers added to those of the source. This is the website redirect location, which belongs to
     one object and is never copied."""
     checksum_algorithm: str | None = None
@@ -85,7 +97,7 @@ class CopyRequest:
 
 @dataclass(frozen=True, slots=True)
 class CopyPartRequest:
-    source: Source
+    source: CopySource
     bucket: Bucket
     key: bytes
     upload_id: VersionId
@@ -144,9 +156,9 @@ class Copies:
         algorithm = request.checksum_algorithm or (kept.algorithm if kept else None)
         encrypted = source.meta.encryption is not None or request.customer_key is not None
         if encrypted or (kept.algorithm if kept else None) != algorithm:
-            return await self._put_again(request, source, headers, algorithm), source
+            return await self._copy_by_rewriting(request, source, headers, algorithm), source
         meta = ObjectMeta(headers, kept)
-        if source.kind is Kind.INLINE:
+        if source.kind is VersionKind.INLINE:
             return await self._copy_inline(request, source, meta), source
         return await self._share_blocks(request, source, meta), source
 
@@ -160,25 +172,25 @@ class Copies:
         await self._uploads.find(request.bucket.id, request.key, request.upload_id)
         return source
 
-    async def copy_part(self, request: CopyPartRequest, source: ObjectVersion) -> Part:
+    async def copy_part(self, request: CopyPartRequest, source: ObjectVersion) -> UploadPart:
         """Store a range of the version from `source_of_part` as a part.
 
         This takes as long as reading the range. Raises Unavailable if the source was deleted
         concurrently, and the errors of `Uploads.put_part`.
         """
 
-        async def put(body: Body | SharedRange) -> Part:
+        async def put(body: Body | SharedRange) -> UploadPart:
             where = request.bucket, request.key, request.upload_id, request.number
             return await self._uploads.put_part(PartRequest(*where, body, request.customer_key))
 
         start, end = _range_of(request, source)
         encrypted = source.meta.encryption is not None or request.customer_key is not None
-        if start < end and source.kind is not Kind.INLINE and not encrypted:
+        if start < end and source.kind is not VersionKind.INLINE and not encrypted:
             return await put(SharedRange(self._storage, request.source.bucket, source, start, end))
         async with aclosing(await self._read(request.source, source, start, end)) as stream:
             return await put(_StreamBody(stream, end - start, None))
 
-    async def _source(self, source: Source) -> ObjectVersion:
+    async def _source(self, source: CopySource) -> ObjectVersion:
         version = await find(self._storage.tables, source.bucket, source.key, source.version_id)
         check_source(source.condition, version)
         check_key(version.meta.encryption, source.customer_key)
@@ -188,7 +200,7 @@ class Copies:
         same = (request.source.bucket, request.source.key) == (request.bucket.id, request.key)
         changes = (
             request.headers is not None
-            or bool(request.own)
+            or bool(request.extra_headers)
             or request.source.version_id is not None
             or request.customer_key is not None
             or source.meta.encryption is not None
@@ -203,16 +215,18 @@ class Copies:
     async def _check_early(self, request: CopyRequest) -> None:
         if request.guard is not None:
             prefix = object_prefix(request.bucket.id, request.key)
-            check_write(request.guard, newest(await self._storage.tables.versions(prefix)))
+            check_write(
+                request.guard, newest_live_version(await self._storage.tables.versions(prefix))
+            )
 
     async def _read(
-        self, source: Source, version: ObjectVersion, start: int, end: int
+        self, source: CopySource, version: ObjectVersion, start: int, end: int
     ) -> ByteStream:
         return await read_version(
             self._storage, source.bucket, version, start, end, source.customer_key
         )
 
-    async def _put_again(
+    async def _copy_by_rewriting(
         self,
         request: CopyRequest,
         source: ObjectVersion,
@@ -230,7 +244,7 @@ class Copies:
                     headers,
                     request.customer_key,
                     request.guard,
-                    _registers(request, source),
+                    _attributes(request, source),
                 )
             )
 
@@ -238,20 +252,20 @@ class Copies:
         self,
         request: CopyRequest,
         source: ObjectVersion,
-        kind: Kind,
+        kind: VersionKind,
         version_id: VersionId,
         meta: ObjectMeta,
     ) -> ObjectVersion:
         """Build the new version. It keeps the source's ETag, even a multipart ETag."""
         return ObjectVersion(
-            stamp=unplaced(version_id),
+            timestamp=placeholder_timestamp(version_id),
             kind=kind,
             mtime_ms=self._storage.tables.now_ms(),
             size=source.size,
             etag=source.etag,
             parts=source.parts,
             meta=meta,
-            registers=_registers(request, source),
+            attributes=_attributes(request, source),
         )
 
     async def _copy_inline(
@@ -262,11 +276,11 @@ class Copies:
         if content is None:
             raise Unavailable("the source of the copy changed; try again")
         version_id = VersionId(tables.entropy.token(VERSION_ID_BYTES))
-        return await publish(
+        return await commit_version(
             tables,
             request.bucket,
             request.key,
-            self._version(request, source, Kind.INLINE, version_id, meta),
+            self._version(request, source, VersionKind.INLINE, version_id, meta),
             lambda stamp: [Update(inline_row(request.bucket.id, version_id), content)],
             condition=request.guard,
         )
@@ -278,33 +292,35 @@ class Copies:
         version_id = VersionId(tables.entropy.token(VERSION_ID_BYTES))
         bucket = request.bucket.id
         async with (
-            asking(tables, object_prefix(bucket, request.key)) as above,
-            self._storage.attempt(bucket, DataId(version_id)) as attempt,
+            prefetch_newest_clock(tables, object_prefix(bucket, request.key)) as above,
+            self._storage.data_writer(bucket, DataId(version_id)) as writer,
         ):
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):
-                await self._refer_all(request.source.bucket, source, attempt)
-            await attempt.begin()  # an empty source shared no blocks, so nothing has begun yet
-            return await publish(
+                await self._reference_all_blocks(request.source.bucket, source, writer)
+            await writer.begin()  # an empty source shared no blocks, so nothing has begun yet
+            return await commit_version(
                 tables,
                 request.bucket,
                 request.key,
-                self._version(request, source, Kind.BLOCKS, version_id, meta),
-                commit=attempt.commit,
+                self._version(request, source, VersionKind.BLOCKS, version_id, meta),
+                commit=writer.commit,
                 condition=request.guard,
                 above=above,
             )
 
-    async def _refer_all(self, bucket: BucketId, source: ObjectVersion, attempt: Attempt) -> None:
+    async def _reference_all_blocks(
+        self, bucket: BucketId, source: ObjectVersion, writer: DataWriter
+    ) -> None:
         """Share all blocks of the source, in full block-list pages, under one data id for all its
         parts."""
         page: list[BlockEntry] = []
         async for block in _blocks_of(self._storage, bucket, source):
             page.append(block)
             if len(page) == PAGE_BLOCKS:
-                await attempt.share(page)
+                await writer.share(page)
                 page = []
-        await attempt.share(page)
-        if attempt.size != source.size:
+        await writer.share(page)
+        if writer.size != source.size:
             raise Unavailable("the source of the copy changed; try again")
 
 
@@ -327,11 +343,16 @@ def _range_of(request: CopyPartRequest, source: ObjectVersion) -> tuple[int, int
 def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, str], ...]:
     if request.headers is not None:
         return request.headers
-    return (*[pair for pair in source.meta.headers if pair[0] != MOVED], *request.own)
+    return (
+        *[pair for pair in source.meta.headers if pair[0] != REDIRECT_LOCATION_HEADER],
+        *request.extra_headers,
+    )
 
 
-def _registers(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
-    return made_with(of_registers(source.registers) if request.tags is None else request.tags)
+def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
+    return initial_attributes(
+        from_attributes(source.attributes) if request.tags is None else request.tags
+    )
 
 
 async def _blocks_of(
@@ -346,8 +367,8 @@ async def _blocks_of(
             raise Unavailable("the source of the copy changed; try again") from error
 
     runs = [(DataId(version.id), version.size)]
-    if version.kind is Kind.MULTIPART:
+    if version.kind is VersionKind.MULTIPART:
         runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
-    async for blocks in side_by_side(listed, [(data, size) for data, size in runs if size]):
+    async for blocks in map_bounded(listed, [(data, size) for data, size in runs if size]):
         for block in blocks:
             yield block

@@ -18,27 +18,29 @@ from nacl.pwhash import argon2id
 
 from garage_lite.core.errors import StorageFailed, TooBusy
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
-from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 
 T = TypeVar("T")
 
 PASSES: Final = 2
 PASSES_MAX: Final = 8
-_FORM: Final = re.compile(r"\$argon2id\$v=19\$m=(\d{1,9}),t=(\d{1,4}),p=1\$[A-Za-z0-9+/$]{1,90}")
+_PHC_FORMAT: Final = re.compile(
+    r"\$argon2id\$v=19\$m=(\d{1,9}),t=(\d{1,4}),p=1\$[A-Za-z0-9+/$]{1,90}"
+)
 
 
-class SlowHash:
+class PasswordHasher:
     """Creates and verifies hashes in PHC string format. Both operations raise TooBusy if too many
     are queued."""
 
-    def __init__(self, budget: Budget) -> None:
+    def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._running: set[asyncio.Task[object]] = set()
 
     async def make(self, secret: bytes, passes: int = PASSES) -> str:
         """Hash `secret` with a fresh salt."""
-        return await self._in_turn(partial(_made, secret, passes))
+        return await self._run_queued(partial(_made, secret, passes))
 
     async def matches(self, secret: bytes, hashed: str) -> bool:
         """Return whether `hashed` is a hash of `secret`.
@@ -46,17 +48,17 @@ class SlowHash:
         Raises StorageFailed if the hash is malformed or its cost exceeds this node's limits. A row
         from another node must not determine how much memory is used.
         """
-        form = _FORM.fullmatch(hashed)
+        form = _PHC_FORMAT.fullmatch(hashed)
         if form is None or int(form[1]) * KIB > SLOW_HASH_BYTES or int(form[2]) > PASSES_MAX:
             raise StorageFailed("a token's hash is of a form that this version does not check")
-        return await self._in_turn(partial(_matches, secret, hashed))
+        return await self._run_queued(partial(_matches, secret, hashed))
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run `work` in the hashing queue and return its result. It may use at most SLOW_HASH_BYTES
         of memory."""
-        return await self._in_turn(work)
+        return await self._run_queued(work)
 
-    async def _in_turn(self, work: Callable[[], T]) -> T:
+    async def _run_queued(self, work: Callable[[], T]) -> T:
         if len(self._running) >= SLOW_HASHES_MAX:
             raise TooBusy
         task = asyncio.create_task(self._within_budget(work))
@@ -66,17 +68,17 @@ class SlowHash:
         return await asyncio.shield(task)
 
     async def _within_budget(self, work: Callable[[], T]) -> T:
-        async with self._turn:
-            hold = self._budget.hold(lambda: None)
+        async with self._lock:
+            reservation = self._budget.reservation(lambda: None)
             try:
-                await hold.take(SLOW_HASH_BYTES, SLOW_HASH_BYTES)
-                borrowed = hold.leave(SLOW_HASH_BYTES)
+                await reservation.acquire(SLOW_HASH_BYTES, SLOW_HASH_BYTES)
+                borrowed = reservation.detach(SLOW_HASH_BYTES)
             finally:
-                hold.close()
+                reservation.close()
             try:
                 return await asyncio.to_thread(work)
             finally:
-                self._budget.give(borrowed)
+                self._budget.release_detached(borrowed)
 
 
 def _made(secret: bytes, passes: int) -> str:

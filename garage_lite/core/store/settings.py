@@ -6,13 +6,13 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import SHARED_SETTING_BYTES_MAX, SHARED_SETTINGS_MAX
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.table.schema import Update, View
 
@@ -25,17 +25,17 @@ class SharedSettings:
     A change is durable on a quorum when it returns, and visible on every node.
     """
 
-    def __init__(self, tables: Tables, directory: Directory) -> None:
+    def __init__(self, tables: TableCoordinator, catalog: CatalogCache) -> None:
         self._tables = tables
-        self._directory = directory
+        self._catalog = catalog
 
     def get(self, name: str) -> Any:
         """Return this node's copy of the document, or None if it is not set."""
-        return self._directory.setting(name)
+        return self._catalog.setting(name)
 
-    def named(self, prefix: str) -> dict[str, Any]:
+    def with_prefix(self, prefix: str) -> dict[str, Any]:
         """Return all documents whose names start with `prefix`."""
-        return self._directory.settings(prefix)
+        return self._catalog.settings(prefix)
 
     async def set(self, name: str, value: Any) -> None:
         """Store a document made of dict, list, str, int, bool and None values. None removes the
@@ -54,7 +54,7 @@ class SharedSettings:
         """
         if not _NAME.fullmatch(name):
             raise InvalidArgument(f"{name[:100]!r} is no name of a setting.")
-        key = everywhere_row(Table.SETTING, name.encode())
+        key = catalog_row(Table.SETTING, name.encode())
         made: list[Any] = []
 
         def edit(view: View, stamp: int) -> list[Update]:
@@ -64,7 +64,7 @@ class SharedSettings:
             encoded = Setting(before.set(made[0], stamp)).encode()
             if len(encoded) > SHARED_SETTING_BYTES_MAX:
                 raise InvalidArgument(f"The setting {name} is too long.")
-            if row is None and self._directory.settings_count >= SHARED_SETTINGS_MAX:
+            if row is None and self._catalog.settings_count >= SHARED_SETTINGS_MAX:
                 raise InvalidArgument("There are too many settings.")
             return [Update(key, encoded)]
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import TABLES, Place, place_of
+from garage_lite.core.sync.digest import TABLES, Shard, shard_of
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Update
 
@@ -21,13 +21,13 @@ how long the event loop is blocked."""
 RECORD_BYTES: Final = 256 * 1024
 _ROW_BYTES: Final = 32
 
-Travelling = tuple[bytes, ...]
+SyncRow = tuple[bytes, ...]
 """A row in transfer: (key, value) or (key, value, inline data)."""
 
 
 def with_inline(
     rows: Iterable[tuple[bytes, bytes]], get: Callable[[bytes], bytes | None]
-) -> Iterator[Travelling]:
+) -> Iterator[SyncRow]:
     """Yield the rows, each inline version with its data.
 
     A version whose inline data is missing is being replaced, and is skipped.
@@ -44,12 +44,12 @@ def _inline_of(key: bytes, value: bytes) -> bytes | None:
     return next(inline_rows({key: value}), None) if key[0] == Table.OBJECT else None
 
 
-def size_of(row: Travelling) -> int:
+def size_of(row: SyncRow) -> int:
     """Return an estimate of the row's size in a message, in bytes. It is never too low."""
     return _ROW_BYTES + sum(map(len, row))
 
 
-def records(rows: Iterable[Travelling]) -> Iterator[list[Update]]:
+def records(rows: Iterable[SyncRow]) -> Iterator[list[Update]]:
     """Group the rows into bounded records. Raises InvalidArgument or StorageFailed on a bad row."""
     record: list[Update] = []
     size = 0
@@ -69,12 +69,12 @@ def records(rows: Iterable[Travelling]) -> Iterator[list[Update]]:
         yield record
 
 
-def received(sent: Sequence[Any], place: Place) -> list[Travelling]:
+def parse_sync_rows(sent: Sequence[Any], shard: Shard) -> list[SyncRow]:
     """Validate rows from a peer. Raises InvalidArgument unless all are rows of the shard."""
     for row in sent:
         match row:
             case [bytes() as key, bytes()] | [bytes() as key, bytes(), bytes()]:
-                if len(key) > 2 and key[0] in TABLES[place.realm] and place_of(key) == place:
+                if len(key) > 2 and key[0] in TABLES[shard.group] and shard_of(key) == shard:
                     continue
         raise InvalidArgument("a peer sent what is no row of the place")
     return [tuple(row) for row in sent]

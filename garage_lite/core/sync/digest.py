@@ -22,19 +22,19 @@ from blake3 import blake3
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.schema import is_everywhere, is_local
+from garage_lite.core.table.schema import is_catalog, is_local
 
-BUCKETS: Final = 64
+SLOTS: Final = 64
 """Slots per digest. If a shard of 100,000 rows differs in one row, about 1,600 keys are sent."""
-DIGEST_BYTES: Final = 8 * BUCKETS
+DIGEST_BYTES: Final = 8 * SLOTS
 SUMMARY_BYTES: Final = 16
 HASH_BYTES: Final = 8
 
 
-class Realm(IntEnum):
+class TableGroup(IntEnum):
     """Tables whose rows have the same replicas in each partition."""
 
-    EVERYWHERE = 0
+    CATALOG = 0
     """Buckets, aliases, access keys, tokens and settings: one partition, stored on every node."""
     METADATA = 1
     DATA = 2
@@ -42,8 +42,8 @@ class Realm(IntEnum):
 
 
 TABLES: Final = {
-    Realm.EVERYWHERE: (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING),
-    Realm.METADATA: (
+    TableGroup.CATALOG: (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING),
+    TableGroup.METADATA: (
         Table.OBJECT,
         Table.UPLOAD,
         Table.PART,
@@ -53,16 +53,16 @@ TABLES: Final = {
         Table.BUCKET_STATE,
         Table.K2V_ITEM,
     ),
-    Realm.DATA: (Table.BLOCK_REF,),
+    TableGroup.DATA: (Table.BLOCK_REF,),
 }
 """The tables that each group's digests cover, in key order."""
-_METADATA: Final = frozenset(TABLES[Realm.METADATA])
+_METADATA: Final = frozenset(TABLES[TableGroup.METADATA])
 
 
-class Place(NamedTuple):
+class Shard(NamedTuple):
     """One partition of one table group. CATALOG has only partition 0."""
 
-    realm: Realm
+    group: TableGroup
     partition: int
 
     def ranges(self) -> list[tuple[bytes, bytes]]:
@@ -70,29 +70,29 @@ class Place(NamedTuple):
         at = self.partition
         return [
             (bytes((table, at)), ((table << 8) + at + 1).to_bytes(2, "big"))
-            for table in TABLES[self.realm]
+            for table in TABLES[self.group]
         ]
 
 
-def place_of(key: bytes) -> Place | None:
+def shard_of(key: bytes) -> Shard | None:
     """Return the shard whose digest covers the row, or None if no digest does."""
-    return _place_at(key[:2])
+    return _shard_of_prefix(key[:2])
 
 
 @lru_cache(maxsize=512)
-def _place_at(key: bytes) -> Place | None:
+def _shard_of_prefix(key: bytes) -> Shard | None:
     table = key[0]
     if table in _METADATA:
-        return Place(Realm.METADATA, key[1])
+        return Shard(TableGroup.METADATA, key[1])
     if table == Table.BLOCK_REF:
-        return Place(Realm.DATA, key[1])
-    if is_everywhere(key) and not is_local(key):
-        return Place(Realm.EVERYWHERE, 0)
+        return Shard(TableGroup.DATA, key[1])
+    if is_catalog(key) and not is_local(key):
+        return Shard(TableGroup.CATALOG, 0)
     return None
 
 
-def bucket_of(key: bytes) -> int:
-    return crc32(key) % BUCKETS
+def slot_of(key: bytes) -> int:
+    return crc32(key) % SLOTS
 
 
 def row_hash(key: bytes, value: bytes) -> bytes:
@@ -100,7 +100,7 @@ def row_hash(key: bytes, value: bytes) -> bytes:
     return blake3(len(key).to_bytes(2, "big") + key + value).digest(HASH_BYTES)
 
 
-class Digest:
+class ShardDigest:
     """The slot values of one shard."""
 
     __slots__ = ("_summary", "numbers")
@@ -119,17 +119,17 @@ class Digest:
         for value in (old, new):
             if value is not None:
                 number ^= int.from_bytes(row_hash(key, value), "big")
-        self.numbers[bucket_of(key)] ^= number
+        self.numbers[slot_of(key)] ^= number
         self._summary = None
 
     def add(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
             self.change(key, None, value)
 
-    def differing(self, other: Digest) -> list[int]:
+    def differing(self, other: ShardDigest) -> list[int]:
         """Return the slots in which the two digests differ."""
         pairs = enumerate(zip(self.numbers, other.numbers, strict=True))
-        return [bucket for bucket, (mine, theirs) in pairs if mine != theirs]
+        return [slot for slot, (mine, theirs) in pairs if mine != theirs]
 
     def encode(self) -> bytes:
         """Encode the digest as DIGEST_BYTES bytes for a peer or the disk, the same on every
@@ -167,7 +167,7 @@ def compare(mine: dict[bytes, bytes], theirs: dict[bytes, bytes]) -> Difference:
     return Difference(sorted(pull), sorted(push))
 
 
-class Digests:
+class DigestCache:
     """A node's digests, each computed on first use and maintained incrementally afterwards.
 
     To compute one, call `begin`, then `add_rows` for the shard's rows in ascending order, then
@@ -176,54 +176,54 @@ class Digests:
     """
 
     def __init__(self) -> None:
-        self._known: dict[Place, Digest] = {}
-        self._begun: dict[Place, tuple[Digest, bytes]] = {}
+        self._known: dict[Shard, ShardDigest] = {}
+        self._partial: dict[Shard, tuple[ShardDigest, bytes]] = {}
         """Each partial digest and the last key that it covers."""
 
-    def get(self, place: Place) -> Digest | None:
+    def get(self, shard: Shard) -> ShardDigest | None:
         """Return the shard's digest, or None if it has not been computed."""
-        return self._known.get(place)
+        return self._known.get(shard)
 
-    def begin(self, place: Place) -> None:
-        self._begun[place] = (Digest(), b"")
+    def begin(self, shard: Shard) -> None:
+        self._partial[shard] = (ShardDigest(), b"")
 
-    def begun(self, place: Place) -> bool:
+    def is_computing(self, shard: Shard) -> bool:
         """Return whether the digest is being computed. `forget` cancels a computation."""
-        return place in self._begun
+        return shard in self._partial
 
-    def met(self, place: Place, rows: Iterable[tuple[bytes, bytes]], up_to: bytes) -> None:
+    def add_rows(self, shard: Shard, rows: Iterable[tuple[bytes, bytes]], up_to: bytes) -> None:
         """Add the next rows. `rows` must be all current rows after the previous call's, up to
         `up_to`."""
-        digest, _ = self._begun[place]
+        digest, _ = self._partial[shard]
         digest.add(rows)
-        self._begun[place] = (digest, up_to)
+        self._partial[shard] = (digest, up_to)
 
-    def finish(self, place: Place) -> Digest:
-        digest, _ = self._begun.pop(place)
-        self._known[place] = digest
+    def finish(self, shard: Shard) -> ShardDigest:
+        digest, _ = self._partial.pop(shard)
+        self._known[shard] = digest
         return digest
 
     def changed(self, key: bytes, old: bytes | None, new: bytes | None) -> None:
         """Apply a row change that has just become visible to readers."""
-        place = place_of(key)
-        if place is None or old == new:
+        shard = shard_of(key)
+        if shard is None or old == new:
             return
-        digest = self._known.get(place)
+        digest = self._known.get(shard)
         if digest is not None:
             digest.change(key, old, new)
-        elif place in self._begun:
-            digest, up_to = self._begun[place]
+        elif shard in self._partial:
+            digest, up_to = self._partial[shard]
             if key <= up_to:
                 digest.change(key, old, new)
 
     def watches(self, key: bytes) -> bool:
         """Return whether `changed` would have any effect. If not, the old row need not be read."""
-        place = place_of(key)
-        return place is not None and (place in self._known or place in self._begun)
+        shard = shard_of(key)
+        return shard is not None and (shard in self._known or shard in self._partial)
 
-    def forget(self, matches: Callable[[Place], bool]) -> None:
+    def forget(self, matches: Callable[[Shard], bool]) -> None:
         """Drop the digests of shards that this node no longer stores or whose rows were
         bulk-deleted."""
-        for places in (self._known, self._begun):
-            for place in [place for place in places if matches(place)]:
-                del places[place]
+        for shards in (self._known, self._partial):
+            for shard in [shard for shard in shards if matches(shard)]:
+                del shards[shard]

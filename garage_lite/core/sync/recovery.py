@@ -19,81 +19,85 @@ from typing import NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.ids import NodeId
-from garage_lite.core.sync.digest import Place, Realm
+from garage_lite.core.sync.digest import Shard, TableGroup
 
 TAG = 1
 
 
-class Sources(NamedTuple):
+class RecoverySources(NamedTuple):
     """The replicas to recover a shard from, and how many of them are needed."""
 
     others: frozenset[NodeId]
     needed: int
 
 
-def recovered(wanted: Sources, whole: Collection[NodeId], partial: Collection[NodeId]) -> bool:
+def recovered(
+    wanted: RecoverySources, intact: Collection[NodeId], partial: Collection[NodeId]
+) -> bool:
     """Return whether enough replicas have been merged.
 
     `intact` are the merged replicas that lost nothing; `partial` are those that may have lost rows.
     """
-    merged = wanted.others & {*whole, *partial}
-    return len(wanted.others & set(whole)) >= wanted.needed or merged == wanted.others
+    merged = wanted.others & {*intact, *partial}
+    return len(wanted.others & set(intact)) >= wanted.needed or merged == wanted.others
 
 
 @dataclass(frozen=True, slots=True)
-class Recovery:
+class RecoveryProgress:
     """The state of a recovery in progress, which persists across restarts."""
 
-    why: str
+    reason: str
     stale: bool
-    shown: frozenset[Place] = frozenset()
+    cleaned: frozenset[Shard] = frozenset()
     """Shards that no longer contain stale rows."""
-    done: frozenset[Place] = frozenset()
+    done: frozenset[Shard] = frozenset()
     """Shards that are fully recovered."""
 
-    def hides(self, place: Place) -> bool:
-        return self.stale and place not in self.shown and place not in self.done
+    def hides(self, shard: Shard) -> bool:
+        return self.stale and shard not in self.cleaned and shard not in self.done
 
     def encode(self) -> bytes:
-        places = [
-            [[int(p.realm), p.partition] for p in sorted(of)] for of in (self.shown, self.done)
+        shards = [
+            [[int(p.group), p.partition] for p in sorted(of)] for of in (self.cleaned, self.done)
         ]
-        return encode(TAG, [self.why, self.stale, *places])
+        return encode(TAG, [self.reason, self.stale, *shards])
 
     @classmethod
     @row_decoder
-    def decode(cls, data: bytes) -> Recovery:
-        why, stale, *places = decode(data, TAG)
-        shown, done = (frozenset(Place(Realm(realm), at) for realm, at in of) for of in places)
-        return cls(why, stale, shown, done)
+    def decode(cls, data: bytes) -> RecoveryProgress:
+        reason, stale, *shards = decode(data, TAG)
+        cleaned, done = (
+            frozenset(Shard(TableGroup(group), at) for group, at in of) for of in shards
+        )
+        return cls(reason, stale, cleaned, done)
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class Incarnation:
     """What a node remembers about a peer's store."""
 
     store: bytes
     """The store's random id. It is empty until the peer first reports it."""
     sequence: int
     """The sequence number of the store's newest durable record."""
-    at_ms: int
+    last_seen_ms: int
     """When the peer was last heard from."""
-    missed: bool = False
+    missed_gc: bool = False
     """Whether tombstones were collected without the peer, so that it may still have deleted
     rows."""
 
-    def follows(self, store: bytes, sequence: int) -> bool:
+    def is_continued_by(self, store: bytes, sequence: int) -> bool:
         """Return whether a store with this id and sequence can be a later state of the remembered
         one."""
-        return not self.missed and (
+        return not self.missed_gc and (
             not self.store or (self.store == store and self.sequence <= sequence)
         )
 
     def encode(self) -> bytes:
-        return encode(TAG, [self.store, self.sequence, self.at_ms, self.missed])
+        return encode(TAG, [self.store, self.sequence, self.last_seen_ms, self.missed_gc])
 
     @classmethod
     @row_decoder
-    def decode(cls, data: bytes) -> Seen:
+    def decode(cls, data: bytes) -> Incarnation:
         store, sequence, at_ms, missed = decode(data, TAG)
         return cls(store, sequence, at_ms, missed)

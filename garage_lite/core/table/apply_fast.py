@@ -2,7 +2,7 @@
 
 A write qualifies if each of its versions has no blocks, was not decided by Paxos, and either is the
 first version of its key or supersedes the only existing one. Versions then need not be decoded or
-compared. tests/core/table/test_plain_writes.py checks that both paths give the same result.
+compared. tests/core/table/test_apply_fast.py checks that both paths give the same result.
 """
 
 from __future__ import annotations
@@ -11,65 +11,71 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId
-from garage_lite.core.model.counters import counted_on
-from garage_lite.core.model.objects import Floor, Kind, plain_outline
-from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, counter_row, inline_row, stamp_of
+from garage_lite.core.model.counters import add_to_encoded
+from garage_lite.core.model.objects import Supersedes, VersionKind, decode_summary
+from garage_lite.core.model.rowkeys import (
+    TIMESTAMP_BYTES,
+    Table,
+    counter_row,
+    inline_row,
+    timestamp_of,
+)
 from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Change, Update
-from garage_lite.core.table.write_batch import Plan
+from garage_lite.core.table.write_batch import WriteBatch
 
 # Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
 _OBJECT: Final = Table.OBJECT
-_MARKER: Final = Kind.DELETE_MARKER
-_INLINE: Final = Kind.INLINE
-_ALL: Final = Floor.ALL
+_MARKER: Final = VersionKind.DELETE_MARKER
+_INLINE: Final = VersionKind.INLINE
+_ALL: Final = Supersedes.ALL
 
 
-def plan_plainly(plan: Plan, changes: Sequence[Change]) -> bool:
+def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     """Fill an empty batch with the rows for `changes`.
 
     Return False if the write does not qualify; the caller must then discard the batch's rows.
     Raises StorageFailed.
     """
     bucket = BucketId(changes[0].key[2:34] if changes else b"")
-    met: set[bytes] = set()
-    its_bytes = None
+    seen_prefixes: set[bytes] = set()
+    inline_key = None
     objects = total_bytes = 0
     for change in changes:
         if not isinstance(change, Update):
             return False
         key, value = change
-        plan.rows[key] = value
-        if key == its_bytes:
-            its_bytes = None
+        batch.rows[key] = value
+        if key == inline_key:
+            inline_key = None
             continue
         # Writes carry the newest-timestamp row until it is durable.
         if key[0] >= FIRST_LOCAL_TABLE:
-            plan.rows[key] = value or None
+            batch.rows[key] = value or None
             continue
-        prefix = key[:-STAMP_BYTES]
-        if key[0] != _OBJECT or key[2:34] != bucket or prefix in met:
+        prefix = key[:-TIMESTAMP_BYTES]
+        if key[0] != _OBJECT or key[2:34] != bucket or prefix in seen_prefixes:
             return False
-        met.add(prefix)
-        kind, size, floor = plain_outline(value)
+        seen_prefixes.add(prefix)
+        kind, size, floor = decode_summary(value)
         total_bytes += size
         if kind is _INLINE:
             objects += 1
-            its_bytes = inline_row(bucket, stamp_of(key).id)
+            inline_key = inline_row(bucket, timestamp_of(key).id)
         elif kind is not _MARKER:
             return False
         elif floor is _ALL:
-            plan.forget_later(key)
-        if there := plan.view.with_prefix(prefix, 2):
-            old_key, old_value = there[0]
-            kind, size, _ = plain_outline(old_value)
+            batch.queue_tombstone(key)
+        if existing := batch.view.with_prefix(prefix, 2):
+            old_key, old_value = existing[0]
+            kind, size, _ = decode_summary(old_value)
             is_older = old_key > key and old_key[-VERSION_ID_BYTES:] != key[-VERSION_ID_BYTES:]
-            if len(there) > 1 or kind is None or floor is not _ALL or not is_older:
+            if len(existing) > 1 or kind is None or floor is not _ALL or not is_older:
                 return False
-            plan.drop_data(bucket, kind, old_key)
-            plan.rows[old_key] = None
+            batch.drop_data(bucket, kind, old_key)
+            batch.rows[old_key] = None
             objects -= kind is not _MARKER
             total_bytes -= size
     if objects or total_bytes:
         row = counter_row(bucket)
-        plan.rows[row] = counted_on(plan.view.get(row), (objects, total_bytes))
+        batch.rows[row] = add_to_encoded(batch.view.get(row), (objects, total_bytes))
     return True

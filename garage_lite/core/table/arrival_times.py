@@ -13,29 +13,29 @@ from collections import OrderedDict
 from typing import Final, NamedTuple
 
 KEYS_MAX: Final = 2_000
-STEPS_MAX: Final = 8
+ARRIVALS_PER_KEY_MAX: Final = 8
 
 
-class _Step(NamedTuple):
-    came_us: int
+class _Arrival(NamedTuple):
+    arrived_us: int
     name: bytes
     """Name of a version that was the newest when it arrived."""
     before: int
     """The highest clock value before it arrived."""
 
 
-class Arrivals:
+class ArrivalTimes:
     """Arrival times by object prefix, measured on this node's clock."""
 
     def __init__(self) -> None:
-        self._steps: OrderedDict[bytes, list[_Step]] = OrderedDict()
+        self._steps: OrderedDict[bytes, list[_Arrival]] = OrderedDict()
 
-    def came(self, prefix: bytes, name: bytes, before: int, now_us: int) -> None:
+    def record(self, prefix: bytes, name: bytes, before: int, now_us: int) -> None:
         """Record the arrival of a new newest version. `before` is the previous highest clock
         value."""
         steps = self._steps.pop(prefix, [])
-        steps.append(_Step(now_us, name, before))
-        del steps[:-STEPS_MAX]
+        steps.append(_Arrival(now_us, name, before))
+        del steps[:-ARRIVALS_PER_KEY_MAX]
         self._steps[prefix] = steps
         if len(self._steps) > KEYS_MAX:
             self._steps.popitem(last=False)
@@ -50,6 +50,6 @@ class Arrivals:
         `now` is the highest clock value stored now.
         """
         for step in self._steps.get(prefix, ()):
-            if step.came_us > then_us:
+            if step.arrived_us > then_us:
                 return step.before
         return now

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Feed:
+class ChangeFeed:
     """Numbers row changes from 1 and remembers the most recent ones."""
 
     def __init__(self, rows_max: int) -> None:
@@ -13,7 +13,7 @@ class Feed:
         self._rows_max = rows_max
         self._changes: dict[bytes, int] = {}
         """The number of each row's last change, by row key and in ascending order of number."""
-        self._forgotten = 0
+        self._evicted = 0
         """The number of the latest change that was evicted."""
 
     def changed(self, key: bytes) -> None:
@@ -22,14 +22,14 @@ class Feed:
         self._changes[key] = self.number
         if len(self._changes) > self._rows_max:
             oldest = next(iter(self._changes))
-            self._forgotten = self._changes.pop(oldest)
+            self._evicted = self._changes.pop(oldest)
 
     def since(self, number: int) -> list[bytes] | None:
         """Return the keys of the rows changed after change `number`, each once.
 
         Return None if that change is too old or does not exist.
         """
-        if not self._forgotten <= number <= self.number:
+        if not self._evicted <= number <= self.number:
             return None
         found: list[bytes] = []
         for key, changed in reversed(self._changes.items()):

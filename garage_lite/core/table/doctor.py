@@ -28,9 +28,9 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
-from garage_lite.core.model.objects import Kind, Newer, ObjectVersion
+from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
+    TIMESTAMP_BYTES,
     Table,
     block_ref_row,
     counter_row,
@@ -42,11 +42,11 @@ from garage_lite.core.model.rowkeys import (
     object_name_of,
     pages_prefix,
     part_lists_prefix,
-    stamp_of,
+    timestamp_of,
 )
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.table.metrics import NAMES
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.table.metrics import TABLE_NAMES
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
 _ALIASES_MAX: Final = 10_000
@@ -61,9 +61,9 @@ _DECODERS: Final[Mapping[int, Decoder]] = {
     Table.KEY: lambda key, value: AccessKey.decode(key[2:].decode(), value),
     Table.TOKEN: lambda key, value: AdminToken.decode(key[2:].decode(), value),
     Table.SETTING: lambda key, value: (key[2:].decode(), Setting.decode(value))[1],
-    Table.OBJECT: lambda key, value: ObjectVersion.decode(stamp_of(key), value),
+    Table.OBJECT: lambda key, value: ObjectVersion.decode(timestamp_of(key), value),
     Table.UPLOAD: lambda key, value: Upload.decode(value),
-    Table.PART: lambda key, value: Part.decode(value),
+    Table.PART: lambda key, value: UploadPart.decode(value),
     Table.PAGE: lambda key, value: decode_page(value),
     Table.PART_LIST: lambda key, value: decode_part_list(value),
     Table.PENDING: lambda key, value: Pending.decode(value),
@@ -83,7 +83,7 @@ _UNFINISHED: Final[Mapping[int, Callable[[Any], Counters]]] = {
 """What a row adds to its bucket's counters. This must match apply.py."""
 
 
-class Rows(Protocol):
+class RowSource(Protocol):
     """Read access to a node's rows."""
 
     def get(self, key: bytes) -> bytes | None:
@@ -102,7 +102,7 @@ class Rows(Protocol):
         ...
 
 
-class Place(Enum):
+class BlockPresence(Enum):
     """The local status of a block that an object needs."""
 
     HERE = "here"
@@ -112,7 +112,7 @@ class Place(Enum):
     """The block is assigned to other nodes."""
 
 
-class Checked(NamedTuple):
+class RowCheckResult(NamedTuple):
     """The results of `check_rows` other than its findings."""
 
     rows: Mapping[str, int]
@@ -131,34 +131,40 @@ rest."""
 
 
 def check_rows(
-    rows: Rows, place_of_block: Callable[[BlockHash], Place], now_us: int, findings: Findings
-) -> Checked:
+    rows: RowSource,
+    block_presence: Callable[[BlockHash], BlockPresence],
+    now_us: int,
+    findings: Findings,
+) -> RowCheckResult:
     """Check all rows and add every problem to `findings`."""
-    check = _Check(rows, place_of_block, findings)
+    check = _RowChecker(rows, block_presence, findings)
     for keys, values in rows.scan(b"", None):
         for key, value in zip(keys, values, strict=True):
             check.row(key, value)
     return check.finish(now_us)
 
 
-class _Check:
+class _RowChecker:
     def __init__(
-        self, rows: Rows, place_of_block: Callable[[BlockHash], Place], findings: Findings
+        self,
+        rows: RowSource,
+        block_presence: Callable[[BlockHash], BlockPresence],
+        findings: Findings,
     ) -> None:
         self._rows = rows
-        self._place_of_block = place_of_block
+        self._block_presence = block_presence
         self._findings = findings
         self._counted: Counter[int] = Counter()
         self._names: dict[bytes, str] = {}
         self._prefix = b""
-        self._newer = Newer()
+        self._newer = LiveVersionFilter()
         self._is_first = True
-        self._held: dict[bytes, Counters] = {}
+        self._recounted: dict[bytes, Counters] = {}
         """The counters of each bucket, recomputed from its rows."""
         self._counters: dict[bytes, Counters] = {}
         self._newest = 0
         self._wanted: dict[BlockHash, None] = {}
-        self._right: list[tuple[bytes, bytes]] = []
+        self._corrections: list[tuple[bytes, bytes]] = []
         self._items = b""
         """The key prefix of the K2V items being counted."""
         self._counts = Counts()
@@ -173,8 +179,8 @@ class _Check:
             decoded = decoder(key, value)
         except (StorageFailed, ValueError, TypeError, LookupError) as error:
             where = f"row {key[:40].hex()}"
-            name = NAMES.get(table, f"{table:#x}")
-            self._findings.damage("row", where, f"of table {name}: {_words(error)}")
+            name = TABLE_NAMES.get(table, f"{table:#x}")
+            self._findings.damage("row", where, f"of table {name}: {_describe(error)}")
             return
         if table == Table.ALIAS:
             self._learn_name(key, decoded)
@@ -188,7 +194,7 @@ class _Check:
             self._count(key[2:34], _UNFINISHED[table](decoded))
 
     def _count(self, bucket: bytes, more: Counters) -> None:
-        self._held[bucket] = self._held.get(bucket, Counters()).plus(more)
+        self._recounted[bucket] = self._recounted.get(bucket, Counters()).plus(more)
 
     def _learn_name(self, key: bytes, alias: Alias) -> None:
         target = alias.target.value
@@ -209,22 +215,22 @@ class _Check:
         row, counts = k2v_counter_row(self._items), self._counts
         try:
             stored = self._rows.get(row)
-            said = Counts() if stored is None else Counts.decode(stored)
+            recorded = Counts() if stored is None else Counts.decode(stored)
         except StorageFailed:
             return  # An unreadable row is reported elsewhere.
-        if said != counts:
+        if recorded != counts:
             own = k2v_partition_key_of(row).decode("utf-8", "backslashreplace")
             where = f"{self._bucket(row[2:34])}/{own}"
-            text = f"its counters say {said.entries} K2V items, there are {counts.entries}"
+            text = f"its counters say {recorded.entries} K2V items, there are {counts.entries}"
             self._findings.damage("counter", where, text)
-            if len(self._right) < WANTED_MAX:
-                self._right.append((row, counts.encode()))
+            if len(self._corrections) < WANTED_MAX:
+                self._corrections.append((row, counts.encode()))
 
     def _version(self, key: bytes, version: ObjectVersion) -> None:
-        prefix = key[:-STAMP_BYTES]
+        prefix = key[:-TIMESTAMP_BYTES]
         if prefix != self._prefix:
-            self._prefix, self._newer, self._is_first = prefix, Newer(), True
-        self._newest = max(self._newest, version.stamp.clock)
+            self._prefix, self._newer, self._is_first = prefix, LiveVersionFilter(), True
+        self._newest = max(self._newest, version.timestamp.clock)
         if not self._newer.admit(version):
             return
         bucket = BucketId(key[2:34])
@@ -234,15 +240,15 @@ class _Check:
         try:
             self._check_data(key, bucket, version)
         except StorageFailed:
-            self._hurt(key, "part of its metadata can't be read")
+            self._report_damage(key, "part of its metadata can't be read")
 
     def _check_data(self, key: bytes, bucket: BucketId, version: ObjectVersion) -> None:
-        if version.kind is Kind.INLINE:
+        if version.kind is VersionKind.INLINE:
             if self._rows.get(inline_row(bucket, version.id)) is None:
-                self._hurt(key, "its content is missing")
-        elif version.kind is Kind.BLOCKS:
+                self._report_damage(key, "its content is missing")
+        elif version.kind is VersionKind.BLOCKS:
             self._check_pages(key, bucket, DataId(version.id), version.size)
-        elif version.kind is Kind.MULTIPART:
+        elif version.kind is VersionKind.MULTIPART:
             self._check_parts(key, bucket, version)
 
     def _check_parts(self, key: bytes, bucket: BucketId, version: ObjectVersion) -> None:
@@ -253,7 +259,9 @@ class _Check:
                 parts += 1
                 self._check_pages(key, bucket, part.data, part.size)
         if parts < version.parts:
-            self._hurt(key, f"{version.parts - parts} of its {version.parts} parts are missing")
+            self._report_damage(
+                key, f"{version.parts - parts} of its {version.parts} parts are missing"
+            )
 
     def _check_pages(self, key: bytes, bucket: BucketId, data: DataId, size: int) -> None:
         """Check the block-list pages of data with plaintext size `size`. Encrypted data is
@@ -262,26 +270,30 @@ class _Check:
         for row, value in self._rows.with_prefix(pages_prefix(bucket, data)):
             blocks = decode_page(value) if value else []
             if end_of_page(row) - end != sum(block.size for block in blocks):
-                self._hurt(key, f"pages between its bytes {end} and {end_of_page(row)} are missing")
+                self._report_damage(
+                    key, f"pages between its bytes {end} and {end_of_page(row)} are missing"
+                )
             end = end_of_page(row)
             for block in blocks:
                 self._check_block(key, block.hash, data)
         if end < size:
-            self._hurt(key, f"its list of blocks ends at byte {end}")
+            self._report_damage(key, f"its list of blocks ends at byte {end}")
 
     def _check_block(self, key: bytes, block: BlockHash, data: DataId) -> None:
-        place = self._place_of_block(block)
-        if place is Place.ELSEWHERE:
+        presence = self._block_presence(block)
+        if presence is BlockPresence.ELSEWHERE:
             return
-        if place is not Place.HERE:
+        if presence is not BlockPresence.HERE:
             if len(self._wanted) < WANTED_MAX:
                 self._wanted[block] = None
-            self._hurt(key, f"block {block.hex()} is {place.value} here", check="block")
+            self._report_damage(key, f"block {block.hex()} is {presence.value} here", check="block")
         stored = self._rows.get(block_ref_row(block, data))
         if stored is None or BlockRef.decode(stored).deleted:
-            self._hurt(key, f"nothing here keeps its block {block.hex()}", check="reference")
+            self._report_damage(
+                key, f"nothing here keeps its block {block.hex()}", check="reference"
+            )
 
-    def _hurt(self, key: bytes, text: str, check: str = "object") -> None:
+    def _report_damage(self, key: bytes, text: str, check: str = "object") -> None:
         self._findings.damage(check, self._name(key), text)
 
     def _name(self, key: bytes) -> str:
@@ -292,27 +304,27 @@ class _Check:
     def _bucket(self, bucket: bytes) -> str:
         return self._names.get(bytes(bucket)) or bucket.hex()[:16]
 
-    def finish(self, now_us: int) -> Checked:
+    def finish(self, now_us: int) -> RowCheckResult:
         self._end_items()
-        for bucket in sorted({*self._counters, *self._held}):
-            said = self._counters.get(bucket, Counters())
-            found = self._held.get(bucket, Counters())
-            if said != found:
+        for bucket in sorted({*self._counters, *self._recounted}):
+            recorded = self._counters.get(bucket, Counters())
+            found = self._recounted.get(bucket, Counters())
+            if recorded != found:
                 wrong = [
                     f"{mine} {name.replace('_', ' ')}, there are {real}"
-                    for name, mine, real in zip(Counters._fields, said, found, strict=True)
+                    for name, mine, real in zip(Counters._fields, recorded, found, strict=True)
                     if mine != real
                 ]
                 text = f"its counters say {'; '.join(wrong)}"
                 self._findings.damage("counter", f"bucket {self._bucket(bucket)}", text)
-                self._right.append((counter_row(BucketId(bucket)), found.encode()))
+                self._corrections.append((counter_row(BucketId(bucket)), found.encode()))
         if self._newest > now_us + _MICROSECONDS_AHEAD_MAX:
             ahead = (self._newest - now_us) // 1_000_000
             text = f"the newest version is stamped {ahead} s ahead of this machine's clock"
             self._findings.damage("clock", "the clock", text)
-        tables = {NAMES.get(t, f"{t:#04x}"): n for t, n in sorted(self._counted.items())}
-        return Checked(tables, self._right, list(self._wanted), self._newest)
+        tables = {TABLE_NAMES.get(t, f"{t:#04x}"): n for t, n in sorted(self._counted.items())}
+        return RowCheckResult(tables, self._corrections, list(self._wanted), self._newest)
 
 
-def _words(error: Exception) -> str:
+def _describe(error: Exception) -> str:
     return str(error) or type(error).__name__

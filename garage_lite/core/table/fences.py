@@ -13,15 +13,15 @@ from collections.abc import Callable
 from garage_lite.core.errors import Fenced, GivenUp
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import Pending, PendingState
-from garage_lite.core.model.objects import Kind, ObjectVersion, is_without_blocks
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, is_without_blocks
 from garage_lite.core.model.rowkeys import (
     Table,
     object_name_of,
     pending_row,
-    stamp_of,
+    timestamp_of,
     upload_row,
 )
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.preconditions import is_undecided
 from garage_lite.core.table.schema import Change, Update, View
 
@@ -39,24 +39,24 @@ def fence_against(row: Update, get: Get) -> PendingState | UploadState | None:
         return None
     bucket = BucketId(row.key[2:34])
     if table == Table.OBJECT:
-        version = ObjectVersion.decode(stamp_of(row.key), row.value)
-        if version.void or version.kind not in (Kind.BLOCKS, Kind.MULTIPART):
+        version = ObjectVersion.decode(timestamp_of(row.key), row.value)
+        if version.aborted or version.kind not in (VersionKind.BLOCKS, VersionKind.MULTIPART):
             return None
         held = get(row.key)
         if held is not None:
-            is_void = ObjectVersion.decode(version.stamp, held).void
-            return UploadState.REMOVED if is_void else None
-        if version.kind is Kind.BLOCKS:
-            return _data(get(pending_row(bucket, DataId(version.id))))
-        return _upload(get(upload_row(bucket, object_name_of(row.key), version.id)))
+            is_aborted = ObjectVersion.decode(version.timestamp, held).aborted
+            return UploadState.REMOVED if is_aborted else None
+        if version.kind is VersionKind.BLOCKS:
+            return _data_fence(get(pending_row(bucket, DataId(version.id))))
+        return _upload_fence(get(upload_row(bucket, object_name_of(row.key), version.id)))
     if table == Table.PART and row.value and not get(row.key):
-        return _data(get(pending_row(bucket, Part.decode(row.value).data)))
+        return _data_fence(get(pending_row(bucket, UploadPart.decode(row.value).data)))
     if table == Table.UPLOAD and Upload.decode(row.value).state is UploadState.COMPLETED:
-        return _upload(get(row.key))
+        return _upload_fence(get(row.key))
     return None
 
 
-def refusal(fence: PendingState | UploadState) -> Fenced:
+def fence_error(fence: PendingState | UploadState) -> Fenced:
     """Return the error for a write that conflicts with `fence`.
 
     REMOVED is written only after a quorum has the fence, so one replica that has it can reject the
@@ -72,18 +72,18 @@ def is_contested(change: Change, view: View) -> bool:
     """
     if not isinstance(change, Update) or change.key[0] not in (Table.PENDING, Table.UPLOAD):
         return False
-    fence = _data if change.key[0] == Table.PENDING else _upload
+    fence = _data_fence if change.key[0] == Table.PENDING else _upload_fence
     state = fence(change.value)
     return (state is PendingState.FENCED or state is UploadState.FENCED) and is_undecided(
         change.key, view
     )
 
 
-def _data(row: bytes | None) -> PendingState | None:
+def _data_fence(row: bytes | None) -> PendingState | None:
     state = None if row is None else Pending.decode(row).state
     return state if state in (PendingState.FENCED, PendingState.REMOVED) else None
 
 
-def _upload(row: bytes | None) -> UploadState | None:
+def _upload_fence(row: bytes | None) -> UploadState | None:
     state = None if row is None else Upload.decode(row).state
     return state if state in (UploadState.FENCED, UploadState.REMOVED) else None

@@ -12,7 +12,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, Labels
 from garage_lite.core.model.rowkeys import Table
 
-NAMES: Final[Mapping[int, str]] = {
+TABLE_NAMES: Final[Mapping[int, str]] = {
     Table.BUCKET: "bucket_v2",
     Table.ALIAS: "bucket_alias",
     Table.KEY: "key",
@@ -32,10 +32,10 @@ NAMES: Final[Mapping[int, str]] = {
     Table.BLOCK_REF: "block_ref",
 }
 """Metric label of each table. It is Garage's name if Garage has such a table."""
-_LABELS: Final[Mapping[int, Labels]] = {table: (name,) for table, name in NAMES.items()}
+_LABELS: Final[Mapping[int, Labels]] = {table: (name,) for table, name in TABLE_NAMES.items()}
 
 
-class TableCounts:
+class TableMetrics:
     """The table metrics of one node."""
 
     def __init__(self) -> None:
@@ -49,29 +49,31 @@ class TableCounts:
         self.received = Counter("table_name", "from")
         """Rows exchanged with peers to bring replicas into sync."""
 
-    def got(self, table: int, seconds: float) -> None:
+    def record_read(self, table: int, seconds: float) -> None:
         """Record a local or remote read of `table`."""
         labels = _LABELS.get(table)
         if labels is not None:
             self.gets.observe(int(seconds * 1_000_000), labels)
 
-    def put(self, tables: Iterable[int], seconds: float) -> None:
+    def record_write(self, tables: Iterable[int], seconds: float) -> None:
         """Record one local or remote write to `tables`."""
         took_us = int(seconds * 1_000_000)
         for table in tables:
             if table in _LABELS:
                 self.puts.observe(took_us, _LABELS[table])
 
-    def changed(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
+    def record_changes(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         """Count rows changed on this node. A value of None is a removal."""
         for key, value in rows:
             labels = _LABELS.get(key[0])
             if labels is not None:
                 (self.removals if value is None else self.updates).add(labels)
 
-    def travelled(self, counter: Counter, peer: NodeId, rows: Iterable[Sequence[Any]]) -> None:
+    def record_transfer(
+        self, counter: Counter, peer: NodeId, rows: Iterable[Sequence[Any]]
+    ) -> None:
         """Count transferred rows in `counter` (`sent` or `received`). Each row starts with its
         key."""
         end = peer.hex()[:16]
         for row in rows:
-            counter.add((NAMES.get(row[0][0], "unknown"), end))
+            counter.add((TABLE_NAMES.get(row[0][0], "unknown"), end))

@@ -16,27 +16,27 @@ from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
-from garage_lite.core.model.objects import Newer, ObjectVersion
+from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
+from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     KEY_END,
     SUFFIX_BYTES,
     Table,
     after_prefix,
     escape,
-    stamp_of,
+    timestamp_of,
     unescape,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.table.read_merge import Answer, Gap, Joined
+from garage_lite.core.table.read_merge import MergedRead, ReadResponse, SkippedRange
 
-FOLDED: Final = (Table.OBJECT, Table.UPLOAD)
+SKIPPABLE_TABLES: Final = (Table.OBJECT, Table.UPLOAD)
 """The tables that support common-prefix skipping."""
-_IN_BUCKET_BYTES: Final = 34
+_BUCKET_PREFIX_BYTES: Final = 34
 """Length of the table, partition and bucket at the start of a row key."""
 
 
-class Fold(NamedTuple):
+class Delimiter(NamedTuple):
     """How a listing groups names. A common prefix ends with the first delimiter that follows the
     listing's prefix."""
 
@@ -47,7 +47,7 @@ class Fold(NamedTuple):
     """Whether a listing of objects includes delete markers and noncurrent versions."""
 
 
-class Run(NamedTuple):
+class RowRun(NamedTuple):
     """All rows with keys from `first` to `past` (exclusive)."""
 
     first: bytes
@@ -56,13 +56,13 @@ class Run(NamedTuple):
     past: bytes
 
 
-class FoldedRows:
+class PrefixSkipper:
     """Builds one replica's response from its rows in ascending order.
 
     After each `feed` the caller checks `done` and `resume`. Rows before `resume` can be skipped.
     """
 
-    def __init__(self, fold: Fold, start: bytes, most: int) -> None:
+    def __init__(self, fold: Delimiter, start: bytes, most: int) -> None:
         """`most` is the maximum number of rows in the response, at least one."""
         self.resume = start
         self.done = False
@@ -72,12 +72,12 @@ class FoldedRows:
         self._most = most
         self._size = 0
         self._rows: dict[bytes, bytes] = {}
-        self._gaps: list[Gap] = []
+        self._gaps: list[SkippedRange] = []
         self._stem = b""
         """The key prefix shared by the rows of the current name."""
         self._group: bytes | None = None
         """The key prefix shared by the rows under that name's common prefix."""
-        self._newer = Newer()
+        self._newer = LiveVersionFilter()
         self._decided = False
         """Whether the older versions of the current name can be ignored."""
 
@@ -89,26 +89,26 @@ class FoldedRows:
                 continue
             self._rows[key] = value
             self._size += len(key) + len(value)
-            if self._decides(key, value) and self._group is not None:
-                self._gaps.append(Gap(key, len(self._group)))
+            if self._proves_prefix(key, value) and self._group is not None:
+                self._gaps.append(SkippedRange(key, len(self._group)))
                 self.resume = after_prefix(self._group)
-            if len(self._rows) >= self._most or self._size >= ROWS_ANSWER_BYTES_MAX:
+            if len(self._rows) >= self._most or self._size >= ROWS_RESPONSE_BYTES_MAX:
                 self.done = True
                 return
 
-    def _decides(self, key: bytes, value: bytes) -> bool:
+    def _proves_prefix(self, key: bytes, value: bytes) -> bool:
         """Return whether the row proves, on this replica, that its common prefix is listed."""
         stem = key[: -self._suffix]
         if stem != self._stem:
             self._stem = stem
             self._group = self._group_of(stem)
-            self._newer = Newer()
+            self._newer = LiveVersionFilter()
             self._decided = False
         if self._group is None or self._decided:
             return False
         if self._table is Table.UPLOAD:
             return Upload.decode(value).state is UploadState.OPEN
-        version = ObjectVersion.decode(stamp_of(key), value)
+        version = ObjectVersion.decode(timestamp_of(key), value)
         if not self._newer.admit(version):
             return False
         if self._fold.versions:
@@ -117,38 +117,38 @@ class FoldedRows:
         return version.has_data
 
     def _group_of(self, stem: bytes) -> bytes | None:
-        name = unescape(stem[_IN_BUCKET_BYTES : -len(KEY_END)])
+        name = unescape(stem[_BUCKET_PREFIX_BYTES : -len(KEY_END)])
         cut = name.find(self._fold.delimiter, self._fold.prefix_bytes)
         if cut < 0:
             return None
-        return stem[:_IN_BUCKET_BYTES] + escape(name[: cut + len(self._fold.delimiter)])
+        return stem[:_BUCKET_PREFIX_BYTES] + escape(name[: cut + len(self._fold.delimiter)])
 
-    def answer(self, undecided: Sequence[bytes]) -> Answer:
+    def response(self, undecided: Sequence[bytes]) -> ReadResponse:
         """Return the response. `undecided` must cover the whole range and predate the first row
         read."""
-        reach = next(reversed(self._rows)) if self.done else None
-        within = (key for key in undecided if reach is None or key <= reach)
-        return Answer(self._rows, reach, tuple(within), gaps=tuple(self._gaps))
+        covered_to = next(reversed(self._rows)) if self.done else None
+        within = (key for key in undecided if covered_to is None or key <= covered_to)
+        return ReadResponse(self._rows, covered_to, tuple(within), gaps=tuple(self._gaps))
 
 
-def runs_of(joined: Joined[Any], start: bytes, end: bytes) -> list[Run]:
+def runs_of(merged: MergedRead[Any], start: bytes, end: bytes) -> list[RowRun]:
     """Split the merged result for `start` to `end` (exclusive) into ascending runs.
 
     There is at least one run, and the first begins at `start`. Between two runs lies a range that
     some replica skipped.
     """
-    past = end if joined.reach is None else joined.reach + b"\x00"
-    keys = sorted(joined.rows)
-    runs: list[Run] = []
+    past = end if merged.covered_to is None else merged.covered_to + b"\x00"
+    keys = sorted(merged.rows)
+    runs: list[RowRun] = []
     first, at = start, 0
-    for gap in joined.gaps:
+    for gap in merged.gaps:
         stop = bisect_right(keys, gap.after, at)
-        runs.append(_run(first, keys[at:stop], joined.rows, gap.after + b"\x00"))
-        first, at = after_prefix(gap.after[: gap.common]), stop
+        runs.append(_run(first, keys[at:stop], merged.rows, gap.after + b"\x00"))
+        first, at = after_prefix(gap.after[: gap.prefix_bytes]), stop
     if first < past:
-        runs.append(_run(first, keys[at:], joined.rows, past))
+        runs.append(_run(first, keys[at:], merged.rows, past))
     return runs
 
 
-def _run(first: bytes, keys: list[bytes], rows: Mapping[bytes, bytes], past: bytes) -> Run:
-    return Run(first, keys, [rows[key] for key in keys], past)
+def _run(first: bytes, keys: list[bytes], rows: Mapping[bytes, bytes], past: bytes) -> RowRun:
+    return RowRun(first, keys, [rows[key] for key in keys], past)

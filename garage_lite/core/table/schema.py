@@ -21,9 +21,9 @@ from garage_lite.core.model.block_lists import BlockRef, Pending
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, stamp_of
+from garage_lite.core.model.rowkeys import Table, timestamp_of
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.uploads import Part, Upload
+from garage_lite.core.model.uploads import Upload, UploadPart
 
 
 class Update(NamedTuple):
@@ -64,7 +64,7 @@ class View(Protocol):
 
 
 def _object(key: bytes, old: bytes, new: bytes) -> bytes:
-    stamp = stamp_of(key)
+    stamp = timestamp_of(key)
     return ObjectVersion.decode(stamp, old).merge(ObjectVersion.decode(stamp, new)).encode()
 
 
@@ -75,7 +75,7 @@ def _upload(key: bytes, old: bytes, new: bytes) -> bytes:
 def _part(key: bytes, old: bytes, new: bytes) -> bytes:
     if not (old and new):
         return b""
-    return Part.decode(old).merge(Part.decode(new)).encode()
+    return UploadPart.decode(old).merge(UploadPart.decode(new)).encode()
 
 
 def _pending(key: bytes, old: bytes, new: bytes) -> bytes:
@@ -154,7 +154,7 @@ def is_local(key: bytes) -> bool:
     return key[0] >= FIRST_LOCAL_TABLE
 
 
-def is_everywhere(key: bytes) -> bool:
+def is_catalog(key: bytes) -> bool:
     """Return whether the row is in the catalog (buckets, aliases, access keys, tokens, settings),
     which every node stores."""
     return key[0] < Table.OBJECT

@@ -16,12 +16,12 @@ from typing import Final
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, local_row, stamp_of
+from garage_lite.core.model.rowkeys import Table, local_row, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED, Update
 
 DEAD_MS: Final = 10 * 86_400_000
-TURN_US: Final = 3_600_000_000
+STAGGER_US: Final = 3_600_000_000
 """Delay between the replicas of a partition. The first collects a tombstone at once and each
 further one this much later, when there is usually nothing left to do."""
 RETRY_US: Final = 600_000_000
@@ -30,11 +30,11 @@ _AGAIN: Final = b"\x02"
 _KEY_AT: Final = 10
 
 
-def says_only_removed(key: bytes, value: bytes) -> bool:
+def is_tombstone_row(key: bytes, value: bytes) -> bool:
     """Return whether the row only records a removal."""
     match key[0]:
         case Table.OBJECT:
-            version = ObjectVersion.decode(stamp_of(key), value)
+            version = ObjectVersion.decode(timestamp_of(key), value)
             return version.removed or not version.has_data
         case Table.BLOCK_REF:
             return BlockRef.decode(value).deleted
@@ -59,25 +59,25 @@ def row_of(todo: bytes) -> bytes:
     return todo[_KEY_AT:]
 
 
-def not_yet(todo: bytes, value: bytes, turn: int) -> list[Update]:
+def postpone_until_turn(todo: bytes, value: bytes, turn: int) -> list[Update]:
     """Return the updates that postpone a queue entry until this node's turn, or none if it is due.
 
     `turn` is this node's position among the replicas.
     """
     if value != _FIRST or turn == 0:
         return []
-    return _put_off(todo, int.from_bytes(todo[2:_KEY_AT], "big") + turn * TURN_US)
+    return _postpone(todo, int.from_bytes(todo[2:_KEY_AT], "big") + turn * STAGGER_US)
 
 
-def try_again(todo: bytes, now_us: int) -> list[Update]:
+def postpone_for_retry(todo: bytes, now_us: int) -> list[Update]:
     """Return the updates that postpone a queue entry by RETRY_US."""
-    return _put_off(todo, now_us + RETRY_US)
+    return _postpone(todo, now_us + RETRY_US)
 
 
 def done(todo: bytes) -> Update:
     return Update(todo, b"")
 
 
-def _put_off(todo: bytes, due_us: int) -> list[Update]:
+def _postpone(todo: bytes, due_us: int) -> list[Update]:
     later = local_row(Table.TOMBSTONE, due_us.to_bytes(8, "big") + row_of(todo))
     return [done(todo), Update(later, _AGAIN)]

@@ -13,7 +13,7 @@ These rows are enough for any decision:
 
 The remaining rows neither affect other rows nor are affected by them. The live and the superseded
 versions therefore come out the same for this subset as for all rows.
-tests/core/table/test_history.py checks this against the naive definition.
+tests/core/table/test_version_history.py checks this against the naive definition.
 
 The module also looks up versions of many keys by id in one request. A client that empties a bucket
 lists its versions and deletes them by id, a thousand at a time; in a bucket that never had
@@ -26,30 +26,30 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
-from garage_lite.core.model.objects import Floor, ObjectVersion, survivors
+from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
-    buried_row,
+    TIMESTAMP_BYTES,
+    deep_version_row,
     object_row_of,
-    stamp_of,
+    timestamp_of,
     undecided_row,
 )
-from garage_lite.core.table.read_merge import Answer, Joined
+from garage_lite.core.table.read_merge import MergedRead, ReadResponse
 from garage_lite.core.table.schema import View
 
 TOP: Final = 4
 """Number of newest rows that are always read, and so need no entry in the deep-version index.
 Decoding a row costs about as much as a bloom filter lookup."""
-_MORE: Final = 8
+_GROWTH_FACTOR: Final = 8
 
 
-def weighs(version: ObjectVersion) -> bool:
+def has_dependencies(version: ObjectVersion) -> bool:
     """Return whether distant rows may depend on this version, or it on them."""
-    return version.null or version.floor is not Floor.NONE or version.replaces is not None
+    return version.null or version.supersedes is not Supersedes.NONE or version.replaces is not None
 
 
-class History:
+class VersionHistory:
     """A partly loaded version history of one key: the newest rows, and others on request."""
 
     def __init__(self, view: View, prefix: bytes) -> None:
@@ -67,19 +67,19 @@ class History:
         self._rows: dict[bytes, bytes] = {}
         self._versions: dict[bytes, ObjectVersion] = {}
         self._last = b""
-        self._has_buried = False
+        self._deep_versions_loaded = False
         self._read(TOP)
 
-    def reaches(self, key: bytes) -> bool:
+    def covers(self, key: bytes) -> bool:
         """Return whether every existing row from the newest down to `key` is loaded."""
         return self.complete or key <= self._last
 
     def value(self, key: bytes) -> bytes | None:
         """Return the value of a row, loading it if necessary."""
-        if key not in self._rows and not self.reaches(key):
+        if key not in self._rows and not self.covers(key):
             found = self._view.get(key)
             if found is not None:
-                self._take(key, found)
+                self._add(key, found)
         return self._rows.get(key)
 
     @property
@@ -101,58 +101,58 @@ class History:
         """Load older rows until `enough()` is true or all rows are loaded."""
         most = self.top
         while not (self.complete or enough()):
-            most *= _MORE
+            most *= _GROWTH_FACTOR
             self._read(most)
 
-    def read_buried(self) -> None:
+    def read_deep_versions(self) -> None:
         """Load the rows listed in the deep-version index."""
-        if self.complete or self._has_buried:
+        if self.complete or self._deep_versions_loaded:
             return
-        self._has_buried = True
-        for buried, _ in self._view.with_prefix(buried_row(self.prefix)):
-            if self.value(object_row_of(buried)) is None:
-                self.stale.append(buried)
+        self._deep_versions_loaded = True
+        for index_key, _ in self._view.with_prefix(deep_version_row(self.prefix)):
+            if self.value(object_row_of(index_key)) is None:
+                self.stale.append(index_key)
 
     def read_all(self) -> None:
         if not self.complete:
             for key, value in self._view.with_prefix(self.prefix):
-                self._take(key, value)
+                self._add(key, value)
             self.complete = True
 
-    def buried(self, versions: Iterable[tuple[bytes, ObjectVersion]]) -> set[bytes]:
+    def deep_versions(self, versions: Iterable[tuple[bytes, ObjectVersion]]) -> set[bytes]:
         """Return the keys of the rows in `versions` that need an entry in the deep-version index.
 
         `versions` must be newest first, with no row missing in the contiguously loaded range.
         """
         return {
             key
-            for place, (key, version) in enumerate(versions)
-            if (place >= self.top or not self.reaches(key)) and weighs(version)
+            for depth, (key, version) in enumerate(versions)
+            if (depth >= self.top or not self.covers(key)) and has_dependencies(version)
         }
 
     def _read(self, most: int) -> None:
         rows = self._view.with_prefix(self.prefix, most)
         self.complete = len(rows) < most
         for key, value in rows:
-            self._take(key, value)
+            self._add(key, value)
         if rows:
             self._last = rows[-1][0]
 
-    def _take(self, key: bytes, value: bytes) -> None:
+    def _add(self, key: bytes, value: bytes) -> None:
         if key not in self._rows:
             self._rows[key] = value
-            self._versions[key] = ObjectVersion.decode(stamp_of(key), value)
+            self._versions[key] = ObjectVersion.decode(timestamp_of(key), value)
 
 
 def history_for(
     view: View, prefix: bytes, named: Iterable[bytes] | None, down_to: bytes = b""
-) -> History:
+) -> VersionHistory:
     """Load the history that `rows_that_decide` needs, and every row down to `down_to`."""
-    history = History(view, prefix)
+    history = VersionHistory(view, prefix)
     if not history.complete:
-        history.read_until(lambda: bool(_alive(history)) and history.reaches(down_to))
+        history.read_until(lambda: bool(_alive(history)) and history.covers(down_to))
         if named is not None:
-            history.read_buried()
+            history.read_deep_versions()
             for key in named:
                 history.value(key)
     return history
@@ -169,15 +169,15 @@ def rows_that_decide(
     return history_for(view, prefix, named).rows
 
 
-def _alive(history: History) -> list[ObjectVersion]:
+def _alive(history: VersionHistory) -> list[ObjectVersion]:
     versions = history.versions
-    return survivors([versions[key] for key in sorted(versions)])
+    return live_versions([versions[key] for key in sorted(versions)])
 
 
 Rows = list[tuple[bytes, bytes]]
 
 
-def held(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]) -> Answer:
+def lookup_versions(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]) -> ReadResponse:
     """Return a replica's response with all rows under `prefixes` and the object rows `keys`.
 
     An object is left out if it has many versions, has an undecided proposal, or no longer fits in
@@ -185,30 +185,32 @@ def held(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]) -> Answer
     version has. Raises StorageFailed.
     """
     rows: dict[bytes, bytes] = {}
-    untold: list[bytes] = []
-    room = ROWS_ANSWER_BYTES_MAX
-    asked = [(prefix, b"") for prefix in prefixes] + [(key[:-STAMP_BYTES], key) for key in keys]
-    for prefix, key in asked:
+    omitted: list[bytes] = []
+    room = ROWS_RESPONSE_BYTES_MAX
+    requested = [(prefix, b"") for prefix in prefixes] + [
+        (key[:-TIMESTAMP_BYTES], key) for key in keys
+    ]
+    for prefix, key in requested:
         if key:
             found = [(key, value)] if (value := view.get(key)) else []
         else:
             found = view.with_prefix(prefix, TOP)
         room -= sum([len(row) + len(value) for row, value in found])
         if room < 0 or len(found) == TOP or view.with_prefix(undecided_row(prefix), 1):
-            untold.append(prefix + bytes(STAMP_BYTES))
+            omitted.append(prefix + bytes(TIMESTAMP_BYTES))
         else:
             rows.update(found)
-    return Answer(rows, None, tuple(untold))
+    return ReadResponse(rows, None, tuple(omitted))
 
 
-def told(joined: Joined[NodeId], prefixes: Sequence[bytes]) -> dict[bytes, Rows]:
+def group_by_object(merged: MergedRead[NodeId], prefixes: Sequence[bytes]) -> dict[bytes, Rows]:
     """Group the requested rows by object prefix, newest first.
 
     Objects that any replica left out of its response are omitted.
     """
     found: dict[bytes, Rows] = {prefix: [] for prefix in prefixes}
-    for key, value in sorted(joined.rows.items()):
-        found.setdefault(key[:-STAMP_BYTES], []).append((key, value))
-    for key in joined.undecided:
-        found.pop(key[:-STAMP_BYTES], None)
+    for key, value in sorted(merged.rows.items()):
+        found.setdefault(key[:-TIMESTAMP_BYTES], []).append((key, value))
+    for key in merged.undecided:
+        found.pop(key[:-TIMESTAMP_BYTES], None)
     return found

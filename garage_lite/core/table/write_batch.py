@@ -11,7 +11,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.table.schema import View
 
@@ -26,12 +26,12 @@ replica can resurrect an older row."""
 
 
 @dataclass(slots=True)
-class Plan:
+class WriteBatch:
     """A WAL record under construction. Reads see its rows on top of the view."""
 
     view: View
     now_ms: int
-    alone: bool
+    single_node: bool
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
     counters: dict[BucketId, Counters] = field(default_factory=dict)
     by_prefix: dict[bytes, list[bytes]] = field(default_factory=dict)
@@ -71,36 +71,36 @@ class Plan:
 
     def cascade(self, bucket: BucketId, removed: bytes, kind: bytes, cause: bytes) -> None:
         """Queue a cascade. `cause` is the key of the row whose deletion or state triggers it."""
-        if self.alone and kind == CascadeKind.FENCE:
+        if self.single_node and kind == CascadeKind.FENCE:
             return
         due_us = 0
-        if not self.alone:
+        if not self.single_node:
             data = kind in (CascadeKind.DATA, CascadeKind.PARTS)
             read = CASCADE_DELAY_MS if data and cause[0] == Table.OBJECT else 0
             fence = FENCE_DELAY_MS if kind == CascadeKind.FENCE else 0
             due_us = (self.now_ms + read + fence) * 1000
         self.rows[rowkeys.cascade_row(bucket, removed, kind, due_us)] = cause
 
-    def drop_data(self, bucket: BucketId, kind: Kind, key: bytes) -> None:
+    def drop_data(self, bucket: BucketId, kind: VersionKind, key: bytes) -> None:
         """Delete the data of the version in row `key`."""
-        version = rowkeys.stamp_of(key).id
-        if kind is Kind.INLINE:
+        version = rowkeys.timestamp_of(key).id
+        if kind is VersionKind.INLINE:
             self.rows[rowkeys.inline_row(bucket, version)] = None
-        elif kind is Kind.BLOCKS:
+        elif kind is VersionKind.BLOCKS:
             self.cascade(bucket, version, CascadeKind.DATA, key)
-        elif kind is Kind.MULTIPART:
+        elif kind is VersionKind.MULTIPART:
             self.cascade(bucket, version, CascadeKind.PARTS, key)
 
-    def end(self, key: bytes) -> None:
+    def drop_or_queue_tombstone(self, key: bytes) -> None:
         """Queue a tombstone for garbage collection.
 
         A single node deletes the row at once, because no other replica could resurrect it.
         """
-        if self.alone:
+        if self.single_node:
             self.rows[key] = None
         else:
-            self.forget_later(key)
+            self.queue_tombstone(key)
 
-    def forget_later(self, key: bytes) -> None:
+    def queue_tombstone(self, key: bytes) -> None:
         due_us = (self.now_ms + TOMBSTONE_DELAY_MS) * 1000
         self.rows[rowkeys.local_row(Table.TOMBSTONE, due_us.to_bytes(8, "big") + key)] = b"\x01"

@@ -21,20 +21,20 @@ NONCE_BYTES: Final = 24
 _NONCES: Final = 1 << 8 * NONCE_BYTES
 _AES_NONCE_BYTES: Final = 12
 
-_Work = Callable[[Any, Any, int, bytes, bytes], int]
+_CipherFunction = Callable[[Any, Any, int, bytes, bytes], int]
 """A libsodium function of (destination pointer, source pointer, source length, nonce, key). It
 returns 0 on success."""
 
 
-class Cipher(NamedTuple):
+class LinkCipher(NamedTuple):
     """An authenticated cipher that seals and opens boxes."""
 
     name: str
     """At most TAG_BYTES long."""
-    seal: _Work
-    open: _Work
+    seal: _CipherFunction
+    open: _CipherFunction
 
-    def key(self, key: bytes) -> bytes:
+    def derive_key(self, key: bytes) -> bytes:
         """Derive this cipher's key from the key of the previous cipher."""
         return hashlib.sha256(key + self.name.encode()).digest()
 
@@ -53,7 +53,7 @@ class Nonces:
         return nonce
 
 
-def _seal_by_aes(box: Any, plain: Any, size: int, nonce: bytes, key: bytes) -> int:
+def _aes_seal(box: Any, plain: Any, size: int, nonce: bytes, key: bytes) -> int:
     null = ffi.NULL
     nonce = nonce[-_AES_NONCE_BYTES:]
     failed: int = lib.crypto_aead_aes256gcm_encrypt(
@@ -62,7 +62,7 @@ def _seal_by_aes(box: Any, plain: Any, size: int, nonce: bytes, key: bytes) -> i
     return failed
 
 
-def _open_by_aes(plain: Any, box: Any, size: int, nonce: bytes, key: bytes) -> int:
+def _aes_open(plain: Any, box: Any, size: int, nonce: bytes, key: bytes) -> int:
     null = ffi.NULL
     nonce = nonce[-_AES_NONCE_BYTES:]
     failed: int = lib.crypto_aead_aes256gcm_decrypt(
@@ -71,12 +71,14 @@ def _open_by_aes(plain: Any, box: Any, size: int, nonce: bytes, key: bytes) -> i
     return failed
 
 
-SALSA: Final = Cipher("xsalsa20poly1305", lib.crypto_secretbox_easy, lib.crypto_secretbox_open_easy)
+SALSA: Final = LinkCipher(
+    "xsalsa20poly1305", lib.crypto_secretbox_easy, lib.crypto_secretbox_open_easy
+)
 """NaCl's secretbox, which puts the tag first. It is fast on any machine."""
-AES: Final = Cipher("aes256gcm", _seal_by_aes, _open_by_aes)
+AES: Final = LinkCipher("aes256gcm", _aes_seal, _aes_open)
 """Three times as fast on processors with AES instructions, and unavailable on others."""
 
 
-def ciphers() -> list[Cipher]:
+def ciphers() -> list[LinkCipher]:
     """Return the ciphers that this machine supports, fastest first."""
     return [AES, SALSA] if lib.crypto_aead_aes256gcm_is_available() else [SALSA]

@@ -34,17 +34,19 @@ class ClockState(Enum):
     """Writes are held back."""
 
 
-class Judgement(NamedTuple):
+class ClockAssessment(NamedTuple):
     state: ClockState
     reason: str = ""
     """A user-facing sentence, set unless the state is GOOD."""
 
     @property
-    def may_stamp(self) -> bool:
+    def allows_writes(self) -> bool:
         return self.state in (ClockState.GOOD, ClockState.SKEWED)
 
 
-def judge(now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int) -> Judgement:
+def assess_clock(
+    now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int
+) -> ClockAssessment:
     """Assess this node's wall clock.
 
     `floor_us` is the earliest plausible time. `skews_us` holds how far each peer that trusts its
@@ -53,25 +55,25 @@ def judge(now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int) -
     plausible = now_us >= floor_us - SKEWED_US
     if not skews_us:
         if plausible:
-            return Judgement(ClockState.GOOD)
+            return ClockAssessment(ClockState.GOOD)
         if waited_us < GRACE_US:
-            return Judgement(
+            return ClockAssessment(
                 ClockState.WAITING,
                 "This node's clock shows a time in the past: writes wait for a peer to show its"
                 f" time, or for {GRACE_US // 1_000_000} seconds.",
             )
-        return Judgement(
+        return ClockAssessment(
             ClockState.SKEWED,
             "This node's clock shows a time in the past, and no peer shows another: it is taken"
             " as it is. Set the clock.",
         )
     skew_us = nearest_median(skews_us)
     if abs(skew_us) <= SKEWED_US:
-        return Judgement(ClockState.GOOD)
-    differs = f"This node's clock is {_apart(skew_us)} its peers' clocks"
+        return ClockAssessment(ClockState.GOOD)
+    differs = f"This node's clock is {_describe_skew(skew_us)} its peers' clocks"
     if abs(skew_us) > INSANE_US and (len(skews_us) > 1 or not plausible):
-        return Judgement(ClockState.INSANE, f"{differs}: writes wait until it is set right.")
-    return Judgement(ClockState.SKEWED, f"{differs}: set it right.")
+        return ClockAssessment(ClockState.INSANE, f"{differs}: writes wait until it is set right.")
+    return ClockAssessment(ClockState.SKEWED, f"{differs}: set it right.")
 
 
 def nearest_median(values: Sequence[int]) -> int:
@@ -81,7 +83,7 @@ def nearest_median(values: Sequence[int]) -> int:
     return min(middle, key=abs)
 
 
-def _apart(skew_us: int) -> str:
+def _describe_skew(skew_us: int) -> str:
     seconds = round(abs(skew_us) / 1_000_000)
     amount = f"{seconds} seconds" if seconds < 7200 else f"{round(seconds / 3600)} hours"
     return f"{amount} {'behind' if skew_us > 0 else 'ahead of'}"

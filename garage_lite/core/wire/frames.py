@@ -33,7 +33,7 @@ from nacl._sodium import ffi
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer
-from garage_lite.core.wire.cipher import SALSA, TAG_BYTES, Cipher, Nonces, ciphers
+from garage_lite.core.wire.cipher import SALSA, TAG_BYTES, LinkCipher, Nonces, ciphers
 
 BODY_BYTES_MAX: Final = 65_535
 HEADER_BYTES: Final = 34
@@ -60,12 +60,12 @@ class FrameSender:
         self._nonces = Nonces(nonce)
         self._cipher = SALSA
         self._wide = False
-        self._wanted: Cipher | None = None
+        self._next_cipher: LinkCipher | None = None
         self.body_bytes_max = BODY_BYTES_MAX
 
-    def widen(self, cipher: Cipher) -> None:
+    def widen(self, cipher: LinkCipher) -> None:
         """Switch to wide frames, which allow larger bodies, starting with the next body."""
-        self._wanted = cipher
+        self._next_cipher = cipher
         self.body_bytes_max = WIDE_BODY_BYTES_MAX
 
     def seal(self, body: Buffer) -> bytearray:
@@ -73,8 +73,8 @@ class FrameSender:
         length = len(body)
         if not 0 < length <= self.body_bytes_max:
             raise ValueError(f"a frame's body is 1 to {self.body_bytes_max} bytes")
-        if self._wanted is not None:
-            return self._change(self._wanted) + self.seal(body)
+        if self._next_cipher is not None:
+            return self._switch_cipher(self._next_cipher) + self.seal(body)
         if self._wide:
             return self._wide_frame(body)
         header_nonce = self._nonces.take()
@@ -89,7 +89,7 @@ class FrameSender:
 
     def goodbye(self) -> bytearray:
         """Return the frame that ends the stream."""
-        return self._wide_frame(b"") if self._wide else self._sign(_GOODBYE)
+        return self._wide_frame(b"") if self._wide else self._control_header(_GOODBYE)
 
     def _wide_frame(self, body: Buffer) -> bytearray:
         size = len(body) + TAG_BYTES
@@ -98,13 +98,13 @@ class FrameSender:
         self._seal(frame, WIDE_HEADER_BYTES, body, self._nonces.take())
         return frame
 
-    def _change(self, cipher: Cipher) -> bytearray:
-        sign = self._sign(cipher.name.encode().ljust(TAG_BYTES, b"\0"))
-        self._key, self._cipher = cipher.key(self._key), cipher
-        self._wide, self._wanted = True, None
-        return sign
+    def _switch_cipher(self, cipher: LinkCipher) -> bytearray:
+        marker = self._control_header(cipher.name.encode().ljust(TAG_BYTES, b"\0"))
+        self._key, self._cipher = cipher.derive_key(self._key), cipher
+        self._wide, self._next_cipher = True, None
+        return marker
 
-    def _sign(self, tag: bytes) -> bytearray:
+    def _control_header(self, tag: bytes) -> bytearray:
         """Return a header without a body."""
         frame = bytearray(HEADER_BYTES)
         self._seal(frame, 0, bytes(_LENGTH_BYTES) + tag, self._nonces.take())
@@ -141,17 +141,17 @@ class FrameReceiver:
         """Whether the peer has sent its goodbye."""
 
     @property
-    def held(self) -> int:
+    def buffered_bytes(self) -> int:
         """The number of bytes received but not yet opened."""
         return self._end - self._start
 
     @property
-    def can_go_on(self) -> bool:
+    def has_complete_unit(self) -> bool:
         """Whether the next header or body is complete, so that `open_ready` can make progress."""
-        return self.held >= self._wanted
+        return self.buffered_bytes >= self._needed_bytes
 
     @property
-    def _wanted(self) -> int:
+    def _needed_bytes(self) -> int:
         return self._length or (WIDE_HEADER_BYTES if self._wide else HEADER_BYTES)
 
     def room(self) -> memoryview:
@@ -169,8 +169,8 @@ class FrameReceiver:
         Do not call this while a view from `room` is in use.
         """
         most = WIDE_RECEIVE_BYTES_MAX if self._wide else RECEIVE_BYTES_MAX
-        crowded = self._end == len(self._buffer) or self._length > len(self._buffer)
-        grows = crowded and len(self._buffer) < most
+        is_full = self._end == len(self._buffer) or self._length > len(self._buffer)
+        grows = is_full and len(self._buffer) < most
         if not (grows or self._start):
             return  # avoid copying: on a slow link a frame arrives in hundreds of pieces
         left = self._buffer[self._start : self._end]
@@ -187,14 +187,14 @@ class FrameReceiver:
         """
         bodies: list[bytearray] = []
         end = self._end
-        while not self.ended and end - self._start >= self._wanted:
+        while not self.ended and end - self._start >= self._needed_bytes:
             if not self._length:
-                self._take_header()
+                self._read_header()
             elif body := self._open_body():
                 bodies.append(body)
             else:
                 self.ended = True
-        if self.ended and self.held:
+        if self.ended and self.buffered_bytes:
             raise WireDamaged
         return bodies
 
@@ -213,7 +213,7 @@ class FrameReceiver:
             if not view:
                 return bodies
 
-    def _take_header(self) -> None:
+    def _read_header(self) -> None:
         start = self._start
         if self._wide:
             self._start += WIDE_HEADER_BYTES
@@ -228,12 +228,12 @@ class FrameReceiver:
         if not self._length:
             self.ended = self._tag == _GOODBYE
             if not self.ended:
-                self._change(self._tag.rstrip(b"\0"))
+                self._switch_cipher(self._tag.rstrip(b"\0"))
 
-    def _change(self, name: bytes) -> None:
+    def _switch_cipher(self, name: bytes) -> None:
         for cipher in ciphers():
             if cipher.name.encode() == name:
-                self._key, self._cipher, self._wide = cipher.key(self._key), cipher, True
+                self._key, self._cipher, self._wide = cipher.derive_key(self._key), cipher, True
                 return
         raise WireDamaged
 

@@ -55,7 +55,7 @@ class HandshakeFailed(NodeError):
     """The other side does not hold this cluster's secret, or is not the node it should be."""
 
 
-class Step(Enum):
+class HandshakeStep(Enum):
     """The message that one side of the handshake expects next."""
 
     CLIENT_HELLO = "1"
@@ -67,21 +67,21 @@ class Step(Enum):
 
 
 EXPECTED_BYTES: Final = {
-    Step.CLIENT_HELLO: _HELLO_BYTES,
-    Step.SERVER_HELLO: _HELLO_BYTES,
-    Step.CLIENT_PROOF: _CLIENT_PROOF_BYTES,
-    Step.SERVER_PROOF: _SERVER_PROOF_BYTES,
-    Step.DONE: 0,
-    Step.FAILED: 0,
+    HandshakeStep.CLIENT_HELLO: _HELLO_BYTES,
+    HandshakeStep.SERVER_HELLO: _HELLO_BYTES,
+    HandshakeStep.CLIENT_PROOF: _CLIENT_PROOF_BYTES,
+    HandshakeStep.SERVER_PROOF: _SERVER_PROOF_BYTES,
+    HandshakeStep.DONE: 0,
+    HandshakeStep.FAILED: 0,
 }
 
 NEXT: Final = {
     # server
-    Step.CLIENT_HELLO: Step.CLIENT_PROOF,
-    Step.CLIENT_PROOF: Step.DONE,
+    HandshakeStep.CLIENT_HELLO: HandshakeStep.CLIENT_PROOF,
+    HandshakeStep.CLIENT_PROOF: HandshakeStep.DONE,
     # client
-    Step.SERVER_HELLO: Step.SERVER_PROOF,
-    Step.SERVER_PROOF: Step.DONE,
+    HandshakeStep.SERVER_HELLO: HandshakeStep.SERVER_PROOF,
+    HandshakeStep.SERVER_PROOF: HandshakeStep.DONE,
 }
 """The complete state table. A valid message advances the state, and anything else leads to
 FAILED."""
@@ -130,7 +130,7 @@ class Handshake:
         self._peer_ephemeral = b""
         self._transcript = b""
         self._proof = b""
-        self.step = Step.CLIENT_HELLO if server is None else Step.SERVER_HELLO
+        self.step = HandshakeStep.CLIENT_HELLO if server is None else HandshakeStep.SERVER_HELLO
         self.opening = b"" if server is None else self._hello()
         self.keys: SessionKeys | None = None
 
@@ -142,21 +142,21 @@ class Handshake:
     def receive(self, message: bytes) -> bytes:
         """Verify one message and return the reply, which may be empty. Raises HandshakeFailed."""
         handler = {
-            Step.CLIENT_HELLO: self._on_client_hello,
-            Step.SERVER_HELLO: self._on_server_hello,
-            Step.CLIENT_PROOF: self._on_client_proof,
-            Step.SERVER_PROOF: self._on_server_proof,
+            HandshakeStep.CLIENT_HELLO: self._on_client_hello,
+            HandshakeStep.SERVER_HELLO: self._on_server_hello,
+            HandshakeStep.CLIENT_PROOF: self._on_client_proof,
+            HandshakeStep.SERVER_PROOF: self._on_server_proof,
         }.get(self.step)
-        step, self.step = self.step, Step.FAILED
+        step, self.step = self.step, HandshakeStep.FAILED
         if handler is None or len(message) != EXPECTED_BYTES[step]:
             raise HandshakeFailed
         try:
-            answer = handler(message)
+            reply = handler(message)
         except (CryptoError, ValueError, RuntimeError) as error:
             # libsodium rejects forged boxes, forged signatures and points of small order.
             raise HandshakeFailed from error
         self.step = NEXT[step]
-        return answer
+        return reply
 
     def _hello(self) -> bytes:
         self._own_ephemeral, self._own_ephemeral_secret = crypto_box_seed_keypair(self._seed)
@@ -165,7 +165,7 @@ class Handshake:
     def _hmac(self, data: bytes) -> bytes:
         return hmac.digest(self.network_key, data, "sha512")[:KEY_BYTES]
 
-    def _take_hello(self, message: bytes) -> None:
+    def _verify_hello(self, message: bytes) -> None:
         tag, self._peer_ephemeral = message[:KEY_BYTES], message[KEY_BYTES:]
         if not hmac.compare_digest(tag, self._hmac(self._peer_ephemeral)):
             raise HandshakeFailed
@@ -175,13 +175,13 @@ class Handshake:
         for other in self._others:
             if hmac.compare_digest(tag, hmac.digest(other, ephemeral, "sha512")[:KEY_BYTES]):
                 self.network_key = other
-        self._take_hello(message)
+        self._verify_hello(message)
         return self._hello()
 
     def _on_server_hello(self, message: bytes) -> bytes:
-        self._take_hello(message)
+        self._verify_hello(message)
         server = self._server or b""
-        self._agree(crypto_scalarmult(self._own_ephemeral_secret, _to_x25519(server)))
+        self._start_transcript(crypto_scalarmult(self._own_ephemeral_secret, _to_x25519(server)))
         signed = self.network_key + server + self._shared_hash()
         self._proof = crypto_sign(signed, self._secret)[:_SIGNATURE_BYTES] + self._public
         box = crypto_secretbox(self._proof, _ZERO_NONCE, _sha256(self._transcript))
@@ -191,15 +191,15 @@ class Handshake:
 
     def _on_client_proof(self, message: bytes) -> bytes:
         own = crypto_sign_ed25519_sk_to_curve25519(self._secret)
-        self._agree(crypto_scalarmult(own, self._peer_ephemeral))
+        self._start_transcript(crypto_scalarmult(own, self._peer_ephemeral))
         self._proof = crypto_secretbox_open(message, _ZERO_NONCE, _sha256(self._transcript))
         signature, client = self._proof[:_SIGNATURE_BYTES], self._proof[_SIGNATURE_BYTES:]
         signed = self.network_key + self._public + self._shared_hash()
         crypto_sign_open(signature + signed, client)
         self._transcript += crypto_scalarmult(self._own_ephemeral_secret, _to_x25519(client))
-        answer = crypto_sign(self._server_statement(), self._secret)[:_SIGNATURE_BYTES]
+        reply = crypto_sign(self._server_statement(), self._secret)[:_SIGNATURE_BYTES]
         self.keys = self._session_keys(NodeId(client))
-        return crypto_secretbox(answer, _ZERO_NONCE, _sha256(self._transcript))
+        return crypto_secretbox(reply, _ZERO_NONCE, _sha256(self._transcript))
 
     def _on_server_proof(self, message: bytes) -> bytes:
         server = self._server or b""
@@ -208,7 +208,7 @@ class Handshake:
         self.keys = self._session_keys(NodeId(server))
         return b""
 
-    def _agree(self, mixed_with_server: bytes) -> None:
+    def _start_transcript(self, mixed_with_server: bytes) -> None:
         """Start the transcript with K, a.b and a.B, which both sides have after the hello
         messages."""
         shared = crypto_scalarmult(self._own_ephemeral_secret, self._peer_ephemeral)

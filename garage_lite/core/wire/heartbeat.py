@@ -23,44 +23,44 @@ JUMP_US: Final = 1_000_000
 clock was set and earlier skew samples are discarded."""
 
 
-class Pulse:
+class Heartbeat:
     """The ping state of one link. At most one ping is outstanding at a time."""
 
     def __init__(self) -> None:
         self._round_trips: deque[int] = deque(maxlen=SAMPLES)
         self._skews: deque[tuple[int, int]] = deque(maxlen=SKEW_SAMPLES)
-        self._out_since_us: int | None = None
-        self._clocks_differ_us: int | None = None
+        self._sent_at_us: int | None = None
+        self._wall_offset_us: int | None = None
         self.failures = 0
 
-    def sent(self, now_us: int) -> None:
-        self._out_since_us = now_us
+    def on_sent(self, now_us: int) -> None:
+        self._sent_at_us = now_us
 
-    def answered(self, now_us: int, wall_us: int, peer_wall_us: int) -> None:
+    def on_response(self, now_us: int, wall_us: int, peer_wall_us: int) -> None:
         """Record a response that arrived at `now_us` (monotonic clock) and `wall_us` (wall clock).
 
         `peer_wall_us` is the peer's wall clock at the time that it responded.
         """
-        if self._out_since_us is None:
+        if self._sent_at_us is None:
             return
-        round_trip = max(now_us - self._out_since_us, 0)
-        self._out_since_us = None
+        round_trip = max(now_us - self._sent_at_us, 0)
+        self._sent_at_us = None
         self.failures = 0
         self._round_trips.append(round_trip)
-        differ = wall_us - now_us
-        if self._clocks_differ_us is not None and abs(differ - self._clocks_differ_us) > JUMP_US:
+        wall_offset = wall_us - now_us
+        if self._wall_offset_us is not None and abs(wall_offset - self._wall_offset_us) > JUMP_US:
             self._skews.clear()
-        self._clocks_differ_us = differ
+        self._wall_offset_us = wall_offset
         self._skews.append((round_trip, peer_wall_us - (wall_us - round_trip // 2)))
 
-    def excused(self) -> None:
+    def on_busy(self) -> None:
         """Record a busy response. It shows that the peer is alive but provides no sample."""
-        self._out_since_us = None
+        self._sent_at_us = None
         self.failures = 0
 
-    def failed(self) -> None:
+    def on_timeout(self) -> None:
         """Record a ping that timed out."""
-        self._out_since_us = None
+        self._sent_at_us = None
         self.failures += 1
 
     @property
@@ -70,7 +70,7 @@ class Pulse:
     def round_trip_us(self, now_us: int) -> float:
         """Return the estimated round-trip time, or infinity if it is unknown."""
         usual = float(median(self._round_trips)) if self._round_trips else float("inf")
-        waited = 0 if self._out_since_us is None else now_us - self._out_since_us
+        waited = 0 if self._sent_at_us is None else now_us - self._sent_at_us
         return max(usual, waited)
 
     @property

@@ -26,7 +26,7 @@ Facts = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Greeting:
+class Hello:
     """A node's description of itself, in addition to the key that the handshake authenticated."""
 
     boot: bytes
@@ -41,7 +41,7 @@ class Greeting:
     listen."""
     facts: Facts = field(default_factory=dict)
 
-    def told(self) -> dict[str, Any]:
+    def to_wire(self) -> dict[str, Any]:
         """Return the wire representation."""
         return {
             "boot": self.boot,
@@ -52,7 +52,7 @@ class Greeting:
         }
 
 
-def read_greeting(raw: Any) -> Greeting:
+def read_hello(raw: Any) -> Hello:
     """Parse a hello. Raises WireDamaged."""
     match raw:
         case {
@@ -67,16 +67,16 @@ def read_greeting(raw: Any) -> Greeting:
             and len(addresses) <= ADDRESSES_MAX
             and 0 <= port <= 65535
         ):
-            places = tuple(read_address(each) for each in addresses)
-            return Greeting(boot, serial, places, port, read_facts(facts))
+            parsed_addresses = tuple(read_address(each) for each in addresses)
+            return Hello(boot, serial, parsed_addresses, port, read_facts(facts))
     raise WireDamaged("a peer's greeting can't be read")
 
 
-def read_welcome(payload: Any) -> Greeting:
+def read_hello_response(payload: Any) -> Hello:
     """Parse the response to a hello. Raises WireDamaged."""
     match payload:
-        case [greeting, str() | None, *_]:
-            return read_greeting(greeting)
+        case [hello, str() | None, *_]:
+            return read_hello(hello)
     raise WireDamaged("a peer's answer to a greeting can't be read")
 
 

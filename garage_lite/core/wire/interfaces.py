@@ -36,7 +36,7 @@ def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
     return [host for host in hosts if not ipaddress.ip_address(host).is_loopback]
 
 
-def told_addresses(
+def advertised_addresses(
     public: TcpAddress | None,
     bound: Address | None,
     subnet: str | None,

@@ -23,12 +23,12 @@ bytes."""
 VERSION_MAX: Final = 1 << 53
 
 
-class Standing(IntEnum):
+class MemberStatus(IntEnum):
     ADMITTED = 1
     REMOVED = 2
 
 
-class Mode(Enum):
+class AdmissionMode(Enum):
     """The policy that determines which nodes may be peers."""
 
     SECRET = "secret"
@@ -44,30 +44,30 @@ class Mode(Enum):
 class Members:
     """The version and status of each node key."""
 
-    entries: dict[NodeId, tuple[int, Standing]] = field(default_factory=dict)
+    entries: dict[NodeId, tuple[int, MemberStatus]] = field(default_factory=dict)
 
-    def standing(self, node: NodeId) -> Standing | None:
+    def status(self, node: NodeId) -> MemberStatus | None:
         entry = self.entries.get(node)
         return None if entry is None else entry[1]
 
-    def admits(self, node: NodeId, mode: Mode, configured: Iterable[NodeId] = ()) -> bool:
+    def admits(self, node: NodeId, mode: AdmissionMode, configured: Iterable[NodeId] = ()) -> bool:
         """Return whether `node` may be a peer. A removal overrides the configuration."""
-        standing = self.standing(node)
-        if standing is not None:
-            return standing is Standing.ADMITTED
-        return mode is Mode.SECRET or node in configured
+        status = self.status(node)
+        if status is not None:
+            return status is MemberStatus.ADMITTED
+        return mode is AdmissionMode.SECRET or node in configured
 
-    def with_standing(self, node: NodeId, standing: Standing) -> Members:
+    def with_status(self, node: NodeId, status: MemberStatus) -> Members:
         """Return the members with a node's status changed, or `self` if it is unchanged.
 
         Raises InvalidArgument if a new key would exceed MEMBERS_MAX.
         """
         version, before = self.entries.get(node, (0, None))
-        if before is standing:
+        if before is status:
             return self
         if version == 0 and len(self.entries) >= MEMBERS_MAX:
             raise InvalidArgument(f"the cluster remembers at most {MEMBERS_MAX} node keys")
-        return Members({**self.entries, node: (version + 1, standing)})
+        return Members({**self.entries, node: (version + 1, status)})
 
     def merge(self, other: Members) -> Members:
         """Merge two member lists. This is commutative, associative and idempotent up to MEMBERS_MAX
@@ -83,7 +83,7 @@ class Members:
                 merged[node] = entry
         return self if merged == self.entries else Members(merged)
 
-    def told(self) -> list[Any]:
+    def to_wire(self) -> list[Any]:
         """Return the representation that is sent and stored."""
         return [[node, version, int(s)] for node, (version, s) in sorted(self.entries.items())]
 
@@ -92,13 +92,13 @@ def read_members(raw: Any) -> Members:
     """Parse the output of `to_wire`. Raises WireDamaged."""
     if not isinstance(raw, list) or len(raw) > MEMBERS_MAX:
         raise WireDamaged("a list of members is too long or no list")
-    entries: dict[NodeId, tuple[int, Standing]] = {}
+    entries: dict[NodeId, tuple[int, MemberStatus]] = {}
     for each in raw:
         match each:
-            case [bytes() as node, int() as version, 1 | 2 as standing] if (
+            case [bytes() as node, int() as version, 1 | 2 as status] if (
                 len(node) == NODE_ID_BYTES and 0 < version <= VERSION_MAX
             ):
-                entries[NodeId(node)] = (version, Standing(standing))
+                entries[NodeId(node)] = (version, MemberStatus(status))
             case _:
                 raise WireDamaged("a list of members names something that is no member")
     return Members(entries)

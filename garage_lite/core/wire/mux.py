@@ -49,7 +49,7 @@ CHUNK_BYTES_MAX: Final = BODY_BYTES_MAX - CHUNK.size
 """Maximum payload of a chunk, except for the last chunk of a wide frame. It fills a whole frame.
 Smaller chunks would not reduce latency, because urgent data waits for the frame being sent anyway,
 and every chunk costs CPU time at both ends."""
-_THE_REST: Final = 65_535
+_REST_OF_FRAME: Final = 65_535
 MESSAGE_BYTES_MAX: Final = 4 * MIB
 """Large enough for a listing of 10,000 buckets. Anything larger is sent as a stream."""
 WINDOW_BYTES: Final = MIB + 128 * KIB
@@ -62,7 +62,7 @@ CALLS_MAX: Final = 256
 """Maximum concurrent calls from one peer to this node. The caller queues any further calls."""
 
 
-class Kind(IntEnum):
+class ChunkKind(IntEnum):
     PART = 1
     LAST = 2
     OPEN = 3
@@ -74,16 +74,16 @@ class Kind(IntEnum):
     NARROW = 9
 
 
-PART, LAST, DATA = Kind.PART, Kind.LAST, Kind.DATA
+PART, LAST, DATA = ChunkKind.PART, ChunkKind.LAST, ChunkKind.DATA
 """Aliases for the hot path, because enum member lookup is slow in Python 3.11."""
-WINDOWS: Final = {Kind.OPEN: WINDOW_BYTES, Kind.NARROW: NARROW_WINDOW_BYTES}
+WINDOWS: Final = {ChunkKind.OPEN: WINDOW_BYTES, ChunkKind.NARROW: NARROW_WINDOW_BYTES}
 """The window size for each kind of message that is followed by a stream."""
-_MESSAGE: Final = (Kind.PART, Kind.LAST, *WINDOWS)
-STREAM_KINDS: Final = (Kind.DATA, Kind.END)
-_KINDS: Final = {kind.value: kind for kind in Kind}
+_MESSAGE: Final = (ChunkKind.PART, ChunkKind.LAST, *WINDOWS)
+STREAM_KINDS: Final = (ChunkKind.DATA, ChunkKind.END)
+_KINDS: Final = {kind.value: kind for kind in ChunkKind}
 
 
-class Half(IntEnum):
+class ReceiveState(IntEnum):
     """The state of the incoming half of a call."""
 
     MESSAGE = 1
@@ -93,19 +93,19 @@ class Half(IntEnum):
 
 
 NEXT: Final = {
-    (Half.MESSAGE, Kind.PART): Half.MESSAGE,
-    (Half.MESSAGE, Kind.LAST): Half.WAITING,
-    (Half.MESSAGE, Kind.OPEN): Half.STREAM,
-    (Half.MESSAGE, Kind.NARROW): Half.STREAM,
-    (Half.STREAM, Kind.DATA): Half.STREAM,
-    (Half.STREAM, Kind.END): Half.WAITING,
+    (ReceiveState.MESSAGE, ChunkKind.PART): ReceiveState.MESSAGE,
+    (ReceiveState.MESSAGE, ChunkKind.LAST): ReceiveState.WAITING,
+    (ReceiveState.MESSAGE, ChunkKind.OPEN): ReceiveState.STREAM,
+    (ReceiveState.MESSAGE, ChunkKind.NARROW): ReceiveState.STREAM,
+    (ReceiveState.STREAM, ChunkKind.DATA): ReceiveState.STREAM,
+    (ReceiveState.STREAM, ChunkKind.END): ReceiveState.WAITING,
 }
 """The state table. CREDIT, CANCEL and ERROR are valid in any state. Anything else raises
 WireDamaged."""
 
 
 @dataclass(slots=True)
-class Event:
+class MuxEvent:
     """The result of processing a chunk.
 
     `kind` is LAST, OPEN or NARROW (with the complete message in `payload`), DATA, END, CREDIT (with
@@ -113,7 +113,7 @@ class Event:
     """
 
     call: int
-    kind: Kind
+    kind: ChunkKind
     payload: Buffer = b""
     amount: int = 0
 
@@ -132,7 +132,7 @@ class PeerFailed(NodeError):
         self.status = status
 
 
-class Budget:
+class ReceiveBudget:
     """The bytes available for buffered messages and for stream windows, shared by a node's
     connections.
 
@@ -143,14 +143,14 @@ class Budget:
         self._messages = messages
         self._windows = windows
 
-    def take(self, message: int, window: int) -> bool:
+    def try_acquire(self, message: int, window: int) -> bool:
         if message > self._messages or window > self._windows:
             return False
         self._messages -= message
         self._windows -= window
         return True
 
-    def give(self, message: int, window: int) -> None:
+    def release(self, message: int, window: int) -> None:
         self._messages += message
         self._windows += window
 
@@ -159,7 +159,7 @@ class _Incoming:
     __slots__ = ("dropped", "half", "parts", "reserved", "size", "window")
 
     def __init__(self, window: int = WINDOW_BYTES) -> None:
-        self.half = Half.MESSAGE
+        self.half = ReceiveState.MESSAGE
         self.parts: list[Buffer] = []
         self.size = 0
         self.reserved = 0
@@ -169,14 +169,14 @@ class _Incoming:
         """Whether the call was refused. The rest of its message is then read and discarded."""
 
 
-class Inbox:
+class Demultiplexer:
     """The receiving side of a connection's calls. It turns frame bodies into events."""
 
-    def __init__(self, opener: bool, budget: Budget) -> None:
+    def __init__(self, opener: bool, budget: ReceiveBudget) -> None:
         self._own_parity = 1 if opener else 0
         self._budget = budget
         self._calls: dict[int, _Incoming] = {}
-        self._theirs = 0
+        self._peer_calls = 0
 
     def expect(self, call: int, window: int = WINDOW_BYTES) -> None:
         """Register an outgoing call, so that its response and a stream with the given window are
@@ -187,8 +187,8 @@ class Inbox:
         """Finish a call and release its budget. Any further chunks for it are dropped."""
         incoming = self._calls.pop(call, None)
         if incoming is not None:
-            self._budget.give(incoming.size, incoming.reserved)
-            self._theirs -= not self.is_own(call)
+            self._budget.release(incoming.size, incoming.reserved)
+            self._peer_calls -= not self.is_own(call)
 
     def close_all(self) -> None:
         for call in list(self._calls):
@@ -203,10 +203,10 @@ class Inbox:
         if call in self._calls:
             self._calls[call].window += amount
 
-    def feed(self, body: Buffer) -> list[Event]:
+    def feed(self, body: Buffer) -> list[MuxEvent]:
         """Process one frame body and return its events. Raises WireDamaged on a protocol
         violation."""
-        events: list[Event] = []
+        events: list[MuxEvent] = []
         view = memoryview(body)
         at, end = 0, len(view)
         while at < end:
@@ -214,23 +214,23 @@ class Inbox:
                 raise WireDamaged
             call, kind, length = CHUNK.unpack_from(view, at)
             at += CHUNK.size
-            meant = _KINDS.get(kind)
-            if length == _THE_REST and end > BODY_BYTES_MAX:
+            chunk_kind = _KINDS.get(kind)
+            if length == _REST_OF_FRAME and end > BODY_BYTES_MAX:
                 length = end - at
             elif length > CHUNK_BYTES_MAX or end - at < length:
                 raise WireDamaged
-            if call == 0 or meant is None:
+            if call == 0 or chunk_kind is None:
                 raise WireDamaged
             piece = view[at : at + length]
             # A buffered view keeps its whole frame alive, so small payloads are copied.
-            payload = piece if meant is DATA and 2 * length >= end else piece.tobytes()
-            event = self._take(call, meant, payload)
+            payload = piece if chunk_kind is DATA and 2 * length >= end else piece.tobytes()
+            event = self._on_chunk(call, chunk_kind, payload)
             at += length
             if event is not None:
                 events.append(event)
         return events
 
-    def _take(self, call: int, kind: Kind, payload: Buffer) -> Event | None:
+    def _on_chunk(self, call: int, kind: ChunkKind, payload: Buffer) -> MuxEvent | None:
         incoming = self._calls.get(call)
         if incoming is None:
             if self.is_own(call) or kind not in _MESSAGE:
@@ -238,10 +238,10 @@ class Inbox:
             incoming = self._admit(call)
         half = NEXT.get((incoming.half, kind))
         if half is None:
-            return self._take_control(call, incoming, kind, payload)
+            return self._on_control(call, incoming, kind, payload)
         incoming.half = half
         if incoming.dropped:
-            if half is not Half.MESSAGE:
+            if half is not ReceiveState.MESSAGE:
                 self.close(call)
             return None
         if kind is DATA:
@@ -249,68 +249,68 @@ class Inbox:
             if incoming.window < 0:
                 raise WireDamaged
         if kind in STREAM_KINDS:
-            return Event(call, kind, payload)
-        return self._take_message(call, incoming, kind, payload)
+            return MuxEvent(call, kind, payload)
+        return self._on_message(call, incoming, kind, payload)
 
-    def _take_control(
-        self, call: int, incoming: _Incoming, kind: Kind, payload: Buffer
-    ) -> Event | None:
+    def _on_control(
+        self, call: int, incoming: _Incoming, kind: ChunkKind, payload: Buffer
+    ) -> MuxEvent | None:
         """Handle a chunk that is not in the state table. It must be CREDIT, CANCEL or ERROR."""
-        if kind is Kind.CREDIT and len(payload) == 4:
-            return Event(call, kind, amount=int.from_bytes(payload, "big"))
-        if kind is Kind.CANCEL or kind is Kind.ERROR:
+        if kind is ChunkKind.CREDIT and len(payload) == 4:
+            return MuxEvent(call, kind, amount=int.from_bytes(payload, "big"))
+        if kind is ChunkKind.CANCEL or kind is ChunkKind.ERROR:
             self.close(call)
-            return None if incoming.dropped else Event(call, kind, payload)
+            return None if incoming.dropped else MuxEvent(call, kind, payload)
         raise WireDamaged
 
     def _admit(self, call: int) -> _Incoming:
-        if self._theirs >= 2 * CALLS_MAX:
+        if self._peer_calls >= 2 * CALLS_MAX:
             # the peer keeps opening calls although those over the limit were refused
             raise WireDamaged
         incoming = self._calls[call] = _Incoming()
-        self._theirs += 1
+        self._peer_calls += 1
         return incoming
 
-    def _take_message(
-        self, call: int, incoming: _Incoming, kind: Kind, payload: Buffer
-    ) -> Event | None:
+    def _on_message(
+        self, call: int, incoming: _Incoming, kind: ChunkKind, payload: Buffer
+    ) -> MuxEvent | None:
         if incoming.size + len(payload) > MESSAGE_BYTES_MAX:
             raise WireDamaged
-        asked = self.is_own(call)
-        window = 0 if asked else WINDOWS.get(kind, 0)
-        crowded = not asked and self._theirs > CALLS_MAX
-        if crowded or not self._budget.take(len(payload), window):
+        is_response = self.is_own(call)
+        window = 0 if is_response else WINDOWS.get(kind, 0)
+        over_limit = not is_response and self._peer_calls > CALLS_MAX
+        if over_limit or not self._budget.try_acquire(len(payload), window):
             return self._refuse(call, incoming, kind)
         incoming.size += len(payload)
         incoming.reserved = window
         incoming.window = window or incoming.window
         if kind is not PART and not incoming.parts:
-            return Event(call, kind, payload)
+            return MuxEvent(call, kind, payload)
         incoming.parts.append(payload)
         if kind is PART:
             return None
         message = b"".join(incoming.parts)
         incoming.parts.clear()
-        return Event(call, kind, message)
+        return MuxEvent(call, kind, message)
 
-    def _refuse(self, call: int, incoming: _Incoming, kind: Kind) -> Event:
-        self._budget.give(incoming.size, 0)
+    def _refuse(self, call: int, incoming: _Incoming, kind: ChunkKind) -> MuxEvent:
+        self._budget.release(incoming.size, 0)
         incoming.size = 0
         incoming.parts.clear()
         incoming.dropped = True
         if kind is not PART:
             self.close(call)
-        return Event(call, PART)
+        return MuxEvent(call, PART)
 
 
-def chunk(call: int, kind: Kind, payload: Buffer = b"") -> bytes:
-    return chunk_head(call, kind, len(payload)) + payload
+def chunk(call: int, kind: ChunkKind, payload: Buffer = b"") -> bytes:
+    return chunk_header(call, kind, len(payload)) + payload
 
 
-def chunk_head(call: int, kind: Kind, size: int) -> bytes:
+def chunk_header(call: int, kind: ChunkKind, size: int) -> bytes:
     """Return the header for a payload of `size` bytes. A payload over CHUNK_BYTES_MAX must end its
     frame."""
-    return CHUNK.pack(call, kind, size if size <= CHUNK_BYTES_MAX else _THE_REST)
+    return CHUNK.pack(call, kind, size if size <= CHUNK_BYTES_MAX else _REST_OF_FRAME)
 
 
 def pack_request(endpoint: str, priority: int, payload: Any, trace: bytes = b"") -> bytes:

@@ -42,22 +42,22 @@ YIELD_MS: Final = 1_500
 rare."""
 
 
-class Source(IntEnum):
+class AddressSource(IntEnum):
     """The origin of an address, most trusted first."""
 
     CONFIGURED = 0
     """From bootstrap_peers, `node connect` or discovery. Such addresses are kept forever."""
-    TOLD = 1
+    FIRST_HAND = 1
     """Reported by the node itself, or used for a link to it."""
     GOSSIPED = 2
     """Reported by another node, or saved by this node before a restart."""
 
 
 @dataclass(slots=True)
-class Place:
+class AddressEntry:
     """The state of one address of a node."""
 
-    source: Source
+    source: AddressSource
     good_ms: int
     """When the address was last known to work."""
     failures: int = 0
@@ -65,10 +65,10 @@ class Place:
 
 
 @dataclass(slots=True)
-class Known:
+class PeerEntry:
     """The addresses and dial state of one peer."""
 
-    places: dict[Address, Place] = field(default_factory=dict)
+    addresses: dict[Address, AddressEntry] = field(default_factory=dict)
     seen_ms: int | None = None
     """When any node last had a link to this peer."""
     linked: frozenset[Address] | None = None
@@ -85,12 +85,12 @@ class PeerBook:
 
     def __init__(self, me: NodeId) -> None:
         self._me = me
-        self.nodes: dict[NodeId, Known] = {}
+        self.nodes: dict[NodeId, PeerEntry] = {}
 
     # --- learning addresses
 
     def learn(
-        self, node: NodeId, address: Address, source: Source, now_ms: int, age_ms: int = 0
+        self, node: NodeId, address: Address, source: AddressSource, now_ms: int, age_ms: int = 0
     ) -> bool:
         """Record that `node` was reachable at `address` `age_ms` ago. Return whether the address is
         new.
@@ -100,31 +100,31 @@ class PeerBook:
         """
         if node == self._me:
             return False
-        known = self.nodes.get(node) or self._meet(node, source)
+        known = self.nodes.get(node) or self._add_peer(node, source)
         if known is None:
             return False
         good_ms = now_ms - age_ms
-        place = known.places.get(address)
-        if place is not None:
-            place.source = min(place.source, source)
-            place.good_ms = max(place.good_ms, good_ms)
+        entry = known.addresses.get(address)
+        if entry is not None:
+            entry.source = min(entry.source, source)
+            entry.good_ms = max(entry.good_ms, good_ms)
             return False
-        if source is not Source.CONFIGURED and not _make_place(known, good_ms):
+        if source is not AddressSource.CONFIGURED and not _make_room_for_address(known, good_ms):
             return False
-        known.places[address] = Place(source, good_ms)
+        known.addresses[address] = AddressEntry(source, good_ms)
         if known.linked is None or known.relayed:
-            yielding = YIELD_MS if self._me > node and source is not Source.CONFIGURED else 0
+            yielding = YIELD_MS if self._me > node and source is not AddressSource.CONFIGURED else 0
             known.attempts = 0
             known.dial_at_ms = now_ms + yielding
         return True
 
-    def _meet(self, node: NodeId, source: Source) -> Known | None:
+    def _add_peer(self, node: NodeId, source: AddressSource) -> PeerEntry | None:
         if len(self.nodes) >= PEERS_MAX and not self._make_room(source):
             return None
-        known = self.nodes[node] = Known()
+        known = self.nodes[node] = PeerEntry()
         return known
 
-    def _make_room(self, source: Source) -> bool:
+    def _make_room(self, source: AddressSource) -> bool:
         """Evict the unlinked node that has gone unseen the longest. Return whether a node may be
         added."""
         droppable = [
@@ -133,7 +133,7 @@ class PeerBook:
             if known.linked is None and not _is_configured(known)
         ]
         if not droppable:
-            return source is Source.CONFIGURED
+            return source is AddressSource.CONFIGURED
         del self.nodes[min(droppable)[1]]
         return True
 
@@ -141,15 +141,15 @@ class PeerBook:
         self, node: NodeId, addresses: Iterable[Address], now_ms: int, relayed: bool = False
     ) -> None:
         """Record that a link to `node` is up and confirms these addresses."""
-        known = self.nodes.setdefault(node, Known())
+        known = self.nodes.setdefault(node, PeerEntry())
         known.linked = frozenset(addresses)
         if relayed and not known.relayed:
             known.dial_at_ms = now_ms + RELAYED_MS
         known.relayed = relayed
         known.seen_ms, known.attempts = now_ms, 0
         for address in known.linked:
-            if address in known.places:
-                known.places[address].good_ms = now_ms
+            if address in known.addresses:
+                known.addresses[address].good_ms = now_ms
 
     def lost(self, node: NodeId, now_ms: int, fraction: float) -> None:
         """Record that the last link to `node` closed. `fraction` (random, 0 to 1) adds jitter to
@@ -164,12 +164,12 @@ class PeerBook:
         yielding = YIELD_MS if self._me > node else 0
         known.dial_at_ms = now_ms + yielding + int(DIAL_FIRST_MS * fraction)
 
-    def _refresh(self, known: Known, now_ms: int) -> None:
+    def _refresh(self, known: PeerEntry, now_ms: int) -> None:
         if known.linked is not None:
             known.seen_ms = now_ms
             for address in known.linked:
-                if address in known.places:
-                    known.places[address].good_ms = now_ms
+                if address in known.addresses:
+                    known.addresses[address].good_ms = now_ms
 
     # --- dialling
 
@@ -178,19 +178,19 @@ class PeerBook:
         return [
             node
             for node, known in self.nodes.items()
-            if self._waits(known) and known.dial_at_ms <= now_ms
+            if self._needs_dial(known) and known.dial_at_ms <= now_ms
         ]
 
     def next_due_ms(self) -> int | None:
         """Return the time of the next scheduled dial, if any."""
-        return min((k.dial_at_ms for k in self.nodes.values() if self._waits(k)), default=None)
+        return min((k.dial_at_ms for k in self.nodes.values() if self._needs_dial(k)), default=None)
 
     @staticmethod
-    def _waits(known: Known) -> bool:
+    def _needs_dial(known: PeerEntry) -> bool:
         """Return whether a peer needs a dial. One without a known address may still be reachable
         through a relay."""
         if known.linked is not None:
-            return known.relayed and not known.dialing and bool(known.places)
+            return known.relayed and not known.dialing and bool(known.addresses)
         return not known.dialing
 
     def has_tried_all(self) -> bool:
@@ -204,7 +204,7 @@ class PeerBook:
         if known is None:
             return []
         ranked = sorted(
-            known.places.items(),
+            known.addresses.items(),
             key=lambda item: (item[1].failures, -item[1].good_ms, item[1].source, str(item[0])),
         )
         return [address for address, _ in ranked]
@@ -217,8 +217,8 @@ class PeerBook:
         known = self.nodes.get(node)
         if known is not None:
             known.dialing = False
-            if address in known.places:
-                known.places[address].failures = 0
+            if address in known.addresses:
+                known.addresses[address].failures = 0
 
     def failed(
         self, node: NodeId, tried: Collection[Address] | None, now_ms: int, fraction: float
@@ -234,17 +234,17 @@ class PeerBook:
             return
         known.dialing = False
         for address in tried or ():
-            if address in known.places:
-                known.places[address].failures += 1
+            if address in known.addresses:
+                known.addresses[address].failures += 1
         pause = min(DIAL_FIRST_MS << min(known.attempts, 16), DIAL_MAX_MS)
         known.attempts += 1
-        if tried is not None and not known.places.keys() <= set(tried):
+        if tried is not None and not known.addresses.keys() <= set(tried):
             pause = DIAL_FIRST_MS
         elif known.relayed:
             pause = RELAYED_MS
         known.dial_at_ms = now_ms + int(pause * (0.5 + fraction / 2))
 
-    def hurry(self, node: NodeId, now_ms: int) -> None:
+    def dial_now(self, node: NodeId, now_ms: int) -> None:
         """Schedule an immediate dial and reset the backoff."""
         known = self.nodes.get(node)
         if known is not None:
@@ -257,41 +257,43 @@ class PeerBook:
 
         If `only` is given, other nodes are left out.
         """
-        told = []
+        entries = []
         for node in sorted(self.nodes if only is None else self.nodes.keys() & set(only)):
             known = self.nodes[node]
             self._refresh(known, now_ms)
             if known.seen_ms is None or now_ms - known.seen_ms > FORGET_MS:
                 continue
-            places = [
-                [str(address), max(now_ms - place.good_ms, 0)]
-                for address, place in known.places.items()
+            aged_addresses = [
+                [str(address), max(now_ms - entry.good_ms, 0)]
+                for address, entry in known.addresses.items()
                 if isinstance(address, TcpAddress)
             ]
-            freshest = sorted(places, key=lambda place: (place[1], place[0]))[:ADDRESSES_MAX]
-            told.append([node, max(now_ms - known.seen_ms, 0), freshest])
-        return told
+            freshest = sorted(aged_addresses, key=lambda entry: (entry[1], entry[0]))[
+                :ADDRESSES_MAX
+            ]
+            entries.append([node, max(now_ms - known.seen_ms, 0), freshest])
+        return entries
 
-    def merge(self, gossip: Any, now_ms: int, may: Callable[[NodeId], bool]) -> set[NodeId]:
+    def merge(self, gossip: Any, now_ms: int, is_allowed: Callable[[NodeId], bool]) -> set[NodeId]:
         """Merge a peer's gossip about the nodes for which `is_allowed` is true.
 
         Return the nodes with new information, which should be gossiped on. Raises WireDamaged if
         the gossip is invalid or too large, in which case nothing is merged.
         """
-        news: set[NodeId] = set()
-        for node, seen_age_ms, places in read_gossip(gossip):
-            if node == self._me or not may(node) or seen_age_ms > FORGET_MS:
+        updated: set[NodeId] = set()
+        for node, seen_age_ms, aged_addresses in read_gossip(gossip):
+            if node == self._me or not is_allowed(node) or seen_age_ms > FORGET_MS:
                 continue
-            for address, age_ms in places:
-                if self.learn(node, address, Source.GOSSIPED, now_ms, age_ms):
-                    news.add(node)
-            known = self.nodes.get(node) or self._meet(node, Source.GOSSIPED)
+            for address, age_ms in aged_addresses:
+                if self.learn(node, address, AddressSource.GOSSIPED, now_ms, age_ms):
+                    updated.add(node)
+            known = self.nodes.get(node) or self._add_peer(node, AddressSource.GOSSIPED)
             if known is not None:
                 seen_ms = now_ms - seen_age_ms
                 if known.seen_ms is None:
-                    news.add(node)
+                    updated.add(node)
                 known.seen_ms = seen_ms if known.seen_ms is None else max(known.seen_ms, seen_ms)
-        return news
+        return updated
 
     # --- expiry
 
@@ -299,7 +301,7 @@ class PeerBook:
         """Drop a node that was removed from the cluster."""
         self.nodes.pop(node, None)
 
-    def forget_the_lost(self, now_ms: int, kept: Collection[NodeId]) -> list[NodeId]:
+    def expire(self, now_ms: int, kept: Collection[NodeId]) -> list[NodeId]:
         """Drop and return the nodes that have gone unseen for FORGET_MS, except `kept` and
         configured ones.
 
@@ -317,24 +319,24 @@ class PeerBook:
         return gone
 
 
-def _is_configured(known: Known) -> bool:
-    return any(place.source is Source.CONFIGURED for place in known.places.values())
+def _is_configured(known: PeerEntry) -> bool:
+    return any(entry.source is AddressSource.CONFIGURED for entry in known.addresses.values())
 
 
-def _make_place(known: Known, good_ms: int) -> bool:
+def _make_room_for_address(known: PeerEntry, good_ms: int) -> bool:
     """Make room for one more address by evicting the stalest one, if that is older. Return whether
     there is room."""
     others = [
-        (place.good_ms, str(address), address)
-        for address, place in known.places.items()
-        if place.source is not Source.CONFIGURED
+        (entry.good_ms, str(address), address)
+        for address, entry in known.addresses.items()
+        if entry.source is not AddressSource.CONFIGURED
     ]
     if len(others) < ADDRESSES_MAX:
         return True
     stalest_ms, _, stalest = min(others, key=lambda other: other[:2])
     if stalest_ms >= good_ms:
         return False
-    del known.places[stalest]
+    del known.addresses[stalest]
     return True
 
 
@@ -347,14 +349,14 @@ def read_gossip(gossip: Any) -> list[tuple[NodeId, int, list[tuple[TcpAddress, i
 
 def _read_node(raw: Any) -> tuple[NodeId, int, list[tuple[TcpAddress, int]]]:
     match raw:
-        case [bytes() as node, int() as age_ms, list() as places] if (
-            len(node) == NODE_ID_BYTES and age_ms >= 0 and len(places) <= ADDRESSES_MAX
+        case [bytes() as node, int() as age_ms, list() as aged_addresses] if (
+            len(node) == NODE_ID_BYTES and age_ms >= 0 and len(aged_addresses) <= ADDRESSES_MAX
         ):
-            return NodeId(node), age_ms, [_read_place(place) for place in places]
+            return NodeId(node), age_ms, [_read_aged_address(entry) for entry in aged_addresses]
     raise WireDamaged("a peer's gossip names something that is no node")
 
 
-def _read_place(raw: Any) -> tuple[TcpAddress, int]:
+def _read_aged_address(raw: Any) -> tuple[TcpAddress, int]:
     match raw:
         case [str() as text, int() as age_ms] if age_ms >= 0:
             return read_address(text), age_ms
@@ -374,7 +376,7 @@ def read_address(text: Any) -> TcpAddress:
     return address
 
 
-class LinkName(NamedTuple):
+class LinkId(NamedTuple):
     """The identity of a link, which is the same at both ends."""
 
     relayed: bool
@@ -383,7 +385,7 @@ class LinkName(NamedTuple):
     """The number of links that the opener has opened since it started."""
 
 
-def preferred(links: Sequence[LinkName]) -> LinkName:
+def preferred_link(links: Sequence[LinkId]) -> LinkId:
     """Select which of several live links between two nodes carries their calls.
 
     Prefer a direct link, then one opened by the node with the smaller id, then the newest.

@@ -21,9 +21,9 @@ from garage_lite.core.wire.mux import (
     MESSAGE_BYTES_MAX,
     STREAM_KINDS,
     WINDOWS,
-    Kind,
+    ChunkKind,
     chunk,
-    chunk_head,
+    chunk_header,
 )
 
 URGENT: Final = 0x20
@@ -39,10 +39,10 @@ TURN_BYTES: Final = 16 * KIB
 """Maximum bytes that one call sends per turn while others of its priority wait, so that a short
 message does not wait for a whole frame of a long one. Blocks are never short and get a whole frame
 each. A frame with less free space than this is sent as it is."""
-_FOLLOWED_BY: Final = {0: Kind.LAST} | {window: kind for kind, window in WINDOWS.items()}
+_KIND_BY_WINDOW: Final = {0: ChunkKind.LAST} | {window: kind for kind, window in WINDOWS.items()}
 
 
-class _Lane:
+class _CallQueue:
     """The queued data of one call, as (kind of the final chunk, bytes) pairs in order."""
 
     __slots__ = ("call", "credit", "complete", "pieces", "priority", "queued", "started")
@@ -50,7 +50,7 @@ class _Lane:
     def __init__(self, call: int, priority: int, credit: int) -> None:
         self.call = call
         self.priority = priority
-        self.pieces: deque[tuple[Kind, memoryview]] = deque()
+        self.pieces: deque[tuple[ChunkKind, memoryview]] = deque()
         self.credit = credit
         self.queued = False
         self.started = False
@@ -68,7 +68,7 @@ class _Lane:
         size = len(piece)
         place = len(parts)
         parts += (b"", piece)
-        while kind is Kind.DATA and size < most and self.pieces and self.pieces[0][0] is kind:
+        while kind is ChunkKind.DATA and size < most and self.pieces and self.pieces[0][0] is kind:
             piece = self.pieces.popleft()[1]
             parts.append(piece)
             size += len(piece)
@@ -77,25 +77,25 @@ class _Lane:
             self.pieces.appendleft((kind, piece[fits:]))
             parts[-1] = piece[:fits]
             size = most
-            kind = kind if kind in STREAM_KINDS else Kind.PART
+            kind = kind if kind in STREAM_KINDS else ChunkKind.PART
         self.started = True
-        parts[place] = chunk_head(self.call, kind, size)
+        parts[place] = chunk_header(self.call, kind, size)
         return size
 
 
-class Outbox:
+class SendQueue:
     """The send queues of one connection."""
 
     def __init__(self) -> None:
-        self._lanes: dict[int, _Lane] = {}
+        self._call_queues: dict[int, _CallQueue] = {}
         self._short: dict[int, Buffer] = {}
         """Messages that fit in one turn and have no stream, which is the common case. They need no
         `_CallQueue`, so the round-robin queue holds only their call id."""
-        self._turns: defaultdict[int, deque[_Lane | int]] = defaultdict(deque)
+        self._turns: defaultdict[int, deque[_CallQueue | int]] = defaultdict(deque)
         self._control: deque[bytes] = deque()
-        self.waiting = 0
+        self.queued_bytes = 0
         """Queued bytes of messages and streams."""
-        self.control_waiting = 0
+        self.queued_control_bytes = 0
         """Queued bytes of grants, cancellations and errors."""
 
     def message(self, call: int, priority: int, payload: Buffer, window: int = 0) -> None:
@@ -105,64 +105,64 @@ class Outbox:
         """
         if len(payload) <= TURN_BYTES and not window:
             self._short[call] = payload
-            self.waiting += len(payload)
+            self.queued_bytes += len(payload)
             self._turns[priority].append(call)
             return
         if len(payload) > MESSAGE_BYTES_MAX:
             raise ValueError(f"a message of {len(payload)} bytes; at most {MESSAGE_BYTES_MAX} fit")
-        lane = self._lanes[call] = _Lane(call, priority, window)
-        self._put(lane, _FOLLOWED_BY[window], payload)
+        queue = self._call_queues[call] = _CallQueue(call, priority, window)
+        self._put(queue, _KIND_BY_WINDOW[window], payload)
 
     def credit(self, call: int) -> int:
         """Return how many bytes of the call's stream may be queued now."""
-        lane = self._lanes.get(call)
-        return lane.credit if lane else 0
+        queue = self._call_queues.get(call)
+        return queue.credit if queue else 0
 
     def add_credit(self, call: int, amount: int) -> None:
-        if call in self._lanes:
-            self._lanes[call].credit += amount
+        if call in self._call_queues:
+            self._call_queues[call].credit += amount
 
     def data(self, call: int, payload: Buffer) -> None:
         """Queue a piece of the call's stream. It must not exceed the call's credit."""
-        lane = self._lanes[call]
-        if len(payload) > lane.credit:
+        queue = self._call_queues[call]
+        if len(payload) > queue.credit:
             raise ValueError("more than the receiver granted")
-        lane.credit -= len(payload)
-        self._put(lane, Kind.DATA, payload)
+        queue.credit -= len(payload)
+        self._put(queue, ChunkKind.DATA, payload)
 
     def end(self, call: int) -> None:
         """Queue the end of the call's stream."""
-        self._put(self._lanes[call], Kind.END, b"")
+        self._put(self._call_queues[call], ChunkKind.END, b"")
 
     def grant(self, call: int, amount: int) -> None:
         """Queue a CREDIT that lets the peer send `amount` more bytes of its stream."""
-        self._put_control(chunk(call, Kind.CREDIT, amount.to_bytes(4, "big")))
+        self._put_control(chunk(call, ChunkKind.CREDIT, amount.to_bytes(4, "big")))
 
     def cancel(self, call: int) -> None:
         """Cancel a call: drop its queued data, and notify the peer if any part of the call was
         sent."""
-        lane = self._lanes.get(call)
-        never_left = call in self._short or (lane is not None and not lane.started)
+        queue = self._call_queues.get(call)
+        never_sent = call in self._short or (queue is not None and not queue.started)
         self.forget(call)
-        if not never_left:
-            self._put_control(chunk(call, Kind.CANCEL))
+        if not never_sent:
+            self._put_control(chunk(call, ChunkKind.CANCEL))
 
     def error(self, call: int, payload: bytes) -> None:
         """Respond with an error, dropping any data queued for the call."""
         self.forget(call)
-        self._put_control(chunk(call, Kind.ERROR, payload))
+        self._put_control(chunk(call, ChunkKind.ERROR, payload))
 
-    def unsent(self, call: int) -> bool:
+    def has_unsent(self, call: int) -> bool:
         """Return whether the call has queued data or an unfinished stream."""
-        return call in self._short or call in self._lanes
+        return call in self._short or call in self._call_queues
 
     def forget(self, call: int) -> None:
         """Drop the queued data of a finished call."""
-        self.waiting -= len(self._short.pop(call, b""))
-        lane = self._lanes.pop(call, None)
-        if lane is not None:
-            self.waiting -= sum(len(piece) for _, piece in lane.pieces)
-            lane.pieces.clear()
+        self.queued_bytes -= len(self._short.pop(call, b""))
+        queue = self._call_queues.pop(call, None)
+        if queue is not None:
+            self.queued_bytes -= sum(len(piece) for _, piece in queue.pieces)
+            queue.pieces.clear()
 
     @property
     def is_empty(self) -> bool:
@@ -183,45 +183,45 @@ class Outbox:
         room = most
         while self._control and len(self._control[0]) <= room:
             parts.append(self._control.popleft())
-            self.control_waiting -= len(parts[-1])
+            self.queued_control_bytes -= len(parts[-1])
             room -= len(parts[-1])
         for priority in sorted(self._turns):
             if priority > last:
                 break
-            lanes = self._turns[priority]
-            while lanes and room >= CHUNK.size + TURN_BYTES:
-                lane = lanes.popleft()
-                if isinstance(lane, int):
-                    if (message := self._short.pop(lane, None)) is not None:
-                        parts += (CHUNK.pack(lane, LAST, len(message)), message)
+            ready = self._turns[priority]
+            while ready and room >= CHUNK.size + TURN_BYTES:
+                queue = ready.popleft()
+                if isinstance(queue, int):
+                    if (message := self._short.pop(queue, None)) is not None:
+                        parts += (CHUNK.pack(queue, LAST, len(message)), message)
                         room -= CHUNK.size + len(message)
-                        self.waiting -= len(message)
+                        self.queued_bytes -= len(message)
                     continue
-                if not lane.pieces:
-                    lane.queued = False
+                if not queue.pieces:
+                    queue.queued = False
                     continue
-                shared = lanes and priority < BULK
-                size = lane.next_chunk(TURN_BYTES if shared else room - CHUNK.size, parts)
+                shared = ready and priority < BULK
+                size = queue.next_chunk(TURN_BYTES if shared else room - CHUNK.size, parts)
                 room = room - CHUNK.size - size if size <= CHUNK_BYTES_MAX else 0
-                self.waiting -= size
-                lane.queued = bool(lane.pieces)
-                if lane.queued:
-                    lanes.append(lane)
-                elif lane.complete:
-                    del self._lanes[lane.call]
-            if not lanes:
+                self.queued_bytes -= size
+                queue.queued = bool(queue.pieces)
+                if queue.queued:
+                    ready.append(queue)
+                elif queue.complete:
+                    del self._call_queues[queue.call]
+            if not ready:
                 del self._turns[priority]
         return b"".join(parts)
 
-    def _put(self, lane: _Lane, kind: Kind, payload: Buffer) -> None:
+    def _put(self, queue: _CallQueue, kind: ChunkKind, payload: Buffer) -> None:
         view = memoryview(payload).cast("B")
-        self.waiting += len(view)
-        lane.pieces.append((kind, view))
-        lane.complete = kind in (Kind.LAST, Kind.END)
-        if not lane.queued:
-            lane.queued = True
-            self._turns[lane.priority].append(lane)
+        self.queued_bytes += len(view)
+        queue.pieces.append((kind, view))
+        queue.complete = kind in (ChunkKind.LAST, ChunkKind.END)
+        if not queue.queued:
+            queue.queued = True
+            self._turns[queue.priority].append(queue)
 
     def _put_control(self, piece: bytes) -> None:
-        self.control_waiting += len(piece)
+        self.queued_control_bytes += len(piece)
         self._control.append(piece)

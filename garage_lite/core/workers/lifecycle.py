@@ -20,20 +20,26 @@ from typing import Final, NamedTuple
 
 import msgpack
 
-from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.rowkeys import Table, in_bucket
-from garage_lite.core.store.catalog.cache import Directory
-from garage_lite.core.workers.lifecycle_scan import BucketWalk, Store
-from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, State, Step
+from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    IDLE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
 
 log = logging.getLogger("garage_lite.core.workers.steady_clock")
 
-LEAP_US: Final = 3_600_000_000
+CLOCK_JUMP_US: Final = 3_600_000_000
 """Threshold for a clock jump. It exceeds the effects of daylight saving time, of skewed peers
 joining and leaving, and of NTP corrections."""
 
@@ -43,19 +49,19 @@ class SteadyClock:
         self,
         wall_us: Callable[[], int | None],
         monotonic_us: Callable[[], int],
-        hold_us: int,
+        pause_us: int,
     ) -> None:
         """`wall_us` returns None while the clock is known to be wrong. `pause_us` is the length of
         the pause after a jump."""
         self.wall_us = wall_us
         self._monotonic_us = monotonic_us
-        self._hold_us = hold_us
+        self._pause_us = pause_us
         self._seen: tuple[int, int] | None = None
-        self._silent_until_us = 0
+        self._paused_until_us = 0
 
     @property
-    def is_silent(self) -> bool:
-        return self._monotonic_us() < self._silent_until_us
+    def is_paused(self) -> bool:
+        return self._monotonic_us() < self._paused_until_us
 
     def now_us(self) -> int | None:
         """Return the wall clock time in microseconds, or None while it cannot be trusted.
@@ -68,16 +74,16 @@ class SteadyClock:
             self._seen = None
             return None
         if self._seen is not None:
-            leap_us = (wall - self._seen[0]) - (monotonic - self._seen[1])
-            if leap_us > LEAP_US:
-                self.hold(f"the clock has leapt ahead by {leap_us // 1_000_000} seconds")
+            jump_us = (wall - self._seen[0]) - (monotonic - self._seen[1])
+            if jump_us > CLOCK_JUMP_US:
+                self.pause(f"the clock has leapt ahead by {jump_us // 1_000_000} seconds")
         self._seen = wall, monotonic
-        return None if self.is_silent else wall
+        return None if self.is_paused else wall
 
-    def hold(self, reason: str) -> None:
+    def pause(self, reason: str) -> None:
         """Stop reporting the time for `pause_us`, and log the reason."""
         log.warning("Nothing expires for now: %s", reason)
-        self._silent_until_us = self._monotonic_us() + self._hold_us
+        self._paused_until_us = self._monotonic_us() + self._pause_us
 
 
 POLL_SECONDS: Final = 60.0
@@ -90,7 +96,7 @@ _ROW: Final = "lifecycle"
 _NEVER: Final = -1
 
 
-class Run(NamedTuple):
+class LifecycleRun(NamedTuple):
     """Persistent state of the last or current run."""
 
     day: int = _NEVER
@@ -108,7 +114,7 @@ class Run(NamedTuple):
         return packed
 
     @classmethod
-    def decode(cls, data: bytes | None) -> Run:
+    def decode(cls, data: bytes | None) -> LifecycleRun:
         return cls() if data is None else cls(*msgpack.unpackb(data)[1:])
 
 
@@ -118,65 +124,65 @@ class LifecycleWorker:
     name = "object lifecycle worker"
 
     def __init__(
-        self, store: Store, directory: Directory, rows: SmallState, calendar: Calendar
+        self, store: LifecycleServices, catalog: CatalogCache, rows: SmallState, calendar: Calendar
     ) -> None:
         clock = store.tables.clock
         self._store = store
-        self._directory = directory
+        self._catalog = catalog
         self._rows = rows
         self.calendar = calendar
         self._monotonic_us = clock.monotonic_us
         self._clock = SteadyClock(clock.now_us, clock.monotonic_us, calendar.day_ms * 1000)
-        self._pace = Pace()
-        self._run = Run.decode(rows.get(_ROW))
-        self._looked = False
+        self._pace = Tranquilizer()
+        self._run = LifecycleRun.decode(rows.get(_ROW))
+        self._gap_checked = False
         """Whether the time has been compared with that of the last run before this node started."""
         self._left: list[BucketId] | None = None
         """Buckets that this run has not finished, in reverse order."""
-        self._of_run = 0
-        self._walk: tuple[BucketId, BucketWalk] | None = None
+        self._bucket_count = 0
+        self._scan: tuple[BucketId, LifecycleScan] | None = None
         self._checkpoint_us = 0
 
-    def trust(self, wall_us: Callable[[], int | None]) -> None:
+    def set_wall_clock(self, wall_us: Callable[[], int | None]) -> None:
         """Use this wall clock. While it returns None, nothing expires."""
         self._clock.wall_us = wall_us
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         now_us = self._clock.now_us()
         if now_us is None:
             return IDLE
         now_ms = now_us // 1000
         day = self.calendar.day(now_ms)
-        if not self._looked:
-            self._looked = True
+        if not self._gap_checked:
+            self._gap_checked = True
             if self._run.day != _NEVER and day > self._run.day + DAYS_MISSED_MAX:
-                self._clock.hold(f"{day - self._run.day} days have passed since the last run")
+                self._clock.pause(f"{day - self._run.day} days have passed since the last run")
                 return IDLE
         if not self._run.running and not await self._begin(day):
             return IDLE
         start_us = self._monotonic_us()
-        if not await self._go_on(now_ms):
-            await self._keep(self._run._replace(running=False, bucket=b"", row=b""))
-            self._left = self._walk = None
+        if not await self._advance(now_ms):
+            await self._checkpoint(self._run._replace(running=False, bucket=b"", row=b""))
+            self._left = self._scan = None
             return BUSY
         end_us = self._monotonic_us()
         if end_us >= self._checkpoint_us:
-            await self._keep(self._run)
-        return Step(State.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
+            await self._checkpoint(self._run)
+        return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
 
     async def _begin(self, day: int) -> bool:
         if day < self._run.day:  # the clock was ahead during the last run
-            await self._keep(self._run._replace(day=day))
+            await self._checkpoint(self._run._replace(day=day))
         if day <= self._run.day:
             return False
-        await self._keep(Run(day, running=True))
+        await self._checkpoint(LifecycleRun(day, running=True))
         return True
 
-    async def _go_on(self, now_ms: int) -> bool:
+    async def _advance(self, now_ms: int) -> bool:
         """Run one step. Return False if the run has nothing left to do."""
         if self._left is None:
             self._left = self._buckets()
-            self._of_run = len(self._left)
+            self._bucket_count = len(self._left)
         while self._left:
             bucket = self._bucket(self._left[-1])
             if bucket is not None:
@@ -186,11 +192,11 @@ class LifecycleWorker:
         return False
 
     async def _step(self, bucket: Bucket, now_ms: int) -> None:
-        if self._walk is None or self._walk[0] != bucket.id:
-            self._walk = bucket.id, BucketWalk(self._store, bucket, self.calendar)
+        if self._scan is None or self._scan[0] != bucket.id:
+            self._scan = bucket.id, LifecycleScan(self._store, bucket, self.calendar)
         run = self._run
         row = run.row if run.bucket == bucket.id and run.row else None
-        done = await self._walk[1].step(row, now_ms)
+        done = await self._scan[1].step(row, now_ms)
         self._run = run._replace(
             bucket=bucket.id,
             row=done.next or b"",
@@ -203,25 +209,25 @@ class LifecycleWorker:
     def _next_bucket(self) -> None:
         assert self._left
         done = self._left.pop()
-        self._walk = None
+        self._scan = None
         self._run = self._run._replace(bucket=done + b"\x00", row=b"")
 
     def _buckets(self) -> list[BucketId]:
         """Return the buckets with rules that the run has not passed yet, in reverse order."""
-        buckets = self._directory.buckets()
+        buckets = self._catalog.buckets()
         wanted = [one.id for one in buckets if _has_rules(one) and one.id >= self._run.bucket]
         return wanted[::-1]
 
     def _bucket(self, bucket_id: BucketId) -> Bucket | None:
         """Return the bucket's current state if this node is responsible for it, otherwise None."""
         try:
-            bucket = self._directory.bucket_by_id(bucket_id)
+            bucket = self._catalog.bucket_by_id(bucket_id)
         except NoSuchBucket:
             return None
-        leads = self._store.tables.leads(in_bucket(Table.OBJECT, bucket_id))
+        leads = self._store.tables.is_first_replica(in_bucket(Table.OBJECT, bucket_id))
         return bucket if leads and _has_rules(bucket) else None
 
-    async def _keep(self, run: Run) -> None:
+    async def _checkpoint(self, run: LifecycleRun) -> None:
         self._run = run
         self._checkpoint_us = self._monotonic_us() + CHECKPOINT_US
         await self._rows.set(_ROW, run.encode())
@@ -230,7 +236,7 @@ class LifecycleWorker:
         """Sleep until the next day begins, but wake up regularly to check the clock."""
         seconds = POLL_SECONDS
         wall_us = self._clock.wall_us()
-        if wall_us is not None and not self._clock.is_silent:
+        if wall_us is not None and not self._clock.is_paused:
             tomorrow = self.calendar.day(wall_us // 1000) + 1
             seconds = self.calendar.start(tomorrow) / 1000 - wall_us / 1_000_000
         await asyncio.sleep(min(max(seconds, 0.01), POLL_SECONDS))
@@ -242,16 +248,16 @@ class LifecycleWorker:
             return "never"
         return datetime.fromtimestamp(day * self.calendar.day_ms / 1000, UTC).date().isoformat()
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         run = self._run
         lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
-        if self._clock.is_silent:
+        if self._clock.is_paused:
             lines.insert(0, "Waits, for the time has leapt")
         if not run.running:
-            return Progress(freeform=lines if run.day != _NEVER else ())
-        done = self._of_run - len(self._left or ())
-        part = 100 * done / self._of_run if self._of_run else 0
-        return Progress(progress=f"{part:.2f}%", freeform=lines)
+            return WorkerProgress(freeform=lines if run.day != _NEVER else ())
+        done = self._bucket_count - len(self._left or ())
+        part = 100 * done / self._bucket_count if self._bucket_count else 0
+        return WorkerProgress(progress=f"{part:.2f}%", freeform=lines)
 
 
 def _has_rules(bucket: Bucket) -> bool:

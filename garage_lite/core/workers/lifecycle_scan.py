@@ -13,108 +13,113 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, NoSuchUpload
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     Calendar,
-    KeyJudge,
+    KeyEvaluator,
+    LifecycleAction,
     LifecycleDocument,
     LifecycleRule,
-    Seen,
-    Verdict,
+    VersionSummary,
     rules_for,
     upload_expiry,
 )
-from garage_lite.core.model.objects import Newer, ObjectVersion, survivors
+from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
-    Stamp,
+    TIMESTAMP_BYTES,
     Table,
+    VersionTimestamp,
     after_prefix,
     escape,
     in_bucket,
     object_name_of,
     object_prefix,
     object_row,
-    stamp_of,
+    timestamp_of,
     upload_id_of,
     upload_name_of,
 )
-from garage_lite.core.model.tags import of_registers
+from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.multipart.service import Uploads
-from garage_lite.core.store.objects.commit import decoded
+from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import side_by_side
+from garage_lite.core.tasks import map_bounded
 
 
 async def expire_current(
-    objects: Objects, bucket: Bucket, judged: Sequence[tuple[bytes, ObjectVersion]]
+    objects: Objects, bucket: Bucket, expired: Sequence[tuple[bytes, ObjectVersion]]
 ) -> int:
     """Delete each key as a client would, if the given version is still current and has the same
     tags.
 
     Return the number of keys deleted.
     """
-    wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in judged]
+    wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in expired]
     results = await objects.delete_many(bucket, wanted)
     return sum(not isinstance(result, CallerError) for result in results)
 
 
 async def remove_noncurrent(
-    tables: Tables, bucket: BucketId, key: bytes, judged: Iterable[ObjectVersion]
+    tables: TableCoordinator, bucket: BucketId, key: bytes, expired: Iterable[ObjectVersion]
 ) -> int:
     """Permanently delete the given versions of a key, and return the number deleted.
 
     A version is deleted only if it still exists, is noncurrent, and has the same tags.
     """
     prefix = object_prefix(bucket, key)
-    wanted = {version.stamp: version.registers for version in judged}
+    wanted = {version.timestamp: version.attributes for version in expired}
     rows = await tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
-    hidden = survivors(decoded(rows))[1:]
-    gone = [version for version in hidden if wanted.get(version.stamp) == version.registers]
+    hidden = live_versions(decode_versions(rows))[1:]
+    gone = [version for version in hidden if wanted.get(version.timestamp) == version.attributes]
     await _remove(tables, prefix, gone)
     return len(gone)
 
 
-async def remove_lone_marker(tables: Tables, bucket: BucketId, key: bytes, stamp: Stamp) -> bool:
+async def remove_lone_marker(
+    tables: TableCoordinator, bucket: BucketId, key: bytes, stamp: VersionTimestamp
+) -> bool:
     """Remove a delete marker if it is the key's only live version. Return whether it was
     removed."""
     prefix = object_prefix(bucket, key)
-    alive = survivors(decoded(await tables.with_prefix(prefix)))
-    if len(alive) != 1 or alive[0].stamp != stamp or alive[0].has_data:
+    alive = live_versions(decode_versions(await tables.with_prefix(prefix)))
+    if len(alive) != 1 or alive[0].timestamp != stamp or alive[0].has_data:
         return False
     await _remove(tables, prefix, alive)
     return True
 
 
-async def _remove(tables: Tables, prefix: bytes, versions: Sequence[ObjectVersion]) -> None:
+async def _remove(
+    tables: TableCoordinator, prefix: bytes, versions: Sequence[ObjectVersion]
+) -> None:
     changes = [
-        Update(object_row(prefix, version.stamp), version.gone().encode()) for version in versions
+        Update(object_row(prefix, version.timestamp), version.as_removed().encode())
+        for version in versions
     ]
     if changes:
         await tables.write(changes, deletes_only=True, new=False)
 
 
 STEP_ROWS: Final = 1000
-STEP_FINDINGS: Final = 100
+STEP_DELETIONS: Final = 100
 """Approximate limits on the rows read and the deletions made in one step."""
 
 
-class Store(NamedTuple):
+class LifecycleServices(NamedTuple):
     """The services that the scan uses to read and delete."""
 
-    tables: Tables
+    tables: TableCoordinator
     objects: Objects
     uploads: Uploads
 
 
-class Done(NamedTuple):
+class ScanResult(NamedTuple):
     """The result of one step."""
 
     next: bytes | None
@@ -129,23 +134,23 @@ class Done(NamedTuple):
 class _Key:
     """Evaluation state of the key whose versions are being scanned."""
 
-    def __init__(self, stem: bytes, name: bytes, judge: KeyJudge) -> None:
+    def __init__(self, stem: bytes, name: bytes, evaluator: KeyEvaluator) -> None:
         self.stem = stem
         self.name = name
-        self.judge = judge
-        self.newer = Newer()
-        self.newest: Stamp | None = None
+        self.evaluator = evaluator
+        self.newer = LiveVersionFilter()
+        self.newest: VersionTimestamp | None = None
 
 
-class _Findings:
+class _Expired:
     def __init__(self) -> None:
         self.current: list[tuple[bytes, ObjectVersion]] = []
         self.noncurrent: dict[bytes, list[ObjectVersion]] = {}
-        self.markers: list[tuple[bytes, Stamp]] = []
+        self.markers: list[tuple[bytes, VersionTimestamp]] = []
         self.count = 0
 
 
-def _common(first: bytes, last: bytes) -> bytes:
+def _common_prefix(first: bytes, last: bytes) -> bytes:
     """Return the common prefix of two strings, which all strings between them also share."""
     at = 0
     while at < len(first) and first[at : at + 1] == last[at : at + 1]:
@@ -153,10 +158,10 @@ def _common(first: bytes, last: bytes) -> bytes:
     return first[:at]
 
 
-class BucketWalk:
+class LifecycleScan:
     """The lifecycle scan of one bucket, using the rules that the bucket had when the scan began."""
 
-    def __init__(self, store: Store, bucket: Bucket, calendar: Calendar) -> None:
+    def __init__(self, store: LifecycleServices, bucket: Bucket, calendar: Calendar) -> None:
         self._store = store
         self._bucket = bucket
         self._calendar = calendar
@@ -179,9 +184,11 @@ class BucketWalk:
         if not rules:
             return b""
         prefixes = [rule.get("prefix", "").encode() for rule in rules]
-        return in_bucket(table, self._bucket.id) + escape(_common(min(prefixes), max(prefixes)))
+        return in_bucket(table, self._bucket.id) + escape(
+            _common_prefix(min(prefixes), max(prefixes))
+        )
 
-    async def step(self, at: bytes | None, now_ms: int) -> Done:
+    async def step(self, at: bytes | None, now_ms: int) -> ScanResult:
         """Run one step from the position that the previous step returned, or from the start if `at`
         is None.
 
@@ -199,72 +206,72 @@ class BucketWalk:
             if done.next is not None:
                 return done
         else:
-            done = Done(None)
+            done = ScanResult(None)
         if table is Table.OBJECT:
             return done._replace(next=in_bucket(Table.UPLOAD, self._bucket.id))
         return done
 
     # --- objects
 
-    async def _objects(self, at: bytes, end: bytes, now_ms: int) -> Done:
-        found = _Findings()
+    async def _objects(self, at: bytes, end: bytes, now_ms: int) -> ScanResult:
+        found = _Expired()
         rows, more = 0, False
         if self._key is None or self._key.stem != at:
             self._key, self._at = None, at
         for keys, values in self._store.tables.durable().scan(self._at, end):
             for key, value in zip(keys, values, strict=True):
-                self._look(key, value, now_ms, found)
+                self._evaluate_row(key, value, now_ms, found)
                 self._at = key + b"\x00"
             rows += len(keys)
-            more = rows >= STEP_ROWS or found.count >= STEP_FINDINGS
+            more = rows >= STEP_ROWS or found.count >= STEP_DELETIONS
             if more:
                 break
         here = self._key.stem if more and self._key is not None else None
         if here is None:
             self._end_key(found)
-        return Done(here, await self._delete(found))
+        return ScanResult(here, await self._delete(found))
 
-    def _look(self, key: bytes, value: bytes, now_ms: int, found: _Findings) -> None:
-        stem = key[:-STAMP_BYTES]
+    def _evaluate_row(self, key: bytes, value: bytes, now_ms: int, found: _Expired) -> None:
+        stem = key[:-TIMESTAMP_BYTES]
         if self._key is None or self._key.stem != stem:
             self._end_key(found)
             name = object_name_of(key)
             rules = rules_for(self._document, name)
-            self._key = _Key(stem, name, KeyJudge(rules, now_ms, self._calendar))
+            self._key = _Key(stem, name, KeyEvaluator(rules, now_ms, self._calendar))
         one = self._key
-        version = ObjectVersion.decode(stamp_of(key), value)
+        version = ObjectVersion.decode(timestamp_of(key), value)
         if not one.newer.admit(version) or version.is_tombstone:
             return
-        one.newest = one.newest or version.stamp
-        tags = of_registers(version.registers)
-        seen = Seen(version.size, version.mtime_ms, not version.has_data, tags)
-        verdict = one.judge.judge(seen)
-        if verdict is Verdict.EXPIRE:
+        one.newest = one.newest or version.timestamp
+        tags = from_attributes(version.attributes)
+        seen = VersionSummary(version.size, version.mtime_ms, not version.has_data, tags)
+        verdict = one.evaluator.evaluate(seen)
+        if verdict is LifecycleAction.EXPIRE:
             found.current.append((one.name, version))
-        elif verdict is Verdict.REMOVE:
+        elif verdict is LifecycleAction.REMOVE:
             found.noncurrent.setdefault(one.name, []).append(version)
-        found.count += verdict is not Verdict.STAY
+        found.count += verdict is not LifecycleAction.KEEP
 
-    def _end_key(self, found: _Findings) -> None:
+    def _end_key(self, found: _Expired) -> None:
         one, self._key = self._key, None
-        if one is not None and one.newest is not None and one.judge.lone_marker_goes:
+        if one is not None and one.newest is not None and one.evaluator.has_expired_marker:
             found.markers.append((one.name, one.newest))
             found.count += 1
 
-    async def _delete(self, found: _Findings) -> int:
+    async def _delete(self, found: _Expired) -> int:
         tables, bucket = self._store.tables, self._bucket
         count = 0
         if found.current:
             count += await expire_current(self._store.objects, bucket, found.current)
         noncurrent = [(tables, bucket.id, *one) for one in found.noncurrent.items()]
-        count += sum([gone async for gone in side_by_side(remove_noncurrent, noncurrent)])
+        count += sum([gone async for gone in map_bounded(remove_noncurrent, noncurrent)])
         markers = [(tables, bucket.id, *one) for one in found.markers]
-        count += sum([gone async for gone in side_by_side(remove_lone_marker, markers)])
+        count += sum([gone async for gone in map_bounded(remove_lone_marker, markers)])
         return count
 
     # --- uploads
 
-    async def _uploads(self, at: bytes, end: bytes, now_ms: int) -> Done:
+    async def _uploads(self, at: bytes, end: bytes, now_ms: int) -> ScanResult:
         due: list[bytes] = []
         rows, next_row = 0, None
         for keys, values in self._store.tables.durable().scan(at, end):
@@ -274,7 +281,7 @@ class BucketWalk:
                 if value and self._is_due(key, Upload.decode(value), now_ms)
             ]
             rows += len(keys)
-            if keys and (rows >= STEP_ROWS or len(due) >= STEP_FINDINGS):
+            if keys and (rows >= STEP_ROWS or len(due) >= STEP_DELETIONS):
                 next_row = keys[-1] + b"\x00"
                 break
         aborted = 0
@@ -286,7 +293,7 @@ class BucketWalk:
                 aborted += 1
             except NoSuchUpload:
                 continue  # completed or aborted concurrently
-        return Done(next_row, aborted=aborted)
+        return ScanResult(next_row, aborted=aborted)
 
     def _is_due(self, key: bytes, upload: Upload, now_ms: int) -> bool:
         if upload.state > UploadState.FENCED:

@@ -11,10 +11,10 @@ from collections import deque
 from typing import Final
 
 from garage_lite.core.metrics import Histogram
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
-LOOK_SECONDS: Final = 1.0
-_KEPT: Final = 60
+SAMPLE_SECONDS: Final = 1.0
+_SAMPLES_KEPT: Final = 60
 
 
 class LoopLag:
@@ -24,19 +24,19 @@ class LoopLag:
 
     def __init__(self) -> None:
         self.lags = Histogram()
-        self._last: deque[int] = deque(maxlen=_KEPT)
+        self._last: deque[int] = deque(maxlen=_SAMPLES_KEPT)
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         return IDLE
 
     async def wait(self) -> None:
         loop = asyncio.get_running_loop()
-        due = loop.time() + LOOK_SECONDS
-        await asyncio.sleep(LOOK_SECONDS)
+        due = loop.time() + SAMPLE_SECONDS
+        await asyncio.sleep(SAMPLE_SECONDS)
         lag_us = max(0, int((loop.time() - due) * 1_000_000))
         self.lags.observe(lag_us)
         self._last.append(lag_us)
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         most = max(self._last, default=0) / 1000
-        return Progress(freeform=(f"at most {most:.1f} ms late within the last minute",))
+        return WorkerProgress(freeform=(f"at most {most:.1f} ms late within the last minute",))

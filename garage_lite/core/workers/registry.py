@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from garage_lite.core.cluster.block.coordinator import Blocks
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.anti_entropy import TableSync
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST
 from garage_lite.core.ids import BlockHash, NodeId
@@ -25,22 +25,22 @@ from garage_lite.core.workers.runtime.variables import (
     RESYNC_WORKERS_MAX,
     LiveVariables,
 )
-from garage_lite.core.workers.table.abandoned_writes import LostDataWorker
-from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
+from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
-from garage_lite.core.workers.table.paxos_recovery import BallotWorker
-from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
+from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
+from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 
 
-class Background:
+class Workers:
     """The workers of one run. Call `start` after everything else has started, and `stop` before the
     stores close."""
 
     def __init__(
         self,
         store: BlockStore,
-        blocks: Blocks,
-        sync: TableSync,
+        blocks: BlockCoordinator,
+        sync: AntiEntropy,
         state: NodeState,
         node: NodeId,
         boot: bytes,
@@ -56,10 +56,10 @@ class Background:
         self.runner = WorkerRunner(tables.clock)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
-            store, blocks.fetcher.fetch, blocks.offload.offer, blocks.costs.of
+            store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
         )
         self.scrub = ScrubWorker(store, state, self.variables, scrub)
-        store.files.on_corrupt = self._corrupt
+        store.files.on_corrupt = self._on_corrupt_block
 
         def minute() -> int:
             return minute_of_day(tables.clock.now_us())
@@ -76,12 +76,12 @@ class Background:
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
         self.runner.add(RefCheckWorker(store, layout))
         self._recovering = sync.recovering
-        self.sync = SyncWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
+        self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
         self.runner.add(CascadeWorker(tables, store.leases, sync.cluster.shortest_round_trip))
-        self.runner.add(TombstoneWorker(sync))
-        self.runner.add(LostDataWorker(tables, node, boot))
-        self.runner.add(BallotWorker(tables))
+        self.runner.add(TombstoneGcWorker(sync))
+        self.runner.add(AbandonedWriteWorker(tables, node, boot))
+        self.runner.add(PaxosRecoveryWorker(tables))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 
@@ -105,12 +105,12 @@ class Background:
 
     def sync_tables(self) -> None:
         """Start anti-entropy for all shards with all peers now."""
-        self.sync.everything_now()
+        self.sync.sync_all_now()
 
     def is_recovering(self) -> bool:
         """Return whether rows may be missing on this node, so that some reads are left to other
         nodes."""
-        return bool(self._recovering.left())
+        return bool(self._recovering.remaining())
 
     def is_catching_up(self) -> bool:
         """Return whether this node is still receiving rows or blocks that it should store.
@@ -123,7 +123,7 @@ class Background:
         """Start a worker that moves every block to the data directory where it belongs."""
         self.runner.add(RebalanceWorker(self.store, self.variables))
 
-    async def _corrupt(self, block: BlockHash) -> None:
-        await self.store.look_again(block)
+    async def _on_corrupt_block(self, block: BlockHash) -> None:
+        await self.store.queue_resync(block)
         self.resync.notify()
         await self.scrub.count_damage()

@@ -13,13 +13,13 @@ from typing import Final
 
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
-KEPT: Final = 2
-NAMED_BY_TIME: Final = "????-??-??T*Z"
+SNAPSHOTS_KEPT: Final = 2
+PRUNED_NAME_PATTERN: Final = "????-??-??T*Z"
 """Name pattern of the snapshots that are pruned. A snapshot that the operator renames is kept."""
 POLL_SECONDS: Final = 60.0
-_SPREAD: Final = 5
+_JITTER_DIVISOR: Final = 5
 """Jitter adds up to 1/N of the interval, where N is this value."""
 
 
@@ -33,9 +33,9 @@ def snapshot_name(now_us: int) -> str:
     return f"{when:%Y-%m-%dT%H-%M-%S}.{now_us % 1_000_000:06}Z"
 
 
-def lengthened(interval_us: int, chance: int) -> int:
+def with_jitter(interval_us: int, random_byte: int) -> int:
     """Return the time until the next snapshot. `random_byte` determines the jitter."""
-    return interval_us + interval_us * chance // (255 * _SPREAD)
+    return interval_us + interval_us * random_byte // (255 * _JITTER_DIVISOR)
 
 
 class SnapshotWorker:
@@ -53,14 +53,14 @@ class SnapshotWorker:
         self._next_us = clock.monotonic_us() + self._interval_us // 2
         self._taken = 0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         """Take a snapshot if one is due. Errors of the store propagate, and the runner retries."""
         if self._clock.monotonic_us() < self._next_us:
             return IDLE
         await self._metadata.snapshot(snapshot_name(self._clock.now_us()))
-        await self._metadata.prune_snapshots(KEPT, NAMED_BY_TIME)
+        await self._metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
         self._taken += 1
-        rest_us = lengthened(self._interval_us, self._entropy.token(1)[0])
+        rest_us = with_jitter(self._interval_us, self._entropy.token(1)[0])
         self._next_us = self._clock.monotonic_us() + rest_us
         return IDLE
 
@@ -68,5 +68,5 @@ class SnapshotWorker:
         left = (self._next_us - self._clock.monotonic_us()) / 1_000_000
         await asyncio.sleep(min(max(left, 0), POLL_SECONDS))
 
-    def progress(self) -> Progress:
-        return Progress(freeform=(f"{self._taken} since the start",))
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=(f"{self._taken} since the start",))

@@ -14,17 +14,17 @@ from garage_lite.web.admin.protocol.errors import WrongMethod, bad_request
 from garage_lite.web.site.host import bucket_name, domain_of
 
 
-async def checked(context: AdminContext, request: web.BaseRequest) -> str:
+async def check_domain(context: AdminContext, request: web.BaseRequest) -> str:
     """Return the response text for a domain that is served. Raises AdminError for any other
     domain."""
     if request.method not in ("GET", "HEAD"):
         raise WrongMethod("/check", "GET")
-    asked = request.query.getall("domain", [])
-    if len(asked) != 1:
+    domains = request.query.getall("domain", [])
+    if len(domains) != 1:
         raise bad_request("Missing argument `domain` for endpoint")
-    if not await is_served(context, asked[0]):
-        raise bad_request(f"Bad request: Domain '{asked[0][:300]}' is not managed by Garage")
-    return f"Domain '{asked[0]}' is managed by Garage"
+    if not await is_served(context, domains[0]):
+        raise bad_request(f"Bad request: Domain '{domains[0][:300]}' is not managed by Garage")
+    return f"Domain '{domains[0]}' is managed by Garage"
 
 
 async def is_served(context: AdminContext, text: str) -> bool:
@@ -41,10 +41,10 @@ async def is_served(context: AdminContext, text: str) -> bool:
     needs_site = name == domain
     if needs_site:
         name = bucket_name(domain, facts.site_root_domain)
-    if not context.directory.is_fresh:
-        await context.directory.fresh()
+    if not context.catalog.is_fresh:
+        await context.catalog.ensure_fresh()
     try:
-        bucket = await context.directory.find(name)
+        bucket = await context.catalog.find(name)
     except NoSuchBucket:
         return False
     return not needs_site or bucket.website.value is not None

@@ -57,21 +57,23 @@ async def on_nodes(
         try:
             if target == context.facts.node:
                 return True, await here()
-            return await _elsewhere(context, target, name, body, seconds)
+            return await _call_remote(context, target, name, body, seconds)
         except Malformed:
             raise
         except (GarageLiteError, AdminError) as failure:
             return False, as_admin_error(failure).line
 
-    answers = await asyncio.gather(*(one(target) for target in targets))
-    told = [(target.hex(), *answer) for target, answer in zip(targets, answers, strict=True)]
+    responses = await asyncio.gather(*(one(target) for target in targets))
+    results = [
+        (target.hex(), *response) for target, response in zip(targets, responses, strict=True)
+    ]
     return {
-        "success": {node: said for node, good, said in told if good},
-        "error": {node: said for node, good, said in told if not good},
+        "success": {node: value for node, good, value in results if good},
+        "error": {node: value for node, good, value in results if not good},
     }
 
 
-async def _elsewhere(
+async def _call_remote(
     context: AdminContext, target: NodeId, name: str, body: Any, seconds: float
 ) -> tuple[bool, Any]:
     """Call another node and return (success, result or error message). Raises NodeError."""

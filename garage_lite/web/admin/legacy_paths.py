@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 
-class OldPath(NamedTuple):
+class LegacyPath(NamedTuple):
     name: str
     """The endpoint's name in versions 0 and 1."""
     operation: str | None
@@ -18,49 +18,49 @@ class OldPath(NamedTuple):
     members: tuple[tuple[str, str], ...] = ()
     """Pairs of query parameter and operation parameter, for endpoints whose names differ."""
     shows_secret: bool = False
-    gone_from: int = 1
+    removed_in: int = 1
     """The API version that Garage names in its "no longer supported" error."""
 
 
 _GLOBAL: Final = (("id", "bucketId"), ("alias", "globalAlias"))
 _LOCAL: Final = (("id", "bucketId"), ("accessKeyId", "accessKeyId"), ("alias", "localAlias"))
 
-_PATHS: Final[dict[tuple[str, str, str], OldPath]] = {
-    ("GET", "status", ""): OldPath("GetClusterStatus", None),
-    ("GET", "health", ""): OldPath("GetClusterHealth", "GetClusterHealth"),
-    ("POST", "connect", ""): OldPath("ConnectClusterNodes", "ConnectClusterNodes"),
-    ("GET", "layout", ""): OldPath("GetClusterLayout", "GetClusterLayout"),
-    ("POST", "layout", ""): OldPath("UpdateClusterLayout", None),
-    ("POST", "layout/apply", ""): OldPath("ApplyClusterLayout", "ApplyClusterLayout"),
-    ("POST", "layout/revert", ""): OldPath("RevertClusterLayout", "RevertClusterLayout"),
-    ("GET", "key", "id"): OldPath("GetKeyInfo", "GetKeyInfo"),
-    ("GET", "key", "search"): OldPath("GetKeyInfo", "GetKeyInfo"),
-    ("GET", "key", ""): OldPath("ListKeys", "ListKeys"),
-    ("POST", "key", "id"): OldPath("UpdateKey", "UpdateKey"),
-    ("POST", "key", ""): OldPath("CreateKey", "CreateKey"),
-    ("POST", "key/import", ""): OldPath("ImportKey", "ImportKey"),
-    ("DELETE", "key", "id"): OldPath("DeleteKey", None),
-    ("GET", "bucket", "id"): OldPath("GetBucketInfo", "GetBucketInfo"),
-    ("GET", "bucket", "globalAlias"): OldPath("GetBucketInfo", "GetBucketInfo"),
-    ("GET", "bucket", ""): OldPath("ListBuckets", "ListBuckets"),
-    ("POST", "bucket", ""): OldPath("CreateBucket", "CreateBucket"),
-    ("PUT", "bucket", "id"): OldPath("UpdateBucket", "UpdateBucket"),
-    ("DELETE", "bucket", "id"): OldPath("DeleteBucket", None),
-    ("POST", "bucket/allow", ""): OldPath("BucketAllowKey", "AllowBucketKey"),
-    ("POST", "bucket/deny", ""): OldPath("BucketDenyKey", "DenyBucketKey"),
-    ("PUT", "bucket/alias/global", ""): OldPath("GlobalAliasBucket", "AddBucketAlias", _GLOBAL),
-    ("DELETE", "bucket/alias/global", ""): OldPath(
+_PATHS: Final[dict[tuple[str, str, str], LegacyPath]] = {
+    ("GET", "status", ""): LegacyPath("GetClusterStatus", None),
+    ("GET", "health", ""): LegacyPath("GetClusterHealth", "GetClusterHealth"),
+    ("POST", "connect", ""): LegacyPath("ConnectClusterNodes", "ConnectClusterNodes"),
+    ("GET", "layout", ""): LegacyPath("GetClusterLayout", "GetClusterLayout"),
+    ("POST", "layout", ""): LegacyPath("UpdateClusterLayout", None),
+    ("POST", "layout/apply", ""): LegacyPath("ApplyClusterLayout", "ApplyClusterLayout"),
+    ("POST", "layout/revert", ""): LegacyPath("RevertClusterLayout", "RevertClusterLayout"),
+    ("GET", "key", "id"): LegacyPath("GetKeyInfo", "GetKeyInfo"),
+    ("GET", "key", "search"): LegacyPath("GetKeyInfo", "GetKeyInfo"),
+    ("GET", "key", ""): LegacyPath("ListKeys", "ListKeys"),
+    ("POST", "key", "id"): LegacyPath("UpdateKey", "UpdateKey"),
+    ("POST", "key", ""): LegacyPath("CreateKey", "CreateKey"),
+    ("POST", "key/import", ""): LegacyPath("ImportKey", "ImportKey"),
+    ("DELETE", "key", "id"): LegacyPath("DeleteKey", None),
+    ("GET", "bucket", "id"): LegacyPath("GetBucketInfo", "GetBucketInfo"),
+    ("GET", "bucket", "globalAlias"): LegacyPath("GetBucketInfo", "GetBucketInfo"),
+    ("GET", "bucket", ""): LegacyPath("ListBuckets", "ListBuckets"),
+    ("POST", "bucket", ""): LegacyPath("CreateBucket", "CreateBucket"),
+    ("PUT", "bucket", "id"): LegacyPath("UpdateBucket", "UpdateBucket"),
+    ("DELETE", "bucket", "id"): LegacyPath("DeleteBucket", None),
+    ("POST", "bucket/allow", ""): LegacyPath("BucketAllowKey", "AllowBucketKey"),
+    ("POST", "bucket/deny", ""): LegacyPath("BucketDenyKey", "DenyBucketKey"),
+    ("PUT", "bucket/alias/global", ""): LegacyPath("GlobalAliasBucket", "AddBucketAlias", _GLOBAL),
+    ("DELETE", "bucket/alias/global", ""): LegacyPath(
         "GlobalUnaliasBucket", "RemoveBucketAlias", _GLOBAL
     ),
-    ("PUT", "bucket/alias/local", ""): OldPath("LocalAliasBucket", "AddBucketAlias", _LOCAL),
-    ("DELETE", "bucket/alias/local", ""): OldPath(
+    ("PUT", "bucket/alias/local", ""): LegacyPath("LocalAliasBucket", "AddBucketAlias", _LOCAL),
+    ("DELETE", "bucket/alias/local", ""): LegacyPath(
         "LocalUnaliasBucket", "RemoveBucketAlias", _LOCAL
     ),
 }
 _CONDITIONS: Final = ("id", "search", "globalAlias")
 """Query parameters that select between operations, in order of precedence."""
 
-_GONE_IN_0: Final = frozenset(
+_REMOVED_IN_V0: Final = frozenset(
     {
         "GetClusterStatus",
         "GetClusterHealth",
@@ -73,7 +73,9 @@ _GONE_IN_0: Final = frozenset(
 )
 
 
-def old_path(version: int, method: str, path: str, query: Collection[str]) -> OldPath | None:
+def find_legacy_path(
+    version: int, method: str, path: str, query: Collection[str]
+) -> LegacyPath | None:
     """Return the endpoint at `path` (the part after /v0/ or /v1/), or None if there is none.
 
     `query` holds the names of the request's query parameters.
@@ -82,7 +84,7 @@ def old_path(version: int, method: str, path: str, query: Collection[str]) -> Ol
         found = _PATHS.get((method, path, condition))
         if found is None:
             continue
-        if version == 0 and found.name in _GONE_IN_0:
-            return found._replace(operation=None, gone_from=0)
+        if version == 0 and found.name in _REMOVED_IN_V0:
+            return found._replace(operation=None, removed_in=0)
         return found._replace(shows_secret=version == 0 and found.name == "GetKeyInfo")
     return None

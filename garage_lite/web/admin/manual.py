@@ -72,11 +72,11 @@ def manual_page(path: str) -> str | None:
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
         f"<title>{escape(title_of(text))} – Garage Lite</title><style>{STYLE}</style></head><body>"
         f'<nav><a href="{PATH}">Manual</a><a href="/">This node</a></nav><main>'
-        f"{to_html(text, lambda target: address(name, target))}</main></body></html>"
+        f"{to_html(text, lambda target: resolve_link(name, target))}</main></body></html>"
     )
 
 
-def address(page: str, target: str) -> str | None:
+def resolve_link(page: str, target: str) -> str | None:
     """Resolve a link on `page` to the URL of another page, a heading or an external site.
 
     Return None if the target is not served, such as a file in the source tree.

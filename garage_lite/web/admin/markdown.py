@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from html import escape
 from typing import Final
 
-Link = Callable[[str], str | None]
+LinkResolver = Callable[[str], str | None]
 """Maps a link's target to a URL. If it returns None, only the link's text is shown."""
 
 _HEADING: Final = re.compile(r"(#{1,4}) (.+)")
@@ -22,7 +22,7 @@ _INLINE: Final = re.compile(r"`([^`]+)`|\*\*(.+?)\*\*|\[([^\]]+)\]\(([^)\s]+)\)"
 _FENCE: Final = "```"
 
 
-def to_html(text: str, link: Link) -> str:
+def to_html(text: str, link: LinkResolver) -> str:
     """Render a page as an HTML fragment."""
     return "\n".join(_blocks(text.splitlines(), link))
 
@@ -38,7 +38,7 @@ def anchor_of(heading: str) -> str:
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
-def _blocks(lines: Sequence[str], link: Link) -> Iterator[str]:
+def _blocks(lines: Sequence[str], link: LinkResolver) -> Iterator[str]:
     at = 0
     while at < len(lines):
         line = lines[at]
@@ -65,8 +65,8 @@ def _blocks(lines: Sequence[str], link: Link) -> Iterator[str]:
             yield f"<p>{_inline(' '.join(lines[begin:at]), link)}</p>"
 
 
-def _end(lines: Sequence[str], at: int, goes_on: Callable[[str], object]) -> int:
-    while at < len(lines) and goes_on(lines[at]):
+def _end(lines: Sequence[str], at: int, continues: Callable[[str], object]) -> int:
+    while at < len(lines) and continues(lines[at]):
         at += 1
     return at
 
@@ -79,7 +79,7 @@ def _in_paragraph(line: str) -> bool:
     return bool(line.strip()) and not line.startswith((_FENCE, "|", "#")) and not _ITEM.match(line)
 
 
-def _list(lines: Sequence[str], link: Link) -> str:
+def _list(lines: Sequence[str], link: LinkResolver) -> str:
     """Render a list. Lines indented below an item are nested blocks of that item."""
     items: list[list[str]] = []
     width = 0
@@ -100,7 +100,7 @@ def _list(lines: Sequence[str], link: Link) -> str:
     return f"<{name}>{''.join(shown)}</{name}>"
 
 
-def _table(lines: Sequence[str], link: Link) -> str:
+def _table(lines: Sequence[str], link: LinkResolver) -> str:
     """Render a table. The first row is the header and the second is the separator. An empty header
     is omitted."""
     rows = [_CELL_END.split(line.strip())[1:-1] for line in lines]
@@ -111,12 +111,12 @@ def _table(lines: Sequence[str], link: Link) -> str:
     return f"<table>{head}<tbody>{body}</tbody></table>"
 
 
-def _row(cells: Sequence[str], name: str, link: Link) -> str:
+def _row(cells: Sequence[str], name: str, link: LinkResolver) -> str:
     shown = [f"<{name}>{_inline(cell.strip(), link)}</{name}>" for cell in cells]
     return f"<tr>{''.join(shown)}</tr>"
 
 
-def _inline(text: str, link: Link) -> str:
+def _inline(text: str, link: LinkResolver) -> str:
     shown = []
     at = 0
     for found in _INLINE.finditer(text):

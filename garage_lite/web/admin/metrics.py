@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from garage_lite.core.cluster.block.flow_control import Permits
+from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.ids import NodeId
-from garage_lite.core.metrics import Counter, Histogram, Requests
+from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.table.metrics import NAMES
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.table.metrics import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.prometheus import Exposition, Sample
 from garage_lite.web.admin.protocol.context import AdminContext
 
-_DOORS: Final = {
+_LISTENERS: Final = {
     "api_s3": "API calls to the various S3 API endpoints",
     "api_k2v": "API calls to the various K2V API endpoints",
     "api_admin": "API calls to the various Admin API endpoints",
@@ -32,38 +32,38 @@ _VOLUMES: Final = {"data": "dataPartition", "metadata": "metadataPartition"}
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class MetricSources:
     """Sources of metrics that are not in AdminContext."""
 
     replication_factor: int
     compression_level: int | None
-    told: Callable[[], Mapping[str, Any]] = dict
+    peer_status: Callable[[], Mapping[str, Any]] = dict
     """Returns the status that this node sends to its peers (handlers/cluster.py), including its
     disk space."""
-    doors: dict[str, Requests] = field(default_factory=dict)
+    listeners: dict[str, RequestMetrics] = field(default_factory=dict)
     """Request counters of the open listeners, keyed like `_LISTENERS`."""
     loop_lag: Histogram = field(default_factory=Histogram)
     memory_bytes: Callable[[], int] = lambda: 0
     dropped_spans: Counter = field(default_factory=lambda: Counter("why"))
 
 
-def metrics_text(context: AdminContext, measured: Measured) -> str:
+def metrics_text(context: AdminContext, sources: MetricSources) -> str:
     """Render all metrics in the Prometheus text format."""
     page = Exposition()
-    _system(page, context, measured)
+    _system(page, context, sources)
     _cluster(page, context)
-    for prefix, what in _DOORS.items():
-        if prefix in measured.doors:
-            page.requests(prefix, what, measured.doors[prefix])
-    _blocks(page, context, measured)
+    for prefix, what in _LISTENERS.items():
+        if prefix in sources.listeners:
+            page.requests(prefix, what, sources.listeners[prefix])
+    _blocks(page, context, sources)
     _rpc(page, context)
     _tables(page, context)
-    _own(page, context, measured)
+    _garage_lite_metrics(page, context, sources)
     return page.text
 
 
-def _system(page: Exposition, context: AdminContext, measured: Measured) -> None:
-    facts, told = context.facts, measured.told()
+def _system(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
+    facts, info = context.facts, sources.peer_status()
     sdk = {
         "service_name": "garage",
         "telemetry_sdk_language": "python",
@@ -73,9 +73,9 @@ def _system(page: Exposition, context: AdminContext, measured: Measured) -> None
     page.gauges("target_info", "Target metadata", [(sdk, 1)])
     build = {"rustversion": f"none: Python {facts.python_version}", "version": facts.version}
     page.gauges("garage_build_info", "Garage build info", [(build, 1)])
-    factor = measured.replication_factor
+    factor = sources.replication_factor
     page.gauge("garage_replication_factor", "Garage replication factor setting", factor)
-    spaces = {name: told[key] for name, key in _VOLUMES.items() if key in told}
+    spaces = {name: info[key] for name, key in _VOLUMES.items() if key in info}
     for name, key, which in (
         ("garage_local_disk_avail", "available", "available"),
         ("garage_local_disk_total", "total", "total"),
@@ -86,7 +86,7 @@ def _system(page: Exposition, context: AdminContext, measured: Measured) -> None
 
 def _cluster(page: Exposition, context: AdminContext) -> None:
     found = health(context)
-    for name, told, value in (
+    for name, info, value in (
         ("healthy", "Whether all storage nodes are connected", found.status == "healthy"),
         (
             "available",
@@ -117,7 +117,7 @@ def _cluster(page: Exposition, context: AdminContext) -> None:
             found.partitions_all_ok,
         ),
     ):
-        page.gauge(f"cluster_{name}", told, int(value))
+        page.gauge(f"cluster_{name}", info, int(value))
     up = context.up
     nodes = [(node, _role_labels(context, node)) for node in context.layout.history.nodes()]
     page.gauges(
@@ -153,14 +153,14 @@ def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
     return None if seen is None else int(seen)
 
 
-def _blocks(page: Exposition, context: AdminContext, measured: Measured) -> None:
+def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
     files, resync, budget = context.blocks.files, context.resync, context.storage.budget
     rows = context.metadata.status().rows_by_table
-    for name, told, value in (
+    for name, info, value in (
         (
             "compression_level",
             "Garage compression level for node",
-            measured.compression_level or 0,
+            sources.compression_level or 0,
         ),
         (
             "rc_size",
@@ -183,9 +183,9 @@ def _blocks(page: Exposition, context: AdminContext, measured: Measured) -> None
             budget.free // 1024,
         ),
     ):
-        page.gauge(f"block_{name}", told, value)
-    page.calls("block_resync_counter", "Number of calls to resync_block", resync.looks)
-    for name, told, value in (
+        page.gauge(f"block_{name}", info, value)
+    page.calls("block_resync_counter", "Number of calls to resync_block", resync.durations)
+    for name, info, value in (
         (
             "resync_error_counter",
             "Number of calls to resync_block that returned an error",
@@ -210,13 +210,13 @@ def _blocks(page: Exposition, context: AdminContext, measured: Measured) -> None
             0,
         ),
     ):
-        page.number(f"block_{name}", told, value)
+        page.number(f"block_{name}", info, value)
     page.counter(
         "block_resync_send_counter",
         "Number of blocks sent to another node in resync operations",
-        context.storage.blocks.offload.sent,
+        context.storage.blocks.handoff.sent,
     )
-    page.histogram("block_resync_duration", "Duration of resync_block operations", resync.looks)
+    page.histogram("block_resync_duration", "Duration of resync_block operations", resync.durations)
     page.histogram("block_read_duration", "Duration of block read operations", files.read_times)
     page.histogram("block_write_duration", "Duration of block write operations", files.write_times)
 
@@ -229,13 +229,13 @@ def _rpc(page: Exposition, context: AdminContext) -> None:
     page.counter(
         "rpc_netapp_error_counter",
         "Number of communication errors (generally due to disconnected nodes)",
-        counts.unreached,
+        counts.network_errors,
         here,
     )
     page.counter(
         "rpc_garage_error_counter",
         "Number of RPC requests that the other node answered with an error",
-        counts.refused,
+        counts.peer_errors,
         here,
     )
     page.histogram("rpc_duration", "Duration of RPC calls", counts.durations, here)
@@ -245,12 +245,12 @@ def _tables(page: Exposition, context: AdminContext) -> None:
     counts = context.storage.tables.rows.counts
     rows = context.metadata.status().rows_by_table
     page.gauges("table_size", "Number of items in table (estimate)", _by_table(rows))
-    for name, told in (
+    for name, info in (
         ("merkle_tree_size", "Number of nodes in table's Merkle tree (there is none)"),
         ("merkle_updater_todo_queue_length", "Merkle tree updater TODO queue length"),
         ("insert_queue_length", "Table insert queue length"),
     ):
-        page.gauges(f"table_{name}", told, _by_table({}))
+        page.gauges(f"table_{name}", info, _by_table({}))
     # The tombstone and cascade queues are ordered by time and shared by all tables.
     queued = {"tombstone": Table.TOMBSTONE, "cascade": Table.CASCADE}
     page.gauges(
@@ -258,13 +258,13 @@ def _tables(page: Exposition, context: AdminContext) -> None:
         "Table garbage collector TODO queue length (estimate)",
         [({"table_name": name}, rows.get(table, 0)) for name, table in queued.items()],
     )
-    for name, told, times in (
+    for name, info, times in (
         ("get", "get/get_range requests internally made on each table", counts.gets),
         ("put", "insert/insert_many requests internally made on each table", counts.puts),
     ):
-        page.calls(f"table_{name}_request_counter", f"Number of {told}", times)
-        page.histogram(f"table_{name}_request_duration", f"Duration of {told}, in seconds", times)
-    for name, told, counter in (
+        page.calls(f"table_{name}_request_counter", f"Number of {info}", times)
+        page.histogram(f"table_{name}_request_duration", f"Duration of {info}, in seconds", times)
+    for name, info, counter in (
         (
             "internal_update_counter",
             "Number of value updates where the value actually changes",
@@ -286,25 +286,25 @@ def _tables(page: Exposition, context: AdminContext) -> None:
             counts.received,
         ),
     ):
-        page.counter(f"table_{name}", told, counter)
+        page.counter(f"table_{name}", info, counter)
 
 
 def _by_table(rows: Mapping[int, int]) -> Iterator[Sample]:
-    for table, name in NAMES.items():
+    for table, name in TABLE_NAMES.items():
         yield {"table_name": name}, rows.get(table, 0)
 
 
-def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
+def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
     """Add the metrics that are specific to Garage Lite. Units are seconds and bytes."""
     metadata, status = context.metadata, context.metadata.status()
     commits = metadata.commits
-    name, told = "garage_lite_log_commit_duration", "Until records are durable in the metadata log"
-    page.histogram(name, told, commits.times)
-    for name, told, value in (
+    name, info = "garage_lite_log_commit_duration", "Until records are durable in the metadata log"
+    page.histogram(name, info, commits.times)
+    for name, info, value in (
         ("log_records", "Records made durable in the metadata log", commits.records),
         ("compacted_bytes", "Written to segments, by flushes and merges", status.compacted_bytes),
     ):
-        page.number(f"garage_lite_{name}", told, value)
+        page.number(f"garage_lite_{name}", info, value)
     page.counter(
         "garage_lite_ballot_steps",
         "Steps of ballots; a pause is made where another ballot was in the way",
@@ -312,7 +312,7 @@ def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
     )
     mesh = context.mesh
     refused = {
-        "handshake": mesh.complaints.refused_links if mesh else 0,
+        "handshake": mesh.warnings.refused_links if mesh else 0,
         "admission": mesh.admission.refused if mesh else 0,
     }
     page.samples(
@@ -321,9 +321,9 @@ def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
         "counter",
         [({"at": at}, count) for at, count in refused.items()],
     )
-    for name, told, value in (
-        ("segments", "Live segments of the metadata store", status.segments),
-        ("segment_bytes", "Their size", status.segment_bytes),
+    for name, info, value in (
+        ("segments", "Live segments of the metadata store", status.sstables),
+        ("segment_bytes", "Their size", status.sstable_bytes),
         ("memtable_bytes", "What rows not yet in a segment cost in memory", status.memtable_bytes),
         ("log_bytes", "Size of the metadata log's files", status.log_bytes),
         ("merging_rows", "Rows that compaction is at work on", status.merging_rows),
@@ -332,9 +332,9 @@ def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
             "Whether the metadata store refuses writes until the next start",
             int(bool(status.failed)),
         ),
-        ("memory_bytes", "Memory of this process that no file holds", measured.memory_bytes()),
+        ("memory_bytes", "Memory of this process that no file holds", sources.memory_bytes()),
     ):
-        page.gauge(f"garage_lite_{name}", told, value)
+        page.gauge(f"garage_lite_{name}", info, value)
     _budgets(page, context)
     page.gauges(
         "garage_lite_clock_skew_seconds",
@@ -345,21 +345,21 @@ def _own(page: Exposition, context: AdminContext, measured: Measured) -> None:
             if peer.skew_us is not None
         ],
     )
-    name, told = "garage_lite_dropped_spans", "Spans that no collector of traces got"
-    page.counter(name, told, measured.dropped_spans)
-    name, told = "garage_lite_event_loop_lag", "By how much a timer of the event loop was late"
-    page.histogram(name, told, measured.loop_lag)
+    name, info = "garage_lite_dropped_spans", "Spans that no collector of traces got"
+    page.counter(name, info, sources.dropped_spans)
+    name, info = "garage_lite_event_loop_lag", "By how much a timer of the event loop was late"
+    page.histogram(name, info, sources.loop_lag)
 
 
 def _budgets(page: Exposition, context: AdminContext) -> None:
     service = context.storage.blocks.service
-    shares: dict[str, Budget | Permits] = {
+    shares: dict[str, MemoryBudget | ByteSemaphore] = {
         "bodies": context.storage.budget,
         "blocks_in": service.incoming,
         "blocks_out": service.outgoing,
         "blocks_background": service.background,
     }
-    for name, told, used in (
+    for name, info, used in (
         ("budget_used_bytes", "Of each share of memory, what is taken now", True),
         ("budget_total_bytes", "Each share of memory", False),
     ):
@@ -367,4 +367,4 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
             ({"share": share}, of.total - of.free if used else of.total)
             for share, of in shares.items()
         ]
-        page.gauges(f"garage_lite_{name}", told, samples)
+        page.gauges(f"garage_lite_{name}", info, samples)

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from garage_lite import __version__
-from garage_lite.web.admin.operations import OPERATIONS, Operation
+from garage_lite.web.admin.operations import OPERATIONS, AdminOperation
 from garage_lite.web.admin.schemas.all import OBJECTS, OTHERS
 from garage_lite.web.admin.schemas.notation import Schema, member, object_schema, type_schema
 
@@ -18,205 +18,207 @@ PATHS: Final = ("/v2/openapi.json", "/garage-admin-v2.json")
 """The paths at which the document is served. The second is the name of Garage's file."""
 
 
-class Described(NamedTuple):
+class OperationDoc(NamedTuple):
     tag: str
-    about: str
-    answer: str
+    summary: str
+    response: str
     """The response type. For a per-node operation, this is the response of one node."""
     body: str | None = None
-    body_needed: bool = True
+    body_required: bool = True
 
 
 _CLUSTER, _LAYOUT, _TOKEN, _KEY = "Cluster", "Cluster layout", "Admin API token", "Access key"
 _BUCKET, _RIGHT, _ALIAS = "Bucket", "Permission", "Bucket alias"
 _NODE, _WORKER, _BLOCK, _WATCH = "Node", "Worker", "Block", "Trouble and recovery"
 
-DESCRIBED: Final[dict[str, Described]] = {
-    "GetClusterStatus": Described(_CLUSTER, "The nodes", "GetClusterStatusResponse"),
-    "GetClusterHealth": Described(
+OPERATION_DOCS: Final[dict[str, OperationDoc]] = {
+    "GetClusterStatus": OperationDoc(_CLUSTER, "The nodes", "GetClusterStatusResponse"),
+    "GetClusterHealth": OperationDoc(
         _CLUSTER, "Whether reads and writes succeed", "GetClusterHealthResponse"
     ),
-    "GetClusterStatistics": Described(
+    "GetClusterStatistics": OperationDoc(
         _CLUSTER, "How much is stored, and how much more can be", "GetClusterStatisticsResponse"
     ),
-    "ConnectClusterNodes": Described(
+    "ConnectClusterNodes": OperationDoc(
         _CLUSTER,
         "Connect to nodes, each `<id>@<host>:<port>`",
         "ConnectNodeResponse[]",
         "string[]",
     ),
-    "InviteClusterNode": Described(
+    "InviteClusterNode": OperationDoc(
         _CLUSTER,
         "Garage Lite: make a join string for one new node",
         "InviteClusterNodeResponse",
         "InviteClusterNodeRequest",
         False,
     ),
-    "ListClusterInvitations": Described(
+    "ListClusterInvitations": OperationDoc(
         _CLUSTER, "Garage Lite: this node's open invitations", "ClusterInvitation[]"
     ),
-    "RevokeClusterInvitation": Described(
+    "RevokeClusterInvitation": OperationDoc(
         _CLUSTER, "Garage Lite: take an invitation back", "ClusterInvitation", "ClusterInvitationId"
     ),
-    "AdmitClusterNode": Described(
+    "AdmitClusterNode": OperationDoc(
         _CLUSTER, "Garage Lite: let a node in by its id", "null", "ClusterNodeId"
     ),
-    "RemoveClusterNode": Described(
+    "RemoveClusterNode": OperationDoc(
         _CLUSTER, "Garage Lite: shut a node out", "null", "ClusterNodeId"
     ),
-    "ListClusterEvents": Described(
+    "ListClusterEvents": OperationDoc(
         _WATCH, "Garage Lite: what went wrong, the last first", "ClusterEvent[]"
     ),
-    "ListClusterTroubles": Described(
+    "ListClusterTroubles": OperationDoc(
         _WATCH, "Garage Lite: what is wrong now, with advice", "ListClusterTroublesResponse"
     ),
-    "GetAlertSettings": Described(_WATCH, "Garage Lite: where alerts go", "AlertSettings"),
-    "UpdateAlertSettings": Described(
+    "GetAlertSettings": OperationDoc(_WATCH, "Garage Lite: where alerts go", "AlertSettings"),
+    "UpdateAlertSettings": OperationDoc(
         _WATCH, "Garage Lite: change that", "AlertSettings", "UpdateAlertSettingsRequest"
     ),
-    "SendTestAlert": Described(_WATCH, "Garage Lite: send a test alert", "SentAlert[]"),
-    "CheckReachability": Described(
+    "SendTestAlert": OperationDoc(_WATCH, "Garage Lite: send a test alert", "SentAlert[]"),
+    "CheckReachability": OperationDoc(
         _WATCH, "Garage Lite: whether other nodes can call this one", "CheckReachabilityResponse"
     ),
-    "SetRouterPort": Described(
+    "SetRouterPort": OperationDoc(
         _WATCH,
         "Garage Lite: have the router let other nodes in, or stop that",
         "RouterPort|null",
         "SetRouterPortRequest",
     ),
-    "CreateRecoveryKit": Described(
+    "CreateRecoveryKit": OperationDoc(
         _WATCH, "Garage Lite: make this node's recovery kit", "CreateRecoveryKitResponse"
     ),
-    "ListRecoveryKits": Described(
+    "ListRecoveryKits": OperationDoc(
         _WATCH, "Garage Lite: which nodes have a recovery kit", "RecoveryKitInfo[]"
     ),
-    "GetClusterLayout": Described(
+    "GetClusterLayout": OperationDoc(
         _LAYOUT, "The layout in force, and what is staged", "GetClusterLayoutResponse"
     ),
-    "GetClusterLayoutHistory": Described(
+    "GetClusterLayoutHistory": OperationDoc(
         _LAYOUT, "The layouts there were", "GetClusterLayoutHistoryResponse"
     ),
-    "UpdateClusterLayout": Described(
+    "UpdateClusterLayout": OperationDoc(
         _LAYOUT, "Stage changes", "GetClusterLayoutResponse", "UpdateClusterLayoutRequest"
     ),
-    "PreviewClusterLayoutChanges": Described(
+    "PreviewClusterLayoutChanges": OperationDoc(
         _LAYOUT, "What the staged changes would do", "PreviewClusterLayoutChangesResponse"
     ),
-    "ApplyClusterLayout": Described(
+    "ApplyClusterLayout": OperationDoc(
         _LAYOUT,
         "Put the staged changes in force",
         "ApplyClusterLayoutResponse",
         "ApplyClusterLayoutRequest",
     ),
-    "RevertClusterLayout": Described(
+    "RevertClusterLayout": OperationDoc(
         _LAYOUT, "Forget the staged changes", "GetClusterLayoutResponse"
     ),
-    "ClusterLayoutSkipDeadNodes": Described(
+    "ClusterLayoutSkipDeadNodes": OperationDoc(
         _LAYOUT,
         "Wait for dead nodes no more",
         "ClusterLayoutSkipDeadNodesResponse",
         "ClusterLayoutSkipDeadNodesRequest",
     ),
-    "ListAdminTokens": Described(_TOKEN, "All tokens", "GetAdminTokenInfoResponse[]"),
-    "GetAdminTokenInfo": Described(
+    "ListAdminTokens": OperationDoc(_TOKEN, "All tokens", "GetAdminTokenInfoResponse[]"),
+    "GetAdminTokenInfo": OperationDoc(
         _TOKEN, "A token, by its id or by a search", "GetAdminTokenInfoResponse"
     ),
-    "GetCurrentAdminTokenInfo": Described(
+    "GetCurrentAdminTokenInfo": OperationDoc(
         _TOKEN, "The token that this request is made with", "GetAdminTokenInfoResponse"
     ),
-    "CreateAdminToken": Described(
+    "CreateAdminToken": OperationDoc(
         _TOKEN,
         "Make a token",
         "CreateAdminTokenResponse",
         "UpdateAdminTokenRequestBody",
         False,
     ),
-    "UpdateAdminToken": Described(
+    "UpdateAdminToken": OperationDoc(
         _TOKEN, "Change a token", "GetAdminTokenInfoResponse", "UpdateAdminTokenRequestBody", False
     ),
-    "DeleteAdminToken": Described(_TOKEN, "Delete a token", "null"),
-    "ListKeys": Described(_KEY, "Access keys", "ListKeysResponseItem[]"),
-    "ListKeysInfo": Described(_KEY, "All of access keys", "GetKeyInfoResponse[]"),
-    "GetKeyInfo": Described(_KEY, "A key, by its id or by a search", "GetKeyInfoResponse"),
-    "CreateKey": Described(_KEY, "Make a key", "GetKeyInfoResponse", "UpdateKeyRequestBody", False),
-    "ImportKey": Described(
+    "DeleteAdminToken": OperationDoc(_TOKEN, "Delete a token", "null"),
+    "ListKeys": OperationDoc(_KEY, "Access keys", "ListKeysResponseItem[]"),
+    "ListKeysInfo": OperationDoc(_KEY, "All of access keys", "GetKeyInfoResponse[]"),
+    "GetKeyInfo": OperationDoc(_KEY, "A key, by its id or by a search", "GetKeyInfoResponse"),
+    "CreateKey": OperationDoc(
+        _KEY, "Make a key", "GetKeyInfoResponse", "UpdateKeyRequestBody", False
+    ),
+    "ImportKey": OperationDoc(
         _KEY, "Add a key made elsewhere", "GetKeyInfoResponse", "ImportKeyRequest"
     ),
-    "UpdateKey": Described(
+    "UpdateKey": OperationDoc(
         _KEY, "Change a key", "GetKeyInfoResponse", "UpdateKeyRequestBody", False
     ),
-    "DeleteKey": Described(_KEY, "Delete a key", "null"),
-    "ListBuckets": Described(_BUCKET, "Buckets", "ListBucketsResponseItem[]"),
-    "ListBucketsInfo": Described(_BUCKET, "All of buckets", "GetBucketInfoResponse[]"),
-    "GetBucketInfo": Described(
+    "DeleteKey": OperationDoc(_KEY, "Delete a key", "null"),
+    "ListBuckets": OperationDoc(_BUCKET, "Buckets", "ListBucketsResponseItem[]"),
+    "ListBucketsInfo": OperationDoc(_BUCKET, "All of buckets", "GetBucketInfoResponse[]"),
+    "GetBucketInfo": OperationDoc(
         _BUCKET, "A bucket, by its id, a name or a search", "GetBucketInfoResponse"
     ),
-    "CreateBucket": Described(
+    "CreateBucket": OperationDoc(
         _BUCKET, "Make a bucket", "GetBucketInfoResponse", "CreateBucketRequest", False
     ),
-    "UpdateBucket": Described(
+    "UpdateBucket": OperationDoc(
         _BUCKET,
         "Change a bucket's settings",
         "GetBucketInfoResponse",
         "UpdateBucketRequestBody",
         False,
     ),
-    "DeleteBucket": Described(_BUCKET, "Delete an empty bucket", "null"),
-    "CleanupIncompleteUploads": Described(
+    "DeleteBucket": OperationDoc(_BUCKET, "Delete an empty bucket", "null"),
+    "CleanupIncompleteUploads": OperationDoc(
         _BUCKET,
         "Abort old multipart uploads",
         "CleanupIncompleteUploadsResponse",
         "CleanupIncompleteUploadsRequest",
     ),
-    "InspectObject": Described(_BUCKET, "How an object is stored", "InspectObjectResponse"),
-    "AllowBucketKey": Described(
+    "InspectObject": OperationDoc(_BUCKET, "How an object is stored", "InspectObjectResponse"),
+    "AllowBucketKey": OperationDoc(
         _RIGHT, "Give a key rights", "GetBucketInfoResponse", "BucketKeyPermChangeRequest"
     ),
-    "DenyBucketKey": Described(
+    "DenyBucketKey": OperationDoc(
         _RIGHT, "Take rights from a key", "GetBucketInfoResponse", "BucketKeyPermChangeRequest"
     ),
-    "AddBucketAlias": Described(
+    "AddBucketAlias": OperationDoc(
         _ALIAS, "Give a bucket a name", "GetBucketInfoResponse", "BucketAliasRequest"
     ),
-    "RemoveBucketAlias": Described(
+    "RemoveBucketAlias": OperationDoc(
         _ALIAS, "Take a name from a bucket", "GetBucketInfoResponse", "BucketAliasRequest"
     ),
-    "GetNodeInfo": Described(_NODE, "Nodes", "LocalGetNodeInfoResponse"),
-    "GetNodeStatistics": Described(_NODE, "Figures of nodes", "LocalGetNodeStatisticsResponse"),
-    "CreateMetadataSnapshot": Described(_NODE, "Make snapshots of the metadata", "null"),
-    "LaunchRepairOperation": Described(
+    "GetNodeInfo": OperationDoc(_NODE, "Nodes", "LocalGetNodeInfoResponse"),
+    "GetNodeStatistics": OperationDoc(_NODE, "Figures of nodes", "LocalGetNodeStatisticsResponse"),
+    "CreateMetadataSnapshot": OperationDoc(_NODE, "Make snapshots of the metadata", "null"),
+    "LaunchRepairOperation": OperationDoc(
         _NODE, "Begin a repair", "null", "LocalLaunchRepairOperationRequest"
     ),
-    "ListWorkers": Described(
+    "ListWorkers": OperationDoc(
         _WORKER, "Workers in the background", "WorkerInfoResp[]", "LocalListWorkersRequest", False
     ),
-    "GetWorkerInfo": Described(
+    "GetWorkerInfo": OperationDoc(
         _WORKER, "A worker, by its number", "WorkerInfoResp", "LocalGetWorkerInfoRequest"
     ),
-    "GetWorkerVariable": Described(
+    "GetWorkerVariable": OperationDoc(
         _WORKER,
         "Settings of workers",
         "string{}",
         "LocalGetWorkerVariableRequest",
         False,
     ),
-    "SetWorkerVariable": Described(
+    "SetWorkerVariable": OperationDoc(
         _WORKER,
         "Change a setting of workers",
         "LocalSetWorkerVariableRequest",
         "LocalSetWorkerVariableRequest",
     ),
-    "ListBlockErrors": Described(_BLOCK, "Blocks that can't be synced", "BlockError[]"),
-    "GetBlockInfo": Described(
+    "ListBlockErrors": OperationDoc(_BLOCK, "Blocks that can't be synced", "BlockError[]"),
+    "GetBlockInfo": OperationDoc(
         _BLOCK, "Who needs a block", "LocalGetBlockInfoResponse", "LocalGetBlockInfoRequest"
     ),
-    "RetryBlockResync": Described(
+    "RetryBlockResync": OperationDoc(
         _BLOCK,
         "Look at blocks again now",
         "LocalRetryBlockResyncResponse",
         "LocalRetryBlockResyncRequest",
     ),
-    "PurgeBlocks": Described(
+    "PurgeBlocks": OperationDoc(
         _BLOCK,
         "Delete every version that needs one of these blocks, which are lost",
         "LocalPurgeBlocksResponse",
@@ -244,7 +246,7 @@ def document() -> Schema:
     """Return the OpenAPI 3.1.0 document. It is cached, so the caller must not modify it."""
     schemas = {name: object_schema(*described) for name, described in OBJECTS.items()} | OTHERS
     for name in OPERATIONS:
-        schemas = {**_named(name), **schemas}
+        schemas = {**_alias_schemas(name), **schemas}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -266,39 +268,39 @@ def document() -> Schema:
     }
 
 
-def _named(name: str) -> dict[str, Schema]:
+def _alias_schemas(name: str) -> dict[str, Schema]:
     """Return the schemas that give an operation's request and response the names that Garage uses,
     for types that are defined under another name."""
-    described, per_node = DESCRIBED[name], OPERATIONS[name].per_node
-    told = {"description": described.about}
+    described, per_node = OPERATION_DOCS[name], OPERATIONS[name].per_node
+    description = {"description": described.summary}
     local = f"Local{name}Response" if per_node else f"{name}Response"
     named = {}
-    if described.answer != "null":
-        named[local] = {**type_schema(described.answer), **told}
+    if described.response != "null":
+        named[local] = {**type_schema(described.response), **description}
     if per_node:
-        one = described.answer if described.answer == "null" else local
+        one = described.response if described.response == "null" else local
         members = {
             "success": f"{one}{{}}; Answers by node",
             "error": "string{}; What failed, by node",
         }
-        named[f"MultiResponse_{local}"] = object_schema(described.about, members)
+        named[f"MultiResponse_{local}"] = object_schema(described.summary, members)
     if described.body == "BucketKeyPermChangeRequest" or name == "CreateKey":
-        named[f"{name}Request"] = {**type_schema(described.body or ""), **told}
+        named[f"{name}Request"] = {**type_schema(described.body or ""), **description}
     return named
 
 
-def _path(name: str, wanted: Operation) -> Schema:
-    described, named = DESCRIBED[name], _named(name)
-    answer = type_schema(f"MultiResponse_Local{name}Response" if wanted.per_node else "null")
+def _path(name: str, wanted: AdminOperation) -> Schema:
+    described, named = OPERATION_DOCS[name], _alias_schemas(name)
+    response = type_schema(f"MultiResponse_Local{name}Response" if wanted.per_node else "null")
     if f"{name}Response" in named:
-        answer = type_schema(f"{name}Response")
+        response = type_schema(f"{name}Response")
     body = f"{name}Request" if f"{name}Request" in named else described.body
     shown: Schema = {
         "tags": [described.tag],
-        "summary": described.about,
+        "summary": described.summary,
         "operationId": name,
         "responses": {
-            "200": {"description": "Done", "content": _json(answer)},
+            "200": {"description": "Done", "content": _json(response)},
             "default": {
                 "description": "Refused or failed",
                 "content": _json(type_schema("ErrorResponse")),
@@ -309,11 +311,11 @@ def _path(name: str, wanted: Operation) -> Schema:
         shown["parameters"] = [_field(field, wanted) for field in wanted.query]
     if body is not None:
         content = _json(type_schema(body))
-        shown["requestBody"] = {"required": described.body_needed, "content": content}
+        shown["requestBody"] = {"required": described.body_required, "content": content}
     return {wanted.method.lower(): shown}
 
 
-def _field(name: str, wanted: Operation) -> Schema:
+def _field(name: str, wanted: AdminOperation) -> Schema:
     schema = member(_FIELDS[name])
     about = schema.pop("description")
     needed = name in ("node", "bucketId", "key") or (name == "id" and wanted.method == "POST")
@@ -336,14 +338,14 @@ def _special_paths() -> Schema:
     text = {"text/plain": {"schema": type_schema("string")}}
     failed = {"description": "Refused", "content": _json(type_schema("ErrorResponse"))}
 
-    def get(name: str, about: str, answers: Schema, **more: Any) -> Schema:
+    def get(name: str, about: str, responses: Schema, **more: Any) -> Schema:
         return {
             "get": {
                 "tags": ["Special endpoints"],
                 "summary": about,
                 "operationId": name,
                 "security": [{}],
-                "responses": answers,
+                "responses": responses,
                 **more,
             }
         }

@@ -35,11 +35,11 @@ from garage_lite.web.admin.health import alerts, events, network, recovery_kits
 from garage_lite.web.admin.health import network as health_network
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 log = logging.getLogger(__name__)
 
-Run = Callable[[AdminContext, Fields], Awaitable[Any]]
+Run = Callable[[AdminContext, AdminFields], Awaitable[Any]]
 
 
 PEER_SECONDS: Final = 20.0
@@ -62,7 +62,7 @@ class BodyForm(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Operation:
+class AdminOperation:
     run: Run
     method: str = "GET"
     query: tuple[str, ...] = ()
@@ -77,8 +77,8 @@ class Operation:
     """The parameter that receives the HTTP request's own bearer token."""
 
 
-def _post(run: Run, query: tuple[str, ...] = (), body: BodyForm = BodyForm.WHOLE) -> Operation:
-    return Operation(run, "POST", query, body)
+def _post(run: Run, query: tuple[str, ...] = (), body: BodyForm = BodyForm.WHOLE) -> AdminOperation:
+    return AdminOperation(run, "POST", query, body)
 
 
 def _on_node(
@@ -87,59 +87,61 @@ def _on_node(
     body: BodyForm = BodyForm.MEMBER,
     seconds: float = PEER_SECONDS,
     list_member: str | None = None,
-) -> Operation:
-    return Operation(run, method, ("node",), body, True, seconds, list_member)
+) -> AdminOperation:
+    return AdminOperation(run, method, ("node",), body, True, seconds, list_member)
 
 
 _PAGE: Final = ("offset", "limit")
 
-OPERATIONS: Final[dict[str, Operation]] = {
-    "GetClusterStatus": Operation(cluster.get_status, query=("details",)),
-    "GetClusterHealth": Operation(cluster.get_health),
-    "GetClusterStatistics": Operation(statistics.get_statistics),
+OPERATIONS: Final[dict[str, AdminOperation]] = {
+    "GetClusterStatus": AdminOperation(cluster.get_status, query=("details",)),
+    "GetClusterHealth": AdminOperation(cluster.get_health),
+    "GetClusterStatistics": AdminOperation(statistics.get_statistics),
     "ConnectClusterNodes": _post(peers.connect_nodes, body=BodyForm.LIST),
     "InviteClusterNode": _post(peers.invite_node),
-    "ListClusterInvitations": Operation(peers.list_invitations),
+    "ListClusterInvitations": AdminOperation(peers.list_invitations),
     "RevokeClusterInvitation": _post(peers.revoke_invitation),
     "AdmitClusterNode": _post(peers.admit_node),
     "RemoveClusterNode": _post(peers.remove_node),
-    "ListClusterEvents": Operation(events.list_events),
-    "ListClusterTroubles": Operation(events.list_troubles),
-    "GetAlertSettings": Operation(alerts.get_alert_settings),
+    "ListClusterEvents": AdminOperation(events.list_events),
+    "ListClusterTroubles": AdminOperation(events.list_problems),
+    "GetAlertSettings": AdminOperation(alerts.get_alert_settings),
     "UpdateAlertSettings": _post(alerts.update_alert_settings),
     "SendTestAlert": _post(alerts.send_test_alert, body=BodyForm.NONE),
     "CheckReachability": _post(network.check_reachability, body=BodyForm.NONE),
     "SetRouterPort": _post(health_network.set_router_port),
     "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),
-    "ListRecoveryKits": Operation(recovery_kits.get_kits),
-    "GetClusterLayout": Operation(layout.get_layout),
-    "GetClusterLayoutHistory": Operation(layout.get_layout_history),
+    "ListRecoveryKits": AdminOperation(recovery_kits.get_kits),
+    "GetClusterLayout": AdminOperation(layout.get_layout),
+    "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),
     "PreviewClusterLayoutChanges": _post(layout.preview_layout, body=BodyForm.NONE),
     "ApplyClusterLayout": _post(layout.apply_layout),
     "RevertClusterLayout": _post(layout.revert_layout, body=BodyForm.NONE),
     "ClusterLayoutSkipDeadNodes": _post(layout.skip_dead_nodes),
-    "ListAdminTokens": Operation(tokens.list_tokens),
-    "GetAdminTokenInfo": Operation(tokens.get_token, query=("id", "search")),
-    "GetCurrentAdminTokenInfo": Operation(tokens.get_current_token, bearer_member="admin_token"),
+    "ListAdminTokens": AdminOperation(tokens.list_tokens),
+    "GetAdminTokenInfo": AdminOperation(tokens.get_token, query=("id", "search")),
+    "GetCurrentAdminTokenInfo": AdminOperation(
+        tokens.get_current_token, bearer_member="admin_token"
+    ),
     "CreateAdminToken": _post(tokens.create_token),
     "UpdateAdminToken": _post(tokens.update_token, ("id",), BodyForm.MEMBER),
     "DeleteAdminToken": _post(tokens.delete_token, ("id",), BodyForm.NONE),
-    "ListKeys": Operation(access_keys.list_keys, query=_PAGE),
-    "ListKeysInfo": Operation(access_keys.list_keys_info, query=_PAGE),
-    "GetKeyInfo": Operation(access_keys.get_key, query=("id", "search", "showSecretKey")),
+    "ListKeys": AdminOperation(access_keys.list_keys, query=_PAGE),
+    "ListKeysInfo": AdminOperation(access_keys.list_keys_info, query=_PAGE),
+    "GetKeyInfo": AdminOperation(access_keys.get_key, query=("id", "search", "showSecretKey")),
     "CreateKey": _post(access_keys.create_key),
     "ImportKey": _post(access_keys.import_key),
     "UpdateKey": _post(access_keys.update_key, ("id",), BodyForm.MEMBER),
     "DeleteKey": _post(access_keys.delete_key, ("id",), BodyForm.NONE),
-    "ListBuckets": Operation(buckets.list_buckets, query=_PAGE),
-    "ListBucketsInfo": Operation(buckets.list_buckets_info, query=_PAGE),
-    "GetBucketInfo": Operation(buckets.get_bucket, query=("id", "globalAlias", "search")),
+    "ListBuckets": AdminOperation(buckets.list_buckets, query=_PAGE),
+    "ListBucketsInfo": AdminOperation(buckets.list_buckets_info, query=_PAGE),
+    "GetBucketInfo": AdminOperation(buckets.get_bucket, query=("id", "globalAlias", "search")),
     "CreateBucket": _post(buckets.create_bucket),
     "UpdateBucket": _post(buckets.update_bucket, ("id",), BodyForm.MEMBER),
     "DeleteBucket": _post(buckets.delete_bucket, ("id",), BodyForm.NONE),
     "CleanupIncompleteUploads": _post(buckets.cleanup_incomplete_uploads),
-    "InspectObject": Operation(objects.inspect_object, query=("bucketId", "key")),
+    "InspectObject": AdminOperation(objects.inspect_object, query=("bucketId", "key")),
     "AllowBucketKey": _post(buckets.allow_key),
     "DenyBucketKey": _post(buckets.deny_key),
     "AddBucketAlias": _post(buckets.add_alias),
@@ -160,7 +162,7 @@ OPERATIONS: Final[dict[str, Operation]] = {
     "PurgeBlocks": _on_node(blocks.purge_blocks, list_member="blockHashes"),
 }
 
-_OF_SETTINGS: Final = frozenset(
+_CATALOG_OPERATIONS: Final = frozenset(
     name
     for name, one in OPERATIONS.items()
     if one.run.__module__
@@ -169,7 +171,7 @@ _OF_SETTINGS: Final = frozenset(
 """Operations on buckets, access keys and tokens, which may have been created on another node."""
 
 
-def operation(name: str) -> Operation:
+def operation(name: str) -> AdminOperation:
     """Look up an operation by name. Raises AdminError if there is none."""
     found = OPERATIONS.get(name)
     if found is not None:
@@ -190,29 +192,29 @@ async def call(context: AdminContext, name: str, parameters: Any) -> Any:
     wanted = operation(name)
     if wanted.body is BodyForm.LIST:
         parameters = {"nodes": parameters}
-    fields = Fields(parameters)
+    fields = AdminFields(parameters)
     try:
         if wanted.per_node:
             return await _on_nodes(context, name, wanted, fields)
-        if name in _OF_SETTINGS:
+        if name in _CATALOG_OPERATIONS:
             # Reads may use the local catalog if the other nodes are unreachable. Changes still need
             # those nodes.
             with contextlib.suppress(Unavailable):
-                await context.directory.look()
+                await context.catalog.fetch_latest()
         return await wanted.run(context, fields)
     except GarageLiteError as error:
-        raise _told(name, error) from error
+        raise _convert_error(name, error) from error
 
 
-def _told(name: str, error: GarageLiteError | AdminError) -> AdminError:
-    told = as_admin_error(error)
-    if told.status >= 500:
-        log.error("%s failed: %s", name, told.message)
-    return told
+def _convert_error(name: str, error: GarageLiteError | AdminError) -> AdminError:
+    converted = as_admin_error(error)
+    if converted.status >= 500:
+        log.error("%s failed: %s", name, converted.message)
+    return converted
 
 
 async def _on_nodes(
-    context: AdminContext, name: str, wanted: Operation, fields: Fields
+    context: AdminContext, name: str, wanted: AdminOperation, fields: AdminFields
 ) -> dict[str, Any]:
     targets = matching_nodes(context, fields.text("node"))
     body = fields.raw("body")
@@ -221,8 +223,8 @@ async def _on_nodes(
     async def here() -> Any:
         try:
             members = {wanted.list_member: body} if wanted.list_member else body
-            return await wanted.run(context, Fields(members, "body"))
+            return await wanted.run(context, AdminFields(members, "body"))
         except GarageLiteError as error:
-            raise _told(name, error) from error
+            raise _convert_error(name, error) from error
 
     return await on_nodes(context, name, targets, here, body, wanted.peer_seconds)

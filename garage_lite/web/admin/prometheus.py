@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from garage_lite.core.metrics import BOUNDS_US, OVERFLOW, Counter, Histogram, Labels, Requests
+from garage_lite.core.metrics import BOUNDS_US, OVERFLOW, Counter, Histogram, Labels, RequestMetrics
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 OVERFLOW_LABELS: Final = {"otel_metric_overflow": "true"}
@@ -33,70 +33,78 @@ class Exposition:
     def text(self) -> str:
         return "\n".join([*self._lines, ""])
 
-    def gauge(self, name: str, told: str, value: float | None) -> None:
+    def gauge(self, name: str, help_text: str, value: float | None) -> None:
         """Add a gauge. If `value` is None (currently unknown), the series has no sample."""
-        self.samples(name, told, "gauge", [] if value is None else [({}, value)])
+        self.samples(name, help_text, "gauge", [] if value is None else [({}, value)])
 
-    def gauges(self, name: str, told: str, samples: Iterable[Sample]) -> None:
-        self.samples(name, told, "gauge", samples)
+    def gauges(self, name: str, help_text: str, samples: Iterable[Sample]) -> None:
+        self.samples(name, help_text, "gauge", samples)
 
-    def number(self, name: str, told: str, value: int) -> None:
+    def number(self, name: str, help_text: str, value: int) -> None:
         """Add a counter without labels."""
-        self.samples(name, told, "counter", [({}, value)])
+        self.samples(name, help_text, "counter", [({}, value)])
 
     def counter(
-        self, name: str, told: str, counter: Counter, fixed: Mapping[str, str] | None = None
+        self, name: str, help_text: str, counter: Counter, fixed: Mapping[str, str] | None = None
     ) -> None:
         """Add a counter with labels. The `fixed` labels are added to every sample."""
-        found = [(_named(counter.names, v, fixed), number) for v, number in counter.series()]
-        self.samples(name, told, "counter", found)
+        found = [(_labels(counter.names, v, fixed), number) for v, number in counter.series()]
+        self.samples(name, help_text, "counter", found)
 
     def histogram(
-        self, name: str, told: str, histogram: Histogram, fixed: Mapping[str, str] | None = None
+        self,
+        name: str,
+        help_text: str,
+        histogram: Histogram,
+        fixed: Mapping[str, str] | None = None,
     ) -> None:
-        self._head(name, told, "histogram")
+        self._head(name, help_text, "histogram")
         add = self._lines.append
         for values, buckets, sum_us in histogram.series():
-            labels = _text(_named(histogram.names, values, fixed))
+            labels = _text(_labels(histogram.names, values, fixed))
             comma = "," if labels else ""
-            met = 0
+            cumulative = 0
             for bound, count in zip(_BUCKETS, buckets, strict=True):
-                met += count
-                add(f'{name}_bucket{{{labels}{comma}le="{bound}"}} {met}')
+                cumulative += count
+                add(f'{name}_bucket{{{labels}{comma}le="{bound}"}} {cumulative}')
             braces = f"{{{labels}}}" if labels else ""
             add(f"{name}_sum{braces} {sum_us / 1_000_000!r}")
-            add(f"{name}_count{braces} {met}")
+            add(f"{name}_count{braces} {cumulative}")
 
     def calls(
-        self, name: str, told: str, histogram: Histogram, fixed: Mapping[str, str] | None = None
+        self,
+        name: str,
+        help_text: str,
+        histogram: Histogram,
+        fixed: Mapping[str, str] | None = None,
     ) -> None:
         """Add a counter of the observations in `histogram`."""
         found = [
-            (_named(histogram.names, values, fixed), sum(buckets))
+            (_labels(histogram.names, values, fixed), sum(buckets))
             for values, buckets, _ in histogram.series()
         ]
-        self.samples(name, told, "counter", found)
+        self.samples(name, help_text, "counter", found)
 
-    def requests(self, prefix: str, what: str, requests: Requests) -> None:
+    def requests(self, prefix: str, what: str, requests: RequestMetrics) -> None:
         """Add a listener's request counter, error counter and duration histogram."""
         self.calls(f"{prefix}_request_counter", f"Number of {what}", requests.durations)
         errors = f"Number of {what} that resulted in errors"
         self.counter(f"{prefix}_error_counter", errors, requests.errors)
         self.histogram(f"{prefix}_request_duration", f"Duration of {what}", requests.durations)
 
-    def samples(self, name: str, told: str, kind: str, samples: Iterable[Sample]) -> None:
-        self._head(name, told, kind)
+    def samples(self, name: str, help_text: str, kind: str, samples: Iterable[Sample]) -> None:
+        self._head(name, help_text, kind)
         for labels, value in samples:
             text = _text(labels)
             braces = f"{{{text}}}" if text else ""
             self._lines.append(f"{name}{braces} {value!r}")
 
-    def _head(self, name: str, told: str, kind: str) -> None:
-        self._lines.append(f"# HELP {name} {told}")
+    def _head(self, name: str, help_text: str, kind: str) -> None:
+        self._lines.append(f"# HELP {name} {help_text}")
         self._lines.append(f"# TYPE {name} {kind}")
 
 
-def _named(names: Labels, values: Labels, fixed: Mapping[str, str] | None) -> Mapping[str, str]:
+def _labels(names: Labels, values: Labels, fixed: Mapping[str, str] | None) -> Mapping[str, str]:
     if values == OVERFLOW:
         return OVERFLOW_LABELS
     return {**(fixed or {}), **dict(zip(names, values, strict=True))}

@@ -28,13 +28,13 @@ from aiohttp import web
 from aiohttp.web_protocol import RequestHandler
 
 from garage_lite.core.limits import HEADER_BYTES_MAX, KIB, MIB
-from garage_lite.core.metrics import Requests
+from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.tracing import Tracer
 from garage_lite.web.admin import manual, openapi
-from garage_lite.web.admin.domain_check import checked
+from garage_lite.web.admin.domain_check import check_domain
 from garage_lite.web.admin.handlers.cluster import health
-from garage_lite.web.admin.legacy_paths import OldPath, old_path
-from garage_lite.web.admin.operations import BodyForm, Operation, call, operation
+from garage_lite.web.admin.legacy_paths import LegacyPath, find_legacy_path
+from garage_lite.web.admin.operations import AdminOperation, BodyForm, call, operation
 from garage_lite.web.admin.prometheus import CONTENT_TYPE
 from garage_lite.web.admin.protocol.auth import METRICS
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -59,7 +59,7 @@ _HEALTH_TEXT: Final = {
     "degraded": "Garage Lite is operational but some storage nodes are unavailable",
     "unavailable": "Quorum is not available for some/all partitions, reads and writes will fail",
 }
-COMMON: Final = {
+COMMON_HEADERS: Final = {
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-store",
@@ -73,7 +73,7 @@ _PREFLIGHT: Final = {
     "Access-Control-Allow-Methods": "OPTIONS,GET,POST",
     "Access-Control-Allow-Headers": "authorization,content-type",
 }
-_FOR_ALL: Final = frozenset(["/", "/status", "/health", "/check", "/metrics", *openapi.PATHS])
+_PUBLIC_PATHS: Final = frozenset(["/", "/status", "/health", "/check", "/metrics", *openapi.PATHS])
 
 
 class AdminEndpoint:
@@ -81,10 +81,10 @@ class AdminEndpoint:
 
     def __init__(self, context: AdminContext) -> None:
         self._context = context
-        self.counts = Requests("api_endpoint")
+        self.counts = RequestMetrics("api_endpoint")
         self._tracer: Tracer | None = None
         self._title = ""
-        self._for_all = {
+        self._public_handlers = {
             "/": self._page,
             "/status": self._page,
             "/health": self._health,
@@ -93,48 +93,48 @@ class AdminEndpoint:
             **dict.fromkeys(openapi.PATHS, self._document),
         }
 
-    def trace_by(self, tracer: Tracer, title: str) -> None:
+    def enable_tracing(self, tracer: Tracer, title: str) -> None:
         self._tracer, self._title = tracer, title
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         clock = self._context.clock
         begun_us = clock.monotonic_us()
-        name, span = called(request), None
+        name, span = metric_label(request), None
         if self._tracer is not None:
             attributes = {"method": request.method, "uri": request.path}
             traceparent = request.headers.get(TRACEPARENT)
             span = self._tracer.request(f"{self._title} {name}", attributes, traceparent)
-        response = await self._answer(request)
+        response = await self._respond(request)
         if span is not None:
             span.attributes["status"] = response.status
             span.end()
-        self.counts.ended((name,), response.status, clock.monotonic_us() - begun_us)
+        self.counts.record((name,), response.status, clock.monotonic_us() - begun_us)
         return response
 
-    async def _answer(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
             return await self._route(request)
         except AdminError as error:
             return self._error(request, error)
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            told = AdminError("InternalError", "An internal error; the node's log says more.")
-            return self._error(request, told)
+            details = AdminError("InternalError", "An internal error; the node's log says more.")
+            return self._error(request, details)
 
     async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
         if request.method == "OPTIONS":
-            return web.Response(headers={**COMMON, **_PREFLIGHT})
+            return web.Response(headers={**COMMON_HEADERS, **_PREFLIGHT})
         path = request.path
-        answer = self._manual if path.startswith(manual.PATH) else self._for_all.get(path)
-        if answer is not None:
+        handler = self._manual if path.startswith(manual.PATH) else self._public_handlers.get(path)
+        if handler is not None:
             if request.method not in ("GET", "HEAD"):
                 raise WrongMethod(path, "GET")
-            return await answer(request)
+            return await handler(request)
         version, _, name = path.removeprefix("/").partition("/")
         if version == "v2":
-            return await self._current(request, name)
+            return await self._call_v2(request, name)
         if version in ("v0", "v1"):
-            return await self._old(request, int(version[1]), name)
+            return await self._call_legacy(request, int(version[1]), name)
         raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
 
     # --- public endpoints
@@ -155,10 +155,10 @@ class AdminEndpoint:
             " /v2/GetClusterHealth for more details\n"
         )
         code = 503 if status == "unavailable" else 200
-        return web.Response(status=code, text=text, headers=COMMON)
+        return web.Response(status=code, text=text, headers=COMMON_HEADERS)
 
     async def _check(self, request: web.BaseRequest) -> web.Response:
-        return web.Response(text=await checked(self._context, request), headers=COMMON)
+        return web.Response(text=await check_domain(self._context, request), headers=COMMON_HEADERS)
 
     async def _metrics(self, request: web.BaseRequest) -> web.Response:
         if not self._context.access.metrics_open:
@@ -166,7 +166,7 @@ class AdminEndpoint:
         if self._context.metrics_text is None:
             raise AdminError("NoSuchEndpoint", "This node serves no metrics.")
         body = self._context.metrics_text().encode()
-        return web.Response(body=body, headers={**COMMON, "Content-Type": CONTENT_TYPE})
+        return web.Response(body=body, headers={**COMMON_HEADERS, "Content-Type": CONTENT_TYPE})
 
     async def _document(self, request: web.BaseRequest) -> web.Response:
         return _json(openapi.document(), 200)
@@ -181,33 +181,33 @@ class AdminEndpoint:
         headers = request.headers.getall("Authorization", [])
         return await self._context.access.check(headers, name, request.remote)
 
-    async def _current(self, request: web.BaseRequest, name: str) -> web.Response:
+    async def _call_v2(self, request: web.BaseRequest, name: str) -> web.Response:
         token = await self._authorize(request, name)
         wanted = operation(name)
         if request.method != wanted.method:
             raise WrongMethod(name, wanted.method)
-        members = _members(_query(request), wanted.query)
-        return await self._do(request, name, wanted, members, token)
+        members = _known_parameters(_query(request), wanted.query)
+        return await self._execute(request, name, wanted, members, token)
 
-    async def _old(self, request: web.BaseRequest, version: int, path: str) -> web.Response:
+    async def _call_legacy(self, request: web.BaseRequest, version: int, path: str) -> web.Response:
         query = _query(request)
-        old = old_path(version, request.method, path, query)
+        old = find_legacy_path(version, request.method, path, query)
         if old is None:
             raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
         if old.operation is None:
-            raise bad_request(f"v{old.gone_from}/ endpoint is no longer supported: {old.name}")
+            raise bad_request(f"v{old.removed_in}/ endpoint is no longer supported: {old.name}")
         token = await self._authorize(request, old.operation)
         wanted = operation(old.operation)
-        members = _old_members(old, wanted, query)
+        members = _legacy_parameters(old, wanted, query)
         if old.members:
             return _json(await call(self._context, old.operation, members), 200)
-        return await self._do(request, old.operation, wanted, members, token)
+        return await self._execute(request, old.operation, wanted, members, token)
 
-    async def _do(
+    async def _execute(
         self,
         request: web.BaseRequest,
         name: str,
-        wanted: Operation,
+        wanted: AdminOperation,
         members: Mapping[str, Any],
         token: str,
     ) -> web.Response:
@@ -215,18 +215,18 @@ class AdminEndpoint:
         if wanted.bearer_member is not None:
             parameters = {**members, wanted.bearer_member: token}
         if wanted.body is not BodyForm.NONE:
-            body = _parsed(await _read_body(request))
+            body = _parse_json(await _read_body(request))
             parameters = {**members, "body": body} if wanted.body is BodyForm.MEMBER else body
         return _json(await call(self._context, name, parameters), 200)
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:
-        told = {
+        details = {
             "code": error.code,
             "message": error.message,
             "region": self._context.facts.region,
             "path": request.path,
         }
-        response = _json(told, error.status)
+        response = _json(details, error.status)
         if isinstance(error, WrongMethod):
             response.headers["Allow"] = f"OPTIONS,{error.method}"
         if not request.content.is_eof():
@@ -234,19 +234,19 @@ class AdminEndpoint:
         return response
 
 
-def called(request: web.BaseRequest) -> str:
+def metric_label(request: web.BaseRequest) -> str:
     """Return the request's metric label, as Garage chooses it.
 
     The label is the path, or the operation's name for the legacy API. All unknown paths share one
     label.
     """
-    if request.path in _FOR_ALL:
+    if request.path in _PUBLIC_PATHS:
         return request.path
     if request.path.startswith(manual.PATH):
         return manual.PATH
     version, _, name = request.path.removeprefix("/").partition("/")
     if version in ("v0", "v1"):
-        old = old_path(int(version[1]), request.method, name, set(request.rel_url.query))
+        old = find_legacy_path(int(version[1]), request.method, name, set(request.rel_url.query))
         return UNKNOWN if old is None else old.name
     try:
         operation(name)
@@ -256,13 +256,13 @@ def called(request: web.BaseRequest) -> str:
 
 
 def _html(text: str, policy: str) -> web.Response:
-    headers = {**COMMON, "Content-Security-Policy": policy, "X-Frame-Options": "DENY"}
+    headers = {**COMMON_HEADERS, "Content-Security-Policy": policy, "X-Frame-Options": "DENY"}
     return web.Response(text=text, content_type="text/html", headers=headers)
 
 
 def _json(value: Any, status: int) -> web.Response:
     text = json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False)
-    headers = {**COMMON, **_CORS}
+    headers = {**COMMON_HEADERS, **_CORS}
     body, kind = text.encode(), "application/json"  # bytes: aiohttp adds a charset to text
     return web.Response(status=status, body=body, content_type=kind, headers=headers)
 
@@ -284,7 +284,7 @@ def _query(request: web.BaseRequest) -> dict[str, str]:
     return found
 
 
-def _members(query: Mapping[str, str], known: tuple[str, ...]) -> dict[str, str]:
+def _known_parameters(query: Mapping[str, str], known: tuple[str, ...]) -> dict[str, str]:
     """Return the query parameters that an operation accepts.
 
     Others are ignored: web pages add cache-busting parameters, and API version 1 used `key?list`.
@@ -292,10 +292,12 @@ def _members(query: Mapping[str, str], known: tuple[str, ...]) -> dict[str, str]
     return {field: query[field] for field in known if field in query}
 
 
-def _old_members(old: OldPath, wanted: Operation, query: Mapping[str, str]) -> dict[str, Any]:
+def _legacy_parameters(
+    old: LegacyPath, wanted: AdminOperation, query: Mapping[str, str]
+) -> dict[str, Any]:
     """Translate the query of a legacy path into the operation's parameters."""
     if not old.members:
-        members = _members(query, wanted.query)
+        members = _known_parameters(query, wanted.query)
         return {**members, "showSecretKey": "true"} if old.shows_secret else dict(members)
     return {member: query[field] for field, member in old.members if field in query}
 
@@ -314,17 +316,17 @@ async def _read_body(request: web.BaseRequest) -> bytes:
     return bytes(body)
 
 
-def _parsed(body: bytes) -> Any:
+def _parse_json(body: bytes) -> Any:
     """Parse a JSON body; an empty body is null. Raises AdminError."""
     if not body.strip():
         return None
     try:
-        return json.loads(body, parse_constant=_no_constant)
+        return json.loads(body, parse_constant=_reject_constant)
     except (ValueError, RecursionError) as error:
         raise bad_request(f"the body is no valid JSON: {error}") from error
 
 
-def _no_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is no JSON number")
 
 
@@ -373,7 +375,9 @@ class _Connection(BoundedConnection):
         """
         if status >= 500:
             return super().handle_error(request, status, exc, message)
-        response = web.Response(status=status, text="This is no HTTP request.\n", headers=COMMON)
+        response = web.Response(
+            status=status, text="This is no HTTP request.\n", headers=COMMON_HEADERS
+        )
         response.force_close()
         return response
 
@@ -405,7 +409,7 @@ class _WebServer(BoundedServer):
         )
 
 
-def _timed(answer: Handler) -> Handler:
+def _with_request_deadline(handler: Handler) -> Handler:
     """Wrap `handler` so that the connection's deadline is suspended during a request and restarted
     after the response."""
 
@@ -414,7 +418,7 @@ def _timed(answer: Handler) -> Handler:
         if isinstance(connection, _Connection):
             connection.request_arrived()
         try:
-            return await answer(request)
+            return await handler(request)
         finally:
             if isinstance(connection, _Connection):
                 connection.expect_request(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)
@@ -443,14 +447,14 @@ class HttpPort:
 
 
 async def open_port(
-    answer: Handler, address: str, certificate: Certificate | None = None
+    handler: Handler, address: str, certificate: Certificate | None = None
 ) -> HttpPort:
     """Listen on `host:port`, `[v6]:port` or the path of a Unix socket.
 
     `[::]` also accepts IPv4. With a `certificate`, the port accepts only TLS. Raises StartupError.
     """
     check_aiohttp()
-    web_server = _WebServer(_timed(answer), CONNECTIONS_MAX)
+    web_server = _WebServer(_with_request_deadline(handler), CONNECTIONS_MAX)
     listener = await listen(web_server, address, certificate)
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)

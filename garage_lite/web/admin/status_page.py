@@ -12,11 +12,11 @@ from hashlib import sha256
 from html import escape
 from typing import Final
 
-from garage_lite.core.workers.runtime.runner import State, WorkerStatus
+from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.statistics import stored_totals
-from garage_lite.web.admin.protocol.context import AdminContext, Space
+from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 
 STYLE: Final = """
 :root{color-scheme:light dark;--ink:#1c1c1e;--soft:#5b5b62;--line:#d9d9de;--page:#fbfbfc;
@@ -49,17 +49,17 @@ CONTENT_SECURITY_POLICY: Final = (
     " frame-ancestors 'none'"
 )
 _STATES: Final = {
-    State.BUSY: "working",
-    State.THROTTLED: "working, with rests",
-    State.IDLE: "waiting for work",
-    State.DONE: "done",
+    WorkerState.BUSY: "working",
+    WorkerState.THROTTLED: "working, with rests",
+    WorkerState.IDLE: "waiting for work",
+    WorkerState.DONE: "done",
 }
 
 
 async def status_page(context: AdminContext) -> str:
     """Render the complete HTML document."""
     facts = context.facts
-    tone, sentence, remarks = verdict(context)
+    tone, sentence, remarks = health_summary(context)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
     workers = "".join(_worker_row(status) for status in context.workers.status())
     return (
@@ -77,7 +77,7 @@ async def status_page(context: AdminContext) -> str:
     )
 
 
-def verdict(context: AdminContext) -> tuple[str, str, Sequence[str]]:
+def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]]:
     """Return the node's health: "good", "warn" or "bad", a one-sentence summary, and the problems
     that need attention."""
     metadata = context.metadata.status()
@@ -87,8 +87,8 @@ def verdict(context: AdminContext) -> tuple[str, str, Sequence[str]]:
     if metadata.disk_full:
         remarks.append("The metadata disk is full: writes are refused, reads and deletes work.")
     remarks += [f"Damaged metadata: {text}" for text in metadata.damage]
-    if metadata.trouble:
-        remarks.append(f"Compaction has stopped: {metadata.trouble}")
+    if metadata.compaction_error:
+        remarks.append(f"Compaction has stopped: {metadata.compaction_error}")
     if context.data_space() is None:
         remarks.append("A data disk does not answer.")
     if context.resync.persistent_errors:
@@ -127,17 +127,17 @@ def _node_rows(context: AdminContext) -> list[tuple[str, str]]:
 
 
 async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
-    rows = [("Buckets", str(len(context.directory.buckets())))]
+    rows = [("Buckets", str(len(context.catalog.buckets())))]
     totals = await stored_totals(context)
     if totals is not None:
         rows.append(("Objects", f"{totals.objects} ({format_size(totals.total_bytes)})"))
-    rows.append(("Data disks", _room(context.data_space())))
-    rows.append(("Metadata disk", _room(context.metadata_room())))
+    rows.append(("Data disks", _space_text(context.data_space())))
+    rows.append(("Metadata disk", _space_text(context.try_metadata_space())))
     rows.append(("Blocks to look at", str(context.resync.length)))
     return rows
 
 
-def _room(space: Space | None) -> str:
+def _space_text(space: DiskSpace | None) -> str:
     if space is None:
         return "does not answer"
     return f"{format_size(space.available)} free of {format_size(space.total)}"

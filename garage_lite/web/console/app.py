@@ -28,7 +28,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
 from garage_lite.web.admin.service import TRUSTED
-from garage_lite.web.console.auth.origin_check import Asked, Refusal
+from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import (
     endpoints,
     home,
@@ -42,16 +42,16 @@ from garage_lite.web.console.handlers import (
 from garage_lite.web.console.objects import browse, download, share, uploads
 from garage_lite.web.console.state.context import (
     HEADERS,
-    MARK,
+    MARKER_HEADER,
     SESSION_COOKIE,
+    AccessLevel,
     Console,
+    RequestContext,
     Route,
-    Visit,
-    Who,
     as_json,
 )
 from garage_lite.web.console.state.page import error_page, see_other
-from garage_lite.web.console.state.static_files import served
+from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.console.wizard import bucket, claim, cluster, connect, location, storage
 
 log = logging.getLogger(__name__)
@@ -73,8 +73,8 @@ MODULES: Final = (
 """The handler modules. Each defines ROUTES."""
 
 _ADMIN_PATHS: Final = ("/health", "/check", "/metrics")
-_ADMIN_TREES: Final = ("/v0/", "/v1/", "/v2/")
-_BY_PASSWORD: Final = (
+_ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
+_PASSWORD_PROTECTED: Final = (
     "/v2/ApplyClusterLayout",
     "/v1/layout/apply",
     "/v0/layout/apply",
@@ -82,7 +82,7 @@ _BY_PASSWORD: Final = (
 )
 """Paths that require the password again, so that an unattended logged-in browser is not enough. The
 legacy paths are listed because they run the same operation."""
-_PASSWORD: Final = "X-Garage-Lite-Password"
+_PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""
 
@@ -131,26 +131,28 @@ ROUTES: Final = Routes(route for module in MODULES for route in module.ROUTES)
 
 async def serve(console: Console, request: web.BaseRequest) -> web.StreamResponse:
     """Handle a request on one of the console's ports."""
-    if _is_for_the_api(request):
+    if _is_direct_api_request(request):
         if console.node is not None:
             return await console.node.api.serve(request)
         if request.path.startswith(manual.PATH):
             return await _manual(request)
-        return _told(AdminError("ServiceUnavailable", "The node is not running yet."), request)
-    visit = Visit(console, request)
+        return _json_error(
+            AdminError("ServiceUnavailable", "The node is not running yet."), request
+        )
+    ctx = RequestContext(console, request)
     try:
-        response = await _answer(visit)
+        response = await _dispatch(ctx)
     except (AdminError, GarageLiteError) as error:
-        response = _refused(as_admin_error(error), visit)
+        response = _error_response(as_admin_error(error), ctx)
     except ConnectionError:
         raise
     except Exception:
         log.exception("%s %s failed", request.method, request.path)
-        told = AdminError("InternalError", "An internal error; the node's log says more.")
-        response = _refused(told, visit)
-    if visit.session is not None or response.status == 303:  # audit authenticated requests only
+        internal_error = AdminError("InternalError", "An internal error; the node's log says more.")
+        response = _error_response(internal_error, ctx)
+    if ctx.session is not None or response.status == 303:  # audit authenticated requests only
         about = request.rel_url.query.get("id", "")
-        console.audit.note(request.method, request.path, about, request.remote, response.status)
+        console.audit.record(request.method, request.path, about, request.remote, response.status)
     if not response.prepared:
         _finish(response, request)
     return response
@@ -160,75 +162,75 @@ async def _manual(request: web.BaseRequest) -> web.Response:
     """Serve a page of the manual, which is available before the node runs."""
     text = await asyncio.to_thread(manual.manual_page, request.path)
     if text is None:
-        return _told(AdminError("NoSuchEndpoint", "The manual has no such page."), request)
+        return _json_error(AdminError("NoSuchEndpoint", "The manual has no such page."), request)
     headers = {**HEADERS, "Content-Security-Policy": manual.CONTENT_SECURITY_POLICY}
     return web.Response(text=text, content_type="text/html", headers=headers)
 
 
-def _is_for_the_api(request: web.BaseRequest) -> bool:
+def _is_direct_api_request(request: web.BaseRequest) -> bool:
     path = request.path
     if path == "/status" or path.startswith(manual.PATH):
         return True
-    if path not in _ADMIN_PATHS and not path.startswith(_ADMIN_TREES):
+    if path not in _ADMIN_PATHS and not path.startswith(_ADMIN_PREFIXES):
         return False
     return (
         "Authorization" in request.headers
-        or (SESSION_COOKIE not in request.cookies and MARK not in request.headers)
+        or (SESSION_COOKIE not in request.cookies and MARKER_HEADER not in request.headers)
         or request.method == "OPTIONS"
     )
 
 
-async def _answer(visit: Visit) -> web.StreamResponse:
-    console, request = visit.console, visit.request
+async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
+    console, request = ctx.console, ctx.request
     path = request.path
-    asked = Asked(
+    info = RequestOrigin(
         method=request.method,
         host=request.headers.get("Host", ""),
         origin=request.headers.get("Origin"),
         content_type=request.headers.get("Content-Type", ""),
-        marked=MARK in request.headers,
+        marked=MARKER_HEADER in request.headers,
         secure=request.secure,
     )
-    is_api = path in _ADMIN_PATHS or path.startswith(_ADMIN_TREES)
+    is_api = path in _ADMIN_PATHS or path.startswith(_ADMIN_PREFIXES)
     route = None
     if not is_api and not path.startswith("/static/"):
-        route, visit.parts = ROUTES.find(request.method, path)
-    refusal = console.guard.refusal(asked, form=route is not None and route.form)
+        route, ctx.path_params = ROUTES.find(request.method, path)
+    refusal = console.origin_check.rejection(info, form=route is not None and route.form)
     if refusal is not None:
-        return _turned_away(refusal, visit)
+        return _rejection_response(refusal, ctx)
     if path.startswith("/static/"):
         name = path.removeprefix("/static/")
-        file = served(request, name) if request.method in ("GET", "HEAD") else None
+        file = static_response(request, name) if request.method in ("GET", "HEAD") else None
         if file is None:
             raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
         return file
-    visit.session = console.account.session(request.cookies.get(SESSION_COOKIE, ""))
-    if visit.session is None and (route is None or route.who is Who.ADMIN):
+    ctx.session = console.account.session(request.cookies.get(SESSION_COOKIE, ""))
+    if ctx.session is None and (route is None or route.access is AccessLevel.ADMIN):
         if path.startswith("/api/") or is_api:
             return as_json({"code": "LoginNeeded", "message": "Log in first."}, 401)
         return see_other("/login")
     if route is None:
-        if path in _BY_PASSWORD:
-            await login.require_password(visit, unquote(request.headers.get(_PASSWORD, "")))
+        if path in _PASSWORD_PROTECTED:
+            await login.require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
         request[TRUSTED] = True
-        return await visit.node.api.serve(request)
-    return await route.handler(visit)
+        return await ctx.node.api.serve(request)
+    return await route.handler(ctx)
 
 
-def _turned_away(refusal: Refusal, visit: Visit) -> web.StreamResponse:
-    message = visit.t(f"guard.{refusal.code}")
-    if visit.request.path.startswith("/api/"):
+def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.StreamResponse:
+    message = ctx.t(f"guard.{refusal.code}")
+    if ctx.request.path.startswith("/api/"):
         return as_json({"code": refusal.code, "message": message}, refusal.status)
     return web.Response(status=refusal.status, text=message + "\n")
 
 
-def _refused(error: AdminError, visit: Visit) -> web.StreamResponse:
-    if visit.request.path.startswith(("/api/", *_ADMIN_TREES)):
-        return _told(error, visit.request)
-    return error_page(visit, error.status, error.message)
+def _error_response(error: AdminError, ctx: RequestContext) -> web.StreamResponse:
+    if ctx.request.path.startswith(("/api/", *_ADMIN_PREFIXES)):
+        return _json_error(error, ctx.request)
+    return error_page(ctx, error.status, error.message)
 
 
-def _told(error: AdminError, request: web.BaseRequest) -> web.Response:
+def _json_error(error: AdminError, request: web.BaseRequest) -> web.Response:
     response = as_json({"code": error.code, "message": error.message}, error.status)
     if isinstance(error, WrongMethod):
         response.headers["Allow"] = error.method

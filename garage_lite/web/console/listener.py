@@ -19,7 +19,7 @@ from garage_lite.web.http.tls import Certificate
 log = logging.getLogger("garage_lite.web.console.entrance")
 
 
-class Entrance:
+class ConsoleListeners:
     """The console's listeners. Each process has one instance."""
 
     def __init__(self, console: Console) -> None:
@@ -28,7 +28,7 @@ class Entrance:
         """The open TCP ports, by requested address."""
 
     @contextlib.asynccontextmanager
-    async def opened(
+    async def listen(
         self, address: str, certificate: Certificate | None = None
     ) -> AsyncIterator[None]:
         """Listen on `address` for the duration of the block, unless it is already open. Raises the
@@ -46,9 +46,9 @@ class Entrance:
             await port.stop()
 
     @contextlib.asynccontextmanager
-    async def all_opened(self, addresses: Iterable[str]) -> AsyncIterator[None]:
+    async def listen_all(self, addresses: Iterable[str]) -> AsyncIterator[None]:
         """Like `listen`, for several addresses."""
         async with contextlib.AsyncExitStack() as stop:
             for address in addresses:
-                await stop.enter_async_context(self.opened(address))
+                await stop.enter_async_context(self.listen(address))
             yield

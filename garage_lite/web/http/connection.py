@@ -7,7 +7,7 @@ the transport. Both paths call `Endpoint.serve`, so they behave the same.
 
 This relies on private names of aiohttp (`_waiter`, `_messages`, `_parser`, `_process_keepalive`,
 `_current_request`, `_reading_paused`, `_buffer_paused`, `_pause_transport_reading`) and of asyncio
-(`max_size`). tests/web/test_aiohttp_contract.py pins their expected behaviour.
+(`max_size`). tests/web/http/test_aiohttp_contract.py pins their expected behaviour.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from garage_lite.core.errors import BadContent, HeadersTooLarge
 from garage_lite.core.limits import CONNECTIONS_MAX, KIB, MIB
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import Endpoint
-from garage_lite.web.http.request import NO_REQUEST_ID, Answered, Exchange
-from garage_lite.web.http.response import head_of
+from garage_lite.web.http.request import NO_REQUEST_ID, HttpExchange, SentResponse
+from garage_lite.web.http.response import encode_head
 
 BODY_RECEIVE_BYTES_MAX: Final = MIB
 """Maximum bytes read from one request body per receive."""
 BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
-_CROWD: Final = 2
+_SHRINK_FACTOR: Final = 2
 """Receives shrink below asyncio's default size once their total would exceed this multiple of
 `RECEIVE_TOGETHER_BYTES`."""
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
@@ -59,7 +59,7 @@ class HttpConnection(BoundedConnection):
         waiter = self._waiter
         if waiter is None or waiter.done() or self._messages:
             super().data_received(data)
-            self._receive_at_once()
+            self._adjust_receive_size()
             return
         # Hide the waiter, so that aiohttp queues the parsed requests without waking its loop.
         self._waiter = None
@@ -81,12 +81,12 @@ class HttpConnection(BoundedConnection):
             and not (self._close or self._force_close)
         ):
             self._messages.popleft()
-            self._serve_directly(Exchange(message, payload, self))
+            self._serve_directly(HttpExchange(message, payload, self))
         elif self._waiter is not None:
-            self._receive_at_once()
+            self._adjust_receive_size()
             self._waiter.set_result(None)
 
-    def _receive_at_once(self) -> None:
+    def _adjust_receive_size(self) -> None:
         """Set the receive size for a body: larger under light load, smaller under heavy load.
 
         asyncio allocates the full size before it knows how much data has arrived. On the other
@@ -96,8 +96,10 @@ class HttpConnection(BoundedConnection):
         transport: Any = self.transport
         if transport is not None:
             # Do not read far past the body: that data is parsed before it can be rejected.
-            most = max(_usual_size(), min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX))
-            least = min(_usual_size(), max(_CROWD * self._share, BODY_RECEIVE_BYTES_MIN))
+            most = max(_default_receive_size(), min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX))
+            least = min(
+                _default_receive_size(), max(_SHRINK_FACTOR * self._share, BODY_RECEIVE_BYTES_MIN)
+            )
             transport.max_size = max(least, min(self._share, most))
 
     @property
@@ -110,7 +112,7 @@ class HttpConnection(BoundedConnection):
         aiohttp pauses after each receive of a large body and resumes once the data is consumed,
         which is usually immediately. That costs as much as the receive itself.
         """
-        if self._full or self._buffer_paused or self._share <= _usual_size():
+        if self._full or self._buffer_paused or self._share <= _default_receive_size():
             super()._pause_transport_reading()
         self._full = True
 
@@ -122,21 +124,21 @@ class HttpConnection(BoundedConnection):
         """
         self._full = False
         if self._reading_paused:
-            super().resume_reading(resume_parser and not self._is_amid_body)
+            super().resume_reading(resume_parser and not self._is_inside_body)
 
     @property
-    def _is_amid_body(self) -> bool:
+    def _is_inside_body(self) -> bool:
         """Whether all received data belongs to an incomplete body of known length."""
         return self.body_bytes_left > 0 and not self._messages
 
-    def _serve_directly(self, exchange: Exchange) -> None:
+    def _serve_directly(self, exchange: HttpExchange) -> None:
         assert self._parser is not None and self._manager is not None
         self._parser.message_consumed()
         self._manager.requests_count += 1
         self._held, self._waiter = self._waiter, None
         self._direct = self._loop.create_task(self._serve(exchange))
 
-    async def _serve(self, exchange: Exchange) -> None:
+    async def _serve(self, exchange: HttpExchange) -> None:
         keep_alive = False
         try:
             keep_alive = (await self._endpoint.serve(exchange)).keep_alive
@@ -146,9 +148,9 @@ class HttpConnection(BoundedConnection):
             if self._close or self._force_close or not keep_alive:
                 self.force_close()
             else:
-                self._go_on()
+                self._await_next_request()
 
-    def _go_on(self) -> None:
+    def _await_next_request(self) -> None:
         """Wait for the next request, or let aiohttp serve those that have been queued meanwhile."""
         self._next_keepalive_close_time = self._loop.time() + self._keepalive_timeout
         if self._keepalive_handle is None:
@@ -160,14 +162,14 @@ class HttpConnection(BoundedConnection):
 
     def _await_headers(self) -> None:
         if self._header_timer is None:
-            self._header_timer = self._loop.call_later(HEADER_SECONDS_MAX, self._headers_late)
+            self._header_timer = self._loop.call_later(HEADER_SECONDS_MAX, self._on_header_timeout)
 
     def _headers_arrived(self) -> None:
         if self._header_timer is not None:
             self._header_timer.cancel()
             self._header_timer = None
 
-    def _headers_late(self) -> None:
+    def _on_header_timeout(self) -> None:
         self._header_timer = None
         if self._waiter is not None and not self._waiter.done():
             self.force_close()
@@ -175,15 +177,15 @@ class HttpConnection(BoundedConnection):
     def eof_received(self) -> bool:  # type: ignore[override]
         """Handle the client's half-close. Over TLS, no response can be sent after it."""
         # Wait one loop iteration, so that a request that arrived just before has been started.
-        self._loop.call_soon(self._sends_no_more)
+        self._loop.call_soon(self._on_half_close)
         return self.transport is not None and self.transport.can_write_eof()
 
-    def _sends_no_more(self) -> None:
+    def _on_half_close(self) -> None:
         """If the client closed the connection during a request body, send a 400. Otherwise
         close."""
         request: Any = self._current_request
         if request is not None and not request.payload.is_eof():
-            self.break_off(request.payload)
+            self.abort_body(request.payload)
         elif self.transport is not None:
             self.transport.close()
 
@@ -213,15 +215,15 @@ class HttpConnection(BoundedConnection):
         error: Exception = BadContent("An error occurred when parsing the HTTP request.")
         if self.head_is_too_large:
             error = HeadersTooLarge()
-        reply = self._endpoint.service.refusal(error, request)
+        reply = self._endpoint.service.error_response(error, request)
         common = self._endpoint.service.common_headers(NO_REQUEST_ID)
-        head = head_of(reply, keep_alive=False, common=common)
+        head = encode_head(reply, keep_alive=False, common=common)
         if self.transport is not None:
             self.transport.write(head + reply.body)
-        return Answered(False)
+        return SentResponse(False)
 
 
-def _usual_size() -> int:
+def _default_receive_size() -> int:
     """Return asyncio's default receive size in bytes."""
     usual: int = selector_events._SelectorTransport.max_size  # type: ignore[attr-defined]
     return usual
@@ -236,7 +238,7 @@ class HttpServer(BoundedServer):
         super().__init__(
             endpoint.serve,
             CONNECTIONS_MAX,
-            request_factory=Exchange,
+            request_factory=HttpExchange,
             handler_cancellation=True,
         )
 

@@ -7,7 +7,7 @@ useful connection.
 
 This relies on private names of aiohttp (`_waiter`, `_messages`, `_request_count`,
 `_max_msg_queue_size`, `_msg_queue_resume_size`, `_reading_paused`, `_buffer_paused`, `_upgraded`,
-`_lingering_time`) and on asyncio's `SSLProtocol`. tests/web/test_crowds.py exercises them.
+`_lingering_time`) and on asyncio's `SSLProtocol`. tests/web/http/test_limits.py exercises them.
 """
 
 from __future__ import annotations
@@ -35,48 +35,54 @@ WAITING_REQUESTS_MAX: Final = 2
 WRITE_BUFFER_BYTES: Final = 16 * KIB
 """Writing a response pauses above this size. The kernel's socket buffer keeps the link busy."""
 STALLED_SECONDS: Final = 5.0
-_FILES_A_CONNECTION: Final = 8
+_FILE_LIMIT_DIVISOR: Final = 8
 """A port may use this fraction (1/n) of the open file limit, which leaves enough for storage."""
 _WARNING_SECONDS: Final = 60.0
-_NO_HTTP: Final = b"\0"
+_INVALID_HTTP: Final = b"\0"
 """A byte that is invalid at any position of a request head."""
 
 
 class BoundedServer(web.Server):
     """aiohttp's low-level server with a limit on the number of connections."""
 
-    def __init__(self, handler: Any, places: int, **settings: Any) -> None:
+    def __init__(self, handler: Any, connections_max: int, **settings: Any) -> None:
         super().__init__(handler, **settings)
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        self._places = min(places, files // _FILES_A_CONNECTION)
-        self._present: dict[BoundedConnection, asyncio.Transport] = {}
+        self._connections_max = min(connections_max, files // _FILE_LIMIT_DIVISOR)
+        self._transports: dict[BoundedConnection, asyncio.Transport] = {}
         """Maps each connection to its raw socket transport, through which it can always be
         aborted."""
         self._warn_at = 0.0
 
-    def behind_tls(self, certificate: Certificate) -> asyncio.BaseProtocol:
+    def tls_protocol(self, certificate: Certificate) -> asyncio.BaseProtocol:
         """Return the protocol for a new TLS connection, which counts during its handshake too."""
         return _Tls(self, certificate)
 
     def enter(self, connection: BoundedConnection, transport: asyncio.BaseTransport) -> None:
         """Register the connection if it is new. At the limit, abort this connection or another."""
-        if connection in self._present:
+        if connection in self._transports:
             return
         peer = transport.get_extra_info("peername")
         connection.host = peer[0] if isinstance(peer, tuple) else ""
-        leaving = self._least_needed(connection) if len(self._present) >= self._places else None
-        self._present[connection] = cast(asyncio.Transport, transport)
-        if leaving is not None:
-            self._present.pop(leaving).abort()
+        evicted = (
+            self._eviction_victim(connection)
+            if len(self._transports) >= self._connections_max
+            else None
+        )
+        self._transports[connection] = cast(asyncio.Transport, transport)
+        if evicted is not None:
+            self._transports.pop(evicted).abort()
             if self._loop.time() >= self._warn_at:
                 self._warn_at = self._loop.time() + _WARNING_SECONDS
                 port = transport.get_extra_info("sockname")
-                log.warning("%s has %d connections: each new one ends one", port, self._places)
+                log.warning(
+                    "%s has %d connections: each new one ends one", port, self._connections_max
+                )
 
     def leave(self, connection: BoundedConnection) -> None:
-        self._present.pop(connection, None)
+        self._transports.pop(connection, None)
 
-    def _least_needed(self, new: BoundedConnection) -> BoundedConnection:
+    def _eviction_victim(self, new: BoundedConnection) -> BoundedConnection:
         """Return the connection to evict.
 
         Prefer the longest-inactive of the idle or stalled connections. Otherwise pick it from the
@@ -84,12 +90,12 @@ class BoundedServer(web.Server):
         return `new`.
         """
         now = self._loop.time()
-        spare = [one for one in self._present if one.is_spare(now)]
-        if not spare:
-            held = Counter(one.host for one in self._present)
+        candidates = [one for one in self._transports if one.is_evictable(now)]
+        if not candidates:
+            held = Counter(one.host for one in self._transports)
             most = max([held[new.host] + 2, *held.values()])
-            spare = [one for one in self._present if held[one.host] == most]
-        return min(spare, key=lambda one: one.heard_at, default=new)
+            candidates = [one for one in self._transports if held[one.host] == most]
+        return min(candidates, key=lambda one: one.heard_at, default=new)
 
 
 class BoundedConnection(RequestHandler):
@@ -130,7 +136,7 @@ class BoundedConnection(RequestHandler):
         """The number of upcoming bytes that are known to belong to a body."""
         return max(0, self._body_bytes - self._body.total_bytes)
 
-    def is_spare(self, now: float) -> bool:
+    def is_evictable(self, now: float) -> bool:
         """Return whether the connection has no request, or its client has stopped reading."""
         if self.writing_paused or self._force_close or self._close:
             return now - self.heard_at >= STALLED_SECONDS
@@ -162,11 +168,11 @@ class BoundedConnection(RequestHandler):
                 self.head_is_too_large = True
                 # Invalid input is the only way to make the parser fail, in order with other
                 # requests.
-                super().data_received(_NO_HTTP)
+                super().data_received(_INVALID_HTTP)
         if self._request_count != requests:
             self._head_arrived()
 
-    def break_off(self, body: StreamReader) -> None:
+    def abort_body(self, body: StreamReader) -> None:
         """Abort a body that will never complete. Its reader gets IncompleteBody."""
         self._lingering_time = 0.0
         body.set_exception(IncompleteBody())
@@ -176,7 +182,7 @@ class BoundedConnection(RequestHandler):
         if not self._body.is_eof():
             # The new message is a parse error inside the previous body, whose reader is not
             # notified.
-            self.break_off(self._body)
+            self.abort_body(self._body)
         if body.is_eof():
             self._body, self._body_bytes = EMPTY_PAYLOAD, 0
         else:

@@ -17,11 +17,11 @@ from typing import Final, Protocol
 
 from garage_lite.core.errors import BadContent, HeadersTooLarge, NodeError
 from garage_lite.core.limits import HEADER_BYTES_MAX
-from garage_lite.core.metrics import Labels, Requests
+from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
-from garage_lite.web.http.request import Answered, Exchange
-from garage_lite.web.http.response import Reply, send, send_rest
+from garage_lite.web.http.request import HttpExchange, SentResponse
+from garage_lite.web.http.response import HttpResponse, send, send_rest
 
 log: Final = logging.getLogger("garage_lite.web.middleware")
 
@@ -37,20 +37,20 @@ class Service(Protocol):
     """The application behind a listener: S3, websites or K2V."""
 
     @property
-    def asker(self) -> str:
+    def requester_kind(self) -> str:
         """The word that precedes `HttpExchange.requester` in the log: "key" or "host"."""
         ...
 
     @property
-    def counts(self) -> Requests:
+    def counts(self) -> RequestMetrics:
         """The request metrics of this service."""
         ...
 
-    async def answer(self, exchange: Exchange) -> Reply:
+    async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request. Exceptions are converted by `error_response`."""
         ...
 
-    def refusal(self, error: Exception, exchange: Exchange) -> Reply:
+    def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the response for an error raised by `handle` or before it.
 
         Errors before `handle` are HeadersTooLarge, and BadContent for unparsable HTTP. Any error
@@ -58,7 +58,7 @@ class Service(Protocol):
         """
         ...
 
-    def labels(self, exchange: Exchange) -> Labels:
+    def labels(self, exchange: HttpExchange) -> Labels:
         """Return the labels under which `counts` records a handled request. Never raises."""
         ...
 
@@ -98,7 +98,7 @@ class Endpoint:
             self._idle = asyncio.Event()
             await self._idle.wait()
 
-    async def serve(self, exchange: Exchange) -> Answered:
+    async def serve(self, exchange: HttpExchange) -> SentResponse:
         """Serve one request. The result says whether to keep the connection alive."""
         started_us = self._clock.monotonic_us()
         self._requests += 1
@@ -109,15 +109,17 @@ class Endpoint:
             try:
                 check_header_size(exchange)
                 check_coding(exchange)
-                reply = await self.service.answer(exchange)
+                reply = await self.service.handle(exchange)
             except Exception as error:
-                reply = self._refusal(error, exchange)
+                reply = self._error_response(error, exchange)
             status, note = reply.status, reply.error_code
             ready_us = self._clock.monotonic_us() - started_us
-            self.service.counts.ended(self.service.labels(exchange), status, ready_us)
-            if exchange.begun:
-                sent = await send_rest(exchange.protocol, reply.body.removeprefix(exchange.begun))
-                return Answered(keep_alive=False)
+            self.service.counts.record(self.service.labels(exchange), status, ready_us)
+            if exchange.sent_prefix:
+                sent = await send_rest(
+                    exchange.protocol, reply.body.removeprefix(exchange.sent_prefix)
+                )
+                return SentResponse(keep_alive=False)
             # Close after an error with an unread body, which the client might keep sending forever.
             unread = status >= 400 and not exchange.payload.is_eof()
             keep_alive = not self.draining and not unread and exchange.may_keep_alive()
@@ -150,16 +152,16 @@ class Endpoint:
                     status,
                     sent,
                     took_us,
-                    self.service.asker,
-                    exchange.who,
+                    self.service.requester_kind,
+                    exchange.requester,
                     request_id,
                     note,
                 )
-        return Answered(keep_alive)
+        return SentResponse(keep_alive)
 
-    def _refusal(self, error: Exception, exchange: Exchange) -> Reply:
+    def _error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the error response, and log the details if the server is at fault."""
-        reply = self.service.refusal(error, exchange)
+        reply = self.service.error_response(error, exchange)
         if isinstance(error, NodeError):
             log.warning("request %s: %s: %s", exchange.request_id, type(error).__name__, error)
         elif reply.status == 500:
@@ -167,7 +169,7 @@ class Endpoint:
         return reply
 
 
-def check_header_size(exchange: Exchange) -> None:
+def check_header_size(exchange: HttpExchange) -> None:
     """Raise HeadersTooLarge if the headers exceed the size limit."""
     raw_headers = exchange.message.raw_headers
     size = sum(map(len, chain.from_iterable(raw_headers))) + 4 * len(raw_headers)
@@ -175,7 +177,7 @@ def check_header_size(exchange: Exchange) -> None:
         raise HeadersTooLarge
 
 
-def check_coding(exchange: Exchange) -> None:
+def check_coding(exchange: HttpExchange) -> None:
     """Raise BadContent for any transfer coding other than plain chunked.
 
     No other coding is decoded, so the stored data would differ from what the client intended.
@@ -192,8 +194,8 @@ def request_line(
     status: int,
     sent: int,
     took_us: int,
-    asker: str,
-    who: str,
+    requester_kind: str,
+    requester: str,
     request_id: str,
     note: str,
 ) -> str:
@@ -207,7 +209,8 @@ def request_line(
         target = target.encode("ascii", "backslashreplace").decode()
     ended = f" {note}" if note else ""
     return (
-        f"{method} {target} {status} {sent} bytes {took_us / 1000:.1f} ms {asker} {who}"
+        f"{method} {target} {status} {sent} bytes {took_us / 1000:.1f} ms"
+        f" {requester_kind} {requester}"
         f" request {request_id}{ended}"
     )
 
@@ -230,22 +233,22 @@ class TracedService:
         self._title = title
 
     @property
-    def asker(self) -> str:
-        return self._service.asker
+    def requester_kind(self) -> str:
+        return self._service.requester_kind
 
     @property
-    def counts(self) -> Requests:
+    def counts(self) -> RequestMetrics:
         return self._service.counts
 
-    async def answer(self, exchange: Exchange) -> Reply:
+    async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Handle the request in a span. The span omits the query, which may contain a signature."""
         attributes = {"method": exchange.method, "uri": exchange.target.partition("?")[0]}
         header = exchange.headers.get(TRACEPARENT)
         span = self._tracer.request(self._title, attributes, header)
         if span is None:
-            return await self._service.answer(exchange)
+            return await self._service.handle(exchange)
         try:
-            reply = await self._service.answer(exchange)
+            reply = await self._service.handle(exchange)
             span.attributes["status"] = reply.status
             return reply
         except BaseException:
@@ -255,10 +258,10 @@ class TracedService:
             span.name = f"{self._title} {self._service.labels(exchange)[-1]}"
             span.end()
 
-    def refusal(self, error: Exception, exchange: Exchange) -> Reply:
-        return self._service.refusal(error, exchange)
+    def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
+        return self._service.error_response(error, exchange)
 
-    def labels(self, exchange: Exchange) -> Labels:
+    def labels(self, exchange: HttpExchange) -> Labels:
         return self._service.labels(exchange)
 
     def common_headers(self, request_id: str) -> str:

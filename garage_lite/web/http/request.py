@@ -19,12 +19,12 @@ NO_REQUEST_ID: Final = "0" * 16
 """Request id for a request that could not be parsed."""
 
 
-class Exchange:
+class HttpExchange:
     """One HTTP request. `writer`, `_task`, `_finish` and `_cancel` exist for aiohttp's own loop."""
 
     __slots__ = (
         "_task",
-        "begun",
+        "sent_prefix",
         "continued",
         "headers",
         "message",
@@ -33,7 +33,7 @@ class Exchange:
         "protocol",
         "request",
         "request_id",
-        "who",
+        "requester",
     )
 
     def __init__(
@@ -51,13 +51,13 @@ class Exchange:
         self.protocol = protocol
         self.continued = False
         """Whether 100 Continue has been sent."""
-        self.begun = b""
+        self.sent_prefix = b""
         """The start of the response body, if it was sent with the headers before the result was
         known."""
         self.request_id = NO_REQUEST_ID
         self.request: Any = None
         """The service's parsed form of the request, used for error responses."""
-        self.who = "-"
+        self.requester = "-"
         """The requester's identity for the log, as far as the service has determined it."""
         self._task = task
 
@@ -72,7 +72,7 @@ class Exchange:
             and (self.headers.get("Expect") or "").lower() == "100-continue"
         )
 
-    def go_on(self) -> None:
+    def send_continue(self) -> None:
         """Send 100 Continue once, if the client expects it and the body has not arrived yet."""
         if self.continued or self.payload.is_eof() or not self.expects_continue:
             return
@@ -100,7 +100,7 @@ class Exchange:
             self.payload.set_exception(error)
 
 
-class Answered:
+class SentResponse:
     """The handler's return value for aiohttp, after the response has already been written."""
 
     __slots__ = ("keep_alive",)

@@ -32,7 +32,7 @@ _UNSAFE = re.compile("[\x00-\x08\x0a-\x1f\x7f]")
 
 
 @dataclass(slots=True)
-class Reply:
+class HttpResponse:
     """An HTTP response. If `stream` is set, it replaces `body`."""
 
     status: int = 200
@@ -43,7 +43,7 @@ class Reply:
     """Content-Length if it differs from the length of `body`: for a stream or a HEAD response."""
     error_code: str = ""
     """Error code for the request log."""
-    work: Callable[[], Awaitable[bytes]] | None = None
+    deferred_body: Callable[[], Awaitable[bytes]] | None = None
     """Computes the body, which may take a long time. See web/s3/protocol/responses.py."""
 
 
@@ -57,7 +57,7 @@ class Connection(Protocol):
     async def _drain_helper(self) -> None: ...
 
 
-def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
+def encode_head(reply: HttpResponse, *, keep_alive: bool, common: str) -> bytes:
     """Return the status line and headers. `common` holds the header lines of every response.
 
     Control characters in header values are replaced by spaces. They cannot arrive in a request
@@ -67,14 +67,14 @@ def head_of(reply: Reply, *, keep_alive: bool, common: str) -> bytes:
     if not "".join(map(_VALUE, headers)).isprintable():
         headers = [(name, _UNSAFE.sub(" ", value)) for name, value in headers]
     lines = "\r\n".join(map(": ".join, headers)) + "\r\n" if headers else ""
-    if status not in _NO_BODY and reply.work is None:
+    if status not in _NO_BODY and reply.deferred_body is None:
         lines += f"Content-Length: {len(reply.body) if reply.length is None else reply.length}\r\n"
     end = "\r\n" if keep_alive else "Connection: close\r\n\r\n"
     return f"{_STATUS_LINES[status]}{common}{lines}{end}".encode("utf-8", "replace")
 
 
 async def send(
-    connection: Connection, reply: Reply, *, keep_alive: bool, common: str, with_body: bool
+    connection: Connection, reply: HttpResponse, *, keep_alive: bool, common: str, with_body: bool
 ) -> int:
     """Write a response and return the number of body bytes sent.
 
@@ -82,7 +82,7 @@ async def send(
     connection and raise the stream's error, so that the client cannot mistake a truncated object
     for a complete one.
     """
-    head = head_of(reply, keep_alive=keep_alive, common=common)
+    head = encode_head(reply, keep_alive=keep_alive, common=common)
     transport = connection.transport
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the client has gone")
@@ -115,7 +115,7 @@ async def send_rest(connection: Connection, rest: bytes) -> int:
 
 
 async def _send_stream(
-    connection: Connection, transport: asyncio.Transport, head: bytes, reply: Reply
+    connection: Connection, transport: asyncio.Transport, head: bytes, reply: HttpResponse
 ) -> int:
     assert reply.stream is not None
     sent = 0

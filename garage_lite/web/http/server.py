@@ -21,11 +21,11 @@ from aiohttp import http_parser
 
 from garage_lite.core.errors import CannotListen, ConfigError, StartupError
 from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
-from garage_lite.core.metrics import Requests
-from garage_lite.core.net.rpc.sockets import reason_of
+from garage_lite.core.metrics import RequestMetrics
+from garage_lite.core.net.rpc.sockets import describe_socket_error
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
-from garage_lite.systemd import HANDED_OVER
+from garage_lite.systemd import INHERITED_PREFIX
 from garage_lite.web.http.connection import HttpServer
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.middleware import Endpoint, Service, TracedService
@@ -37,15 +37,15 @@ LINGER_SECONDS: Final = 5
 response."""
 HEADERS_MAX: Final = 100
 BACKLOG: Final = 512
-ACCEPTS_A_TURN: Final = 64
+ACCEPTS_PER_ITERATION: Final = 64
 """Maximum connections accepted per loop iteration. Each uses a file descriptor for a few iterations
 before a full listener can evict another connection for it."""
 READ_BUFFER_BYTES: Final = 16 * KIB
 """Reading a body pauses when twice this amount is buffered."""
 _AIOHTTP: Final = (3, 14)
-QUIET_TURNS: Final = 4
+QUIET_ITERATIONS: Final = 4
 """Loop iterations without a new connection, after which all accepted ones have been registered."""
-LAST_TURNS_MAX: Final = 100
+CLOSE_ITERATIONS_MAX: Final = 100
 """Maximum loop iterations to wait for that state when a listener closes."""
 LAST_REQUESTS_SECONDS: Final = 0.3
 """Grace period at shutdown for requests that are in transit on apparently idle connections."""
@@ -66,7 +66,7 @@ def check_aiohttp() -> None:
         raise StartupError(f"aiohttp {aiohttp.__version__} is not the release this was made for.")
 
 
-class Door:
+class HttpListener:
     """A running HTTP listener, created by `open_listener`."""
 
     def __init__(
@@ -85,7 +85,7 @@ class Door:
         return [name[1] for name in names if isinstance(name, tuple)]
 
     @property
-    def counts(self) -> Requests:
+    def counts(self) -> RequestMetrics:
         """The metrics of the requests served."""
         return self._endpoint.service.counts
 
@@ -94,7 +94,7 @@ class Door:
         """The number of requests being served."""
         return self._endpoint.in_flight
 
-    def trace_by(self, tracer: Tracer, title: str) -> None:
+    def enable_tracing(self, tracer: Tracer, title: str) -> None:
         """Trace all further requests, with span names that start with `title`."""
         self._endpoint.service = TracedService(self._endpoint.service, tracer, title)
 
@@ -121,15 +121,15 @@ async def _close(listener: asyncio.Server) -> None:
     waiting, quiet = select.poll(), 0
     for listened in listener.sockets:
         waiting.register(listened, select.POLLIN)
-    for _ in range(LAST_TURNS_MAX):
+    for _ in range(CLOSE_ITERATIONS_MAX):
         quiet = 0 if waiting.poll(0) else quiet + 1
-        if quiet == QUIET_TURNS:
+        if quiet == QUIET_ITERATIONS:
             break
         await asyncio.sleep(0)
     listener.close()
 
 
-async def open_door(
+async def open_listener(
     service: Service,
     addresses: Sequence[str],
     *,
@@ -138,7 +138,7 @@ async def open_door(
     log_event: Callable[..., None] | None = None,
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
-) -> Door:
+) -> HttpListener:
     """Start serving `service` on all `addresses`.
 
     An address is `host:port`, `[v6]:port` (`[::]` includes IPv4) or the path of a Unix socket,
@@ -171,7 +171,7 @@ async def open_door(
         for listener in listeners:
             listener.close()
         raise
-    return Door(endpoint, web_server, listeners)
+    return HttpListener(endpoint, web_server, listeners)
 
 
 async def listen(
@@ -184,24 +184,28 @@ async def listen(
     loop = asyncio.get_running_loop()
     protocol: Callable[[], asyncio.BaseProtocol] = web_server
     if certificate is not None:
-        protocol = partial(web_server.behind_tls, certificate)
-    place: dict[str, Any] = {}
-    if address.startswith(HANDED_OVER):
-        place["sock"] = socket.socket(fileno=int(address.removeprefix(HANDED_OVER)))
+        protocol = partial(web_server.tls_protocol, certificate)
+    bind_options: dict[str, Any] = {}
+    if address.startswith(INHERITED_PREFIX):
+        bind_options["sock"] = socket.socket(fileno=int(address.removeprefix(INHERITED_PREFIX)))
     elif not address.startswith("/"):
-        host, place["port"] = split_address(address)
-        place["host"] = None if host == "::" else host
+        host, bind_options["port"] = split_address(address)
+        bind_options["host"] = None if host == "::" else host
     try:
         if address.startswith("/"):
-            listener = await loop.create_unix_server(protocol, address, backlog=ACCEPTS_A_TURN)
+            listener = await loop.create_unix_server(
+                protocol, address, backlog=ACCEPTS_PER_ITERATION
+            )
         else:
-            listener = await loop.create_server(protocol, **place, backlog=ACCEPTS_A_TURN)
+            listener = await loop.create_server(
+                protocol, **bind_options, backlog=ACCEPTS_PER_ITERATION
+            )
         for listened in listener.sockets:  # asyncio uses one number for backlog and accept batch
             with listened.dup() as same:
                 same.listen(BACKLOG)
         return listener
     except OSError as error:
-        raise CannotListen(f"can't listen on {address}: {reason_of(error)}") from error
+        raise CannotListen(f"can't listen on {address}: {describe_socket_error(error)}") from error
 
 
 def split_address(address: str) -> tuple[str, int]:

@@ -17,13 +17,13 @@ from garage_lite.core.errors import ConfigError
 
 log: Final = logging.getLogger("garage_lite.web.tls")
 
-LOOK_SECONDS: Final = 10.0
+RELOAD_CHECK_SECONDS: Final = 10.0
 """Interval between checks of the files."""
 HANDSHAKE_SECONDS: Final = 20.0
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """Cipher suites for TLS 1.2. All TLS 1.3 suites are acceptable."""
 
-_Signs = tuple[tuple[int, ...], ...]
+_FileStats = tuple[tuple[int, ...], ...]
 
 
 class Certificate:
@@ -39,14 +39,16 @@ class Certificate:
         """
         self._paths = Path(certificate_path), Path(key_path)
         self._allow_world_readable = allow_world_readable
-        self._complaint = ""
+        self._last_error = ""
         """The last error message that was logged."""
-        self._signs = self._look()
+        self._file_stats = self._stat_files()
         self._current = self._load()
         self.context = _empty_context()
-        self.context.sni_callback = self._show
+        self.context.sni_callback = self._select_context
 
-    def _show(self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
+    def _select_context(
+        self, connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext
+    ) -> None:
         connection.context = self._current
 
     def refresh(self) -> bool:
@@ -56,21 +58,21 @@ class Certificate:
         This blocks on disk I/O.
         """
         try:
-            signs = self._look()
-            if signs == self._signs:
+            file_stats = self._stat_files()
+            if file_stats == self._file_stats:
                 return False
-            self._signs = signs
+            self._file_stats = file_stats
             self._current = self._load()
         except ConfigError as error:
-            if error.message != self._complaint:
-                self._complaint = error.message
+            if error.message != self._last_error:
+                self._last_error = error.message
                 log.error("the TLS certificate in use stays: %s", error.message)
             return False
-        self._complaint = ""
+        self._last_error = ""
         log.info("the TLS certificate %s was read anew", self._paths[0])
         return True
 
-    def _look(self) -> _Signs:
+    def _stat_files(self) -> _FileStats:
         """Return the file attributes that reveal a change. Raises ConfigError."""
         try:
             found = [path.stat() for path in self._paths]
@@ -122,7 +124,7 @@ def _refresh_all(certificates: Iterable[Certificate]) -> None:
         certificate.refresh()
 
 
-async def keep_fresh(
+async def watch_certificates(
     certificates: Iterable[Certificate],
     wake: asyncio.Event,
     done: Callable[[], None] = lambda: None,
@@ -134,14 +136,14 @@ async def keep_fresh(
     watched = list(certificates)
     while True:
         try:
-            async with asyncio.timeout(LOOK_SECONDS):
+            async with asyncio.timeout(RELOAD_CHECK_SECONDS):
                 await wake.wait()
         except TimeoutError:
             pass
-        asked = wake.is_set()
+        requested = wake.is_set()
         wake.clear()
         await asyncio.to_thread(_refresh_all, watched)
-        if asked:
+        if requested:
             done()
 
 

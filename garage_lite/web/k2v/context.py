@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.k2v.service import K2v
 
 
@@ -14,7 +14,7 @@ from garage_lite.core.store.k2v.service import K2v
 class K2vContext:
     """The state shared by all requests of one K2V endpoint."""
 
-    directory: Directory
+    directory: CatalogCache
     k2v: K2v
     clock: Clock
     entropy: Entropy

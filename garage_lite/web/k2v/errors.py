@@ -43,5 +43,5 @@ def as_k2v_error(error: Exception) -> K2vError:
 
 def error_json(error: K2vError, path: str, region: str) -> bytes:
     """Return the JSON body of an error response."""
-    told = {"code": error.code, "message": error.message, "region": region, "path": path}
-    return json.dumps(told, ensure_ascii=False).encode("utf-8", "replace")
+    document = {"code": error.code, "message": error.message, "region": region, "path": path}
+    return json.dumps(document, ensure_ascii=False).encode("utf-8", "replace")

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from garage_lite.core.limits import K2V_JSON_BYTES_MAX
 from garage_lite.core.model.k2v import Item, encode_token
-from garage_lite.core.store.k2v.ranges import Range
-from garage_lite.web.http.response import Reply
+from garage_lite.core.store.k2v.ranges import K2vRange
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.k2v.errors import bad_request
 from garage_lite.web.s3.protocol.request import S3Request
 
@@ -19,7 +19,7 @@ TOKEN_HEADER: Final = "X-Garage-Causality-Token"
 NUMBER_MAX: Final = 2**64 - 1
 
 
-class Fields:
+class K2vFields:
     """A JSON object in a request.
 
     Names may be in camelCase, as in responses, or in snake_case. Unknown names are ignored, and
@@ -45,7 +45,7 @@ class Fields:
             raise bad_request(f"The value of {name} is no Unicode text.")
         return value
 
-    def needed(self, name: str) -> str:
+    def required(self, name: str) -> str:
         value = self.text(name)
         if value is None:
             raise bad_request(f"{name} is missing.")
@@ -60,11 +60,11 @@ class Fields:
             raise bad_request(f"{name} must be a number that is not negative.")
         return value
 
-    def range(self) -> Range:
-        return Range(
-            raw(self.text("prefix")),
-            raw(self.text("start")),
-            raw(self.text("end")),
+    def range(self) -> K2vRange:
+        return K2vRange(
+            encode_optional(self.text("prefix")),
+            encode_optional(self.text("start")),
+            encode_optional(self.text("end")),
             self.number("limit"),
             self.flag("reverse"),
         )
@@ -74,11 +74,11 @@ def _with_underscores(name: str) -> str:
     return "".join([f"_{letter.lower()}" if letter.isupper() else letter for letter in name])
 
 
-def raw(text: str | None) -> bytes | None:
+def encode_optional(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
 
 
-def plain(name: bytes | None) -> str | None:
+def decode_optional(name: bytes | None) -> str | None:
     return None if name is None else name.decode()
 
 
@@ -90,7 +90,7 @@ def decode_value(text: str) -> bytes:
         raise bad_request(f"A value is not base64: {error}") from error
 
 
-async def sent_json(request: S3Request) -> Any:
+async def read_json(request: S3Request) -> Any:
     """Parse the request body as JSON. Raises K2vError, BodyTooLarge or a digest mismatch error."""
     body = await request.body.read_all(K2V_JSON_BYTES_MAX)
     try:
@@ -99,21 +99,23 @@ async def sent_json(request: S3Request) -> Any:
         raise bad_request(f"The body is not JSON: {error}") from error
 
 
-async def sent_list(request: S3Request) -> list[Fields]:
+async def read_json_list(request: S3Request) -> list[K2vFields]:
     """Parse the request body as a list of objects. Raises the same errors as `read_json`."""
-    sent = await sent_json(request)
+    sent = await read_json(request)
     if not isinstance(sent, list):
         raise bad_request("A list was expected in the request's JSON.")
-    return [Fields(one) for one in sent]
+    return [K2vFields(one) for one in sent]
 
 
-def query_range(query: Mapping[str, str]) -> Range:
+def query_range(query: Mapping[str, str]) -> K2vRange:
     """Return the range in a listing's query parameters. Raises K2vError."""
     reverse = query.get("reverse") or "false"
     if reverse not in ("true", "false"):
         raise bad_request("reverse must be true or false.")
-    prefix, start, end = (raw(query.get(name) or None) for name in ("prefix", "start", "end"))
-    return Range(prefix, start, end, query_number(query, "limit"), reverse == "true")
+    prefix, start, end = (
+        encode_optional(query.get(name) or None) for name in ("prefix", "start", "end")
+    )
+    return K2vRange(prefix, start, end, query_number(query, "limit"), reverse == "true")
 
 
 def query_number(query: Mapping[str, str], name: str) -> int | None:
@@ -129,12 +131,12 @@ def query_number(query: Mapping[str, str], name: str) -> int | None:
 # --- responses
 
 
-def range_json(wanted: Range) -> dict[str, Any]:
+def range_json(wanted: K2vRange) -> dict[str, Any]:
     """Return the fields with which a response echoes the requested range."""
     return {
-        "prefix": plain(wanted.prefix),
-        "start": plain(wanted.start),
-        "end": plain(wanted.end),
+        "prefix": decode_optional(wanted.prefix),
+        "start": decode_optional(wanted.start),
+        "end": decode_optional(wanted.end),
     }
 
 
@@ -146,6 +148,6 @@ def item_json(name: bytes, item: Item) -> dict[str, Any]:
     return {"sk": name.decode(), "ct": encode_token(item.context), "v": values_json(item)}
 
 
-def json_reply(content: Any, *headers: tuple[str, str]) -> Reply:
+def json_response(content: Any, *headers: tuple[str, str]) -> HttpResponse:
     body = json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
-    return Reply(200, [("Content-Type", "application/json"), *headers], body)
+    return HttpResponse(200, [("Content-Type", "application/json"), *headers], body)

@@ -9,10 +9,10 @@ from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.limits import K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.k2v import Context, Item, decode_token, encode_token
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, bad_request
-from garage_lite.web.k2v.fields import TOKEN_HEADER, json_reply, query_number, values_json
+from garage_lite.web.k2v.fields import TOKEN_HEADER, json_response, query_number, values_json
 from garage_lite.web.s3.protocol.request import S3Request
 
 TIMEOUT_SECONDS: Final = 300
@@ -21,7 +21,7 @@ JSON: Final = "application/json"
 BINARY: Final = "application/octet-stream"
 
 
-class Form(Enum):
+class AcceptedFormat(Enum):
     """The response formats that a client accepts."""
 
     JSON = "json"
@@ -29,13 +29,13 @@ class Form(Enum):
     EITHER = "either"
 
 
-def accepted(header: str | None) -> Form:
+def accepted(header: str | None) -> AcceptedFormat:
     """Parse an Accept header. Quality values other than 0 are ignored.
 
     Raises K2vError if neither format is acceptable.
     """
     if header is None:
-        return Form.JSON
+        return AcceptedFormat.JSON
     kinds = set()
     for one in header.split(","):
         kind, *parameters = one.replace(" ", "").replace("\t", "").lower().split(";")
@@ -43,63 +43,65 @@ def accepted(header: str | None) -> Form:
             kinds.add(kind)
     both = not kinds.isdisjoint(("*/*", "application/*"))
     if both or {JSON, BINARY} <= kinds:
-        return Form.EITHER
+        return AcceptedFormat.EITHER
     if JSON in kinds:
-        return Form.JSON
+        return AcceptedFormat.JSON
     if BINARY in kinds:
-        return Form.BINARY
+        return AcceptedFormat.BINARY
     raise K2vError(406, "NotAcceptable", f"Accept must name {JSON} or {BINARY}, or both.")
 
 
-def item_reply(item: Item, form: Form) -> Reply:
+def item_response(item: Item, form: AcceptedFormat) -> HttpResponse:
     """Return the response for an item, in a format that the client accepts."""
     token = (TOKEN_HEADER, encode_token(item.context))
     values = item.values()
-    if form is Form.JSON or (form is Form.EITHER and len(values) > 1):
-        return json_reply(values_json(item), token)
+    if form is AcceptedFormat.JSON or (form is AcceptedFormat.EITHER and len(values) > 1):
+        return json_response(values_json(item), token)
     headers = [token, ("Content-Type", BINARY)]
     if len(values) > 1:
-        return Reply(409, headers, error_code="Conflict")
+        return HttpResponse(409, headers, error_code="Conflict")
     value = values[0] if values else None
-    return Reply(204, headers) if value is None else Reply(200, headers, value)
+    return HttpResponse(204, headers) if value is None else HttpResponse(200, headers, value)
 
 
-async def read_item(context: K2vContext, request: S3Request) -> Reply:
+async def read_item(context: K2vContext, request: S3Request) -> HttpResponse:
     form = accepted(request.header("accept"))
     item = await context.k2v.get(request.bucket.id, request.key, _sort_key(request))
     if item is None:
         raise NoSuchKey
-    return item_reply(item, form)
+    return item_response(item, form)
 
 
-async def poll_item(context: K2vContext, request: S3Request) -> Reply:
+async def poll_item(context: K2vContext, request: S3Request) -> HttpResponse:
     form = accepted(request.header("accept"))
     seen = decode_token(request.query["causality_token"])
     seconds = timeout(query_number(request.query, "timeout"))
     name = _sort_key(request)
     item = await context.k2v.poll(request.bucket.id, request.key, name, seen, seconds)
-    return Reply(304) if item is None else item_reply(item, form)
+    return HttpResponse(304) if item is None else item_response(item, form)
 
 
-async def insert_item(context: K2vContext, request: S3Request) -> Reply:
-    name, seen = _sort_key(request), _seen(request)
+async def insert_item(context: K2vContext, request: S3Request) -> HttpResponse:
+    name, seen = _sort_key(request), _causal_context(request)
     value = await request.body.read_all(K2V_VALUE_BYTES_MAX)
     insert = Insert(request.key, name, value, seen or {})
     await context.k2v.insert(request.bucket.id, [insert])
-    return Reply(204)
+    return HttpResponse(204)
 
 
-async def delete_item(context: K2vContext, request: S3Request) -> Reply:
-    name, seen = _sort_key(request), _seen(request)
+async def delete_item(context: K2vContext, request: S3Request) -> HttpResponse:
+    name, seen = _sort_key(request), _causal_context(request)
     if seen is None:
         raise bad_request(f"The header {TOKEN_HEADER} is missing: it says what is deleted.")
     await context.k2v.insert(request.bucket.id, [Insert(request.key, name, None, seen)])
-    return Reply(204)
+    return HttpResponse(204)
 
 
-def timeout(asked: int | None) -> float:
+def timeout(requested: int | None) -> float:
     """Return the poll timeout in seconds, with the default and limits applied."""
-    return float(min(max(TIMEOUT_SECONDS if asked is None else asked, 1), TIMEOUT_SECONDS_MAX))
+    return float(
+        min(max(TIMEOUT_SECONDS if requested is None else requested, 1), TIMEOUT_SECONDS_MAX)
+    )
 
 
 def _sort_key(request: S3Request) -> bytes:
@@ -109,6 +111,6 @@ def _sort_key(request: S3Request) -> bytes:
     return name.encode()
 
 
-def _seen(request: S3Request) -> Context | None:
+def _causal_context(request: S3Request) -> Context | None:
     token = request.header(TOKEN_HEADER.lower())
     return None if token is None else decode_token(token)

@@ -11,17 +11,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, Unavailable
-from garage_lite.core.metrics import Labels, Requests
-from garage_lite.core.model.cors import HeaderList, allowed, of_answer, requested
+from garage_lite.core.metrics import Labels, RequestMetrics
+from garage_lite.core.model.cors import HeaderList, allowed, requested, response_headers
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
-from garage_lite.web.http.request import Exchange
-from garage_lite.web.http.response import Reply
-from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, as_k2v_error, bad_request, error_json
-from garage_lite.web.k2v.operations import Operation, find_operation
-from garage_lite.web.s3.auth.permissions import check_right
+from garage_lite.web.k2v.operations import K2vOperation, find_operation
+from garage_lite.web.s3.auth.permissions import check_permission
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import body_of, verify_signature
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -37,9 +37,9 @@ async def serve_k2v(
     *,
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
-) -> Door:
+) -> HttpListener:
     """Start the K2V listener. See `open_listener` for the addresses and errors."""
-    return await open_door(
+    return await open_listener(
         K2vService(context),
         addresses,
         clock=context.clock,
@@ -53,14 +53,14 @@ async def serve_k2v(
 class K2vService:
     """The request handler of one K2V endpoint."""
 
-    asker: Final = "key"
+    requester_kind: Final = "key"
 
     def __init__(self, context: K2vContext) -> None:
         self._context = context
         self._verifier = Verifier(context.region, context.directory.key, SERVICE)
-        self.counts = Requests("api_endpoint")
+        self.counts = RequestMetrics("api_endpoint")
 
-    async def answer(self, exchange: Exchange) -> Reply:
+    async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request. Raises K2vError, S3Error and the core's errors."""
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, None
@@ -68,18 +68,20 @@ class K2vService:
         if request.method == "OPTIONS":
             return await self._preflight(request)
         try:
-            operation = await self._admitted(request)
-            reply = await self._handled(operation, request, exchange)
+            operation = await self._authorize(request)
+            reply = await self._call_handler(operation, request, exchange)
             reply.headers += _cors_headers(request)
             return reply
         finally:
-            exchange.who = request.key_id
+            exchange.requester = request.key_id
 
-    async def _handled(self, operation: Operation, request: S3Request, exchange: Exchange) -> Reply:
+    async def _call_handler(
+        self, operation: K2vOperation, request: S3Request, exchange: HttpExchange
+    ) -> HttpResponse:
         if not operation.with_body:
             return await operation.handler(self._context, request)
         request.body = body = body_of(
-            request.verified, request.headers, exchange.payload, exchange.go_on
+            request.verified, request.headers, exchange.payload, exchange.send_continue
         )
         try:
             return await operation.handler(self._context, request)
@@ -88,7 +90,7 @@ class K2vService:
 
     # --- authentication and authorization
 
-    async def _admitted(self, request: S3Request) -> Operation:
+    async def _authorize(self, request: S3Request) -> K2vOperation:
         """Authenticate and authorize a request, set `verified` and `bucket`, and return its
         operation.
 
@@ -97,21 +99,21 @@ class K2vService:
         """
         directory = self._context.directory
         if not directory.is_fresh:
-            await directory.fresh()
+            await directory.ensure_fresh()
         try:
             self._authenticate(request)
         except S3Error as error:
             if error.code != "InvalidAccessKeyId":
                 raise
             self._check_layout()
-            await directory.look()
+            await directory.fetch_latest()
             self._authenticate(request)
         self._check_layout()
         operation = find_operation(request)
         if request.bucket_name is None:
             raise bad_request("No bucket is named.")
         request.bucket = await directory.find(request.bucket_name, request.access_key.id)
-        check_right(request, request.bucket, operation.right)
+        check_permission(request, request.bucket, operation.permission)
         return operation
 
     def _authenticate(self, request: S3Request) -> None:
@@ -129,7 +131,7 @@ class K2vService:
 
     # --- CORS
 
-    async def _preflight(self, request: S3Request) -> Reply:
+    async def _preflight(self, request: S3Request) -> HttpResponse:
         """Respond to a CORS preflight request. Raises K2vError."""
         origin = request.header("origin")
         method = request.header("access-control-request-method")
@@ -138,20 +140,20 @@ class K2vService:
         names = requested(request.header("access-control-request-headers"))
         directory = self._context.directory
         if not directory.is_fresh:
-            await directory.fresh()
-        buckets = directory.named(request.bucket_name or "")
+            await directory.ensure_fresh()
+        buckets = directory.buckets_named(request.bucket_name or "")
         if not buckets and request.bucket_name:
-            await directory.look()
-            buckets = directory.named(request.bucket_name)
+            await directory.fetch_latest()
+            buckets = directory.buckets_named(request.bucket_name)
         for bucket in buckets:
             headers = allowed(bucket.cors.value, origin, method, names)
             if headers is not None:
-                return Reply(200, headers)
+                return HttpResponse(200, headers)
         raise K2vError(403, "AccessDenied", "This CORS request is not allowed.")
 
     # --- the rest of the Service protocol
 
-    def labels(self, exchange: Exchange) -> Labels:
+    def labels(self, exchange: HttpExchange) -> Labels:
         """Return the operation name, even if the request was rejected before routing."""
         if exchange.request is None:
             return (UNKNOWN,)
@@ -167,19 +169,19 @@ class K2vService:
         now_s = self._context.clock.now_us() // 1_000_000
         return f"x-amz-request-id: {request_id}\r\nServer: {SERVER}\r\nDate: {http_date(now_s)}\r\n"
 
-    def refusal(self, error: Exception, exchange: Exchange) -> Reply:
+    def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the K2V error response for an exception."""
-        told = as_k2v_error(error)
+        k2v_error = as_k2v_error(error)
         path = exchange.target.partition("?")[0]
-        body = error_json(told, path, self._context.region)
+        body = error_json(k2v_error, path, self._context.region)
         headers = [("Content-Type", "application/json")]
         if exchange.request is not None and exchange.method != "OPTIONS":
             headers += _cors_headers(exchange.request)
-        return Reply(told.status, headers, body, error_code=told.code)
+        return HttpResponse(k2v_error.status, headers, body, error_code=k2v_error.code)
 
 
 def _cors_headers(request: S3Request) -> HeaderList:
     bucket = getattr(request, "bucket", None)
     if bucket is None:
         return []
-    return of_answer(bucket.cors.value, request.header("origin"), request.method)
+    return response_headers(bucket.cors.value, request.header("origin"), request.method)

@@ -10,13 +10,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
-from garage_lite.web.http.response import Reply
-from garage_lite.web.s3.auth.permissions import check_owner, check_right
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.permissions import check_owner, check_permission
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import is_presigned_v2, verify_presigned_v2
 from garage_lite.web.s3.auth.sigv4 import Verifier
-from garage_lite.web.s3.body.aws_chunked import Decoder, Form, Seed
-from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, announcement
+from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder, ChunkedVariant, SeedSignature
+from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers import (
     buckets,
@@ -35,11 +35,17 @@ from garage_lite.web.s3.handlers import (
 )
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.operations import BUILT, NEVER_SET, Right, Scope, find_operation
+from garage_lite.web.s3.protocol.operations import (
+    IMPLEMENTED,
+    UNCONFIGURED,
+    RequiredPermission,
+    Scope,
+    find_operation,
+)
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 
-Handler = Callable[[S3Context, S3Request], Awaitable[Reply]]
+Handler = Callable[[S3Context, S3Request], Awaitable[HttpResponse]]
 
 HANDLERS: Final[dict[str, Handler]] = {
     "AbortMultipartUpload": multipart.abort_multipart_upload,
@@ -90,9 +96,9 @@ HANDLERS: Final[dict[str, Handler]] = {
     "PutObjectTagging": tagging.put_object_tagging,
     "UploadPart": multipart.upload_part,
     "UploadPartCopy": copy.upload_part_copy,
-    **{name: unconfigured.handler(name) for name in NEVER_SET},
+    **{name: unconfigured.handler(name) for name in UNCONFIGURED},
 }
-if HANDLERS.keys() != BUILT:
+if HANDLERS.keys() != IMPLEMENTED:
     raise AssertionError("the operations that are built are those with a handler")
 
 _NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
@@ -100,19 +106,19 @@ _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _SKIPS_CHECKSUM: Final = frozenset(["CompleteMultipartUpload"])
 """Operations whose x-amz-checksum-* headers do not describe the request body."""
 _PRESIGNED: Final = ("X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential")
-_OF_NO_BODY: Final = frozenset([*CHECKSUM_HEADERS, "x-amz-sdk-checksum-algorithm"])
+_IGNORED_IN_QUERY: Final = frozenset([*CHECKSUM_HEADERS, "x-amz-sdk-checksum-algorithm"])
 """Names that are ignored as query parameters of a presigned URL, as in S3. The signer does not know
 the body yet, and SDKs put in the checksum of an empty body. Signed headers with these names do
 apply."""
 
 
-def answer(
+def dispatch_request(
     context: S3Context,
     verifier: Verifier,
     request: S3Request,
     stream: Stream,
-    go_on: Callable[[], None],
-) -> Awaitable[Reply]:
+    send_continue: Callable[[], None],
+) -> Awaitable[HttpResponse]:
     """Return the response to a request. Raises S3Error and the core's errors.
 
     Before it reports that an access key or a bucket does not exist, the node checks whether it was
@@ -121,70 +127,70 @@ def answer(
     if request.method == "OPTIONS":
         return cors.preflight(context, request)
     if post.is_form(request):
-        return _answer_form(context, verifier, request, stream, go_on)
-    return _answer(context, verifier, request, stream, go_on)
+        return _dispatch_form(context, verifier, request, stream, send_continue)
+    return _dispatch(context, verifier, request, stream, send_continue)
 
 
-async def _answer_form(
+async def _dispatch_form(
     context: S3Context,
     verifier: Verifier,
     request: S3Request,
     stream: Stream,
-    go_on: Callable[[], None],
-) -> Reply:
-    async with post.opened(request, stream, go_on):
-        return await _answer(context, verifier, request, stream, go_on)
+    send_continue: Callable[[], None],
+) -> HttpResponse:
+    async with post.open_form(request, stream, send_continue):
+        return await _dispatch(context, verifier, request, stream, send_continue)
 
 
-async def _answer(
+async def _dispatch(
     context: S3Context,
     verifier: Verifier,
     request: S3Request,
     stream: Stream,
-    go_on: Callable[[], None],
-) -> Reply:
+    send_continue: Callable[[], None],
+) -> HttpResponse:
     directory = context.directory
     if not directory.is_fresh:
-        await directory.fresh()
+        await directory.ensure_fresh()
     try:
         authenticate(context, verifier, request)
     except (S3Error, NoSuchBucket) as error:
         if not _is_unknown(error):
             raise
         _check_layout(context)  # a wiped node has no keys until it has contacted its peers
-        await directory.look()
+        await directory.fetch_latest()
         authenticate(context, verifier, request)
     _check_layout(context)
     try:
         authorize(context, request)
     except NoSuchBucket:
-        await directory.look()
+        await directory.fetch_latest()
         authorize(context, request)
     operation = request.operation
-    if not operation.built:
+    if not operation.implemented:
         raise S3Error(
             "NotImplemented", f"{operation.name} is not implemented.", ("Operation", operation.name)
         )
     handler = HANDLERS[operation.name]
     if request.by_policy:
-        return await _for_everybody(context, request, handler)
+        return await _handle_public(context, request, handler)
     if request.method not in _WITH_BODY or request.form is not None:
         return await handler(context, request)
-    request.body = body = _body(request, stream, go_on)
+    request.body = body = _body(request, stream, send_continue)
     try:
         return await handler(context, request)
     finally:
         body.close()
 
 
-async def _for_everybody(context: S3Context, request: S3Request, handler: Handler) -> Reply:
+async def _handle_public(context: S3Context, request: S3Request, handler: Handler) -> HttpResponse:
     if request.verified is policy.ANONYMOUS:
         policy.check_overrides(request)
     try:
         await policy.check_object(context, request)
         return await handler(context, request)
     except Exception as error:
-        if policy.hides(error, request):
+        if policy.must_hide_error(error, request):
             raise AccessDenied from error
         raise
 
@@ -228,7 +234,9 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
         raise KeyExpired
 
 
-def verify_signature(verifier: Verifier, request: S3Request, now_s: int) -> Verified | None:
+def verify_signature(
+    verifier: Verifier, request: S3Request, now_s: int
+) -> VerifiedSignature | None:
     """Verify the request's signature. Return None if it is unsigned. Raises S3Error."""
     if request.form is not None:
         return verify_form(verifier, request.form.fields, now_s)
@@ -237,7 +245,7 @@ def verify_signature(verifier: Verifier, request: S3Request, now_s: int) -> Veri
         verified = verifier.verify_query(
             request.method, request.target, query, request.headers, now_s
         )
-        request.hoist(but=_OF_NO_BODY)
+        request.hoist(exclude=_IGNORED_IN_QUERY)
         return verified
     if "authorization" in request.headers:
         return verifier.verify_header(request.method, request.target, request.headers, now_s)
@@ -248,19 +256,19 @@ def verify_signature(verifier: Verifier, request: S3Request, now_s: int) -> Veri
 
 def authorize(context: S3Context, request: S3Request) -> None:
     """Check the requester's permission and set `bucket`. Raises NoSuchBucket or AccessDenied."""
-    right = request.operation.right
+    right = request.operation.permission
     if request.scope is Scope.SERVICE:
-        if right is not Right.NONE:
+        if right is not RequiredPermission.NONE:
             raise AccessDenied
         return
-    if right is Right.CREATE_BUCKET:
+    if right is RequiredPermission.CREATE_BUCKET:
         return  # `create_by_key` decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
     request.bucket = context.directory.resolve(request.bucket_name, request.access_key.id)
     try:
-        check_right(request, request.bucket, right)
+        check_permission(request, request.bucket, right)
     except AccessDenied:
-        if not policy.may_everybody(request, request.bucket):
+        if not policy.is_publicly_allowed(request, request.bucket):
             if request.verified is policy.ANONYMOUS:
                 raise AccessDenied(_NOT_SIGNED) from None
             raise
@@ -268,26 +276,29 @@ def authorize(context: S3Context, request: S3Request) -> None:
     check_owner(request, request.bucket, "x-amz-expected-bucket-owner")
 
 
-def _body(request: S3Request, stream: Stream, go_on: Callable[[], None]) -> RequestBody:
+def _body(request: S3Request, stream: Stream, send_continue: Callable[[], None]) -> RequestBody:
     headers = request.headers
     if request.operation.name in _SKIPS_CHECKSUM:
         headers = {name: headers[name] for name in headers if name not in CHECKSUM_HEADERS}
-    return body_of(request.verified, headers, stream, go_on)
+    return body_of(request.verified, headers, stream, send_continue)
 
 
 def body_of(
-    verified: Verified, headers: Mapping[str, str], stream: Stream, go_on: Callable[[], None]
+    verified: VerifiedSignature,
+    headers: Mapping[str, str],
+    stream: Stream,
+    send_continue: Callable[[], None],
 ) -> RequestBody:
     """Return the body reader for a request with a verified signature. Raises S3Error."""
-    announced = announcement(headers, verified.payload)
+    announced = parse_declared_body(headers, verified.payload)
     decoder = None
     if announced.form is not None:
         seed = None
-        if announced.form is not Form.UNSIGNED_TRAILER:
+        if announced.form is not ChunkedVariant.UNSIGNED_TRAILER:
             assert verified.signing_key is not None
-            seed = Seed(
+            seed = SeedSignature(
                 verified.signing_key, verified.timestamp, verified.scope, verified.signature
             )
         assert announced.size is not None
-        decoder = Decoder(announced.form, announced.size, seed)
-    return RequestBody(stream, announced, decoder, go_on)
+        decoder = ChunkedDecoder(announced.form, announced.size, seed)
+    return RequestBody(stream, announced, decoder, send_continue)

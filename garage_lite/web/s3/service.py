@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from garage_lite.core.metrics import Labels, Requests
+from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
-from garage_lite.web.http.request import Exchange
-from garage_lite.web.http.response import Reply
-from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.auth.sigv4 import Verifier
-from garage_lite.web.s3.dispatch import answer
-from garage_lite.web.s3.handlers.cors import answer_headers
+from garage_lite.web.s3.dispatch import dispatch_request
+from garage_lite.web.s3.handlers.cors import cors_response_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_xml
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.operations import find_operation
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import worked_out
+from garage_lite.web.s3.protocol.responses import await_deferred_body
 
 
 async def serve_s3(
@@ -28,9 +28,9 @@ async def serve_s3(
     *,
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
-) -> Door:
+) -> HttpListener:
     """Start the S3 listener. See `open_listener` for the addresses and errors."""
-    return await open_door(
+    return await open_listener(
         S3Service(context),
         addresses,
         clock=context.clock,
@@ -44,33 +44,35 @@ async def serve_s3(
 class S3Service:
     """The request handler of one S3 endpoint."""
 
-    asker: Final = "key"
+    requester_kind: Final = "key"
 
     def __init__(self, context: S3Context) -> None:
         self._context = context
         self._verifier = Verifier(context.settings.region, context.directory.key)
-        self.counts = Requests("api_endpoint")
+        self.counts = RequestMetrics("api_endpoint")
 
-    async def answer(self, exchange: Exchange) -> Reply:
+    async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request. Raises S3Error and the core's errors."""
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
         )
         try:
-            reply = await answer(
-                self._context, self._verifier, request, exchange.payload, exchange.go_on
+            reply = await dispatch_request(
+                self._context, self._verifier, request, exchange.payload, exchange.send_continue
             )
-            reply.headers += answer_headers(self._context, request)
-            if reply.work is not None:
-                return await worked_out(reply, exchange, self.common_headers(exchange.request_id))
+            reply.headers += cors_response_headers(self._context, request)
+            if reply.deferred_body is not None:
+                return await await_deferred_body(
+                    reply, exchange, self.common_headers(exchange.request_id)
+                )
             return reply
         finally:
-            exchange.who = request.key_id
+            exchange.requester = request.key_id
 
-    def labels(self, exchange: Exchange) -> Labels:
+    def labels(self, exchange: HttpExchange) -> Labels:
         """Return the operation name, even if the request was rejected before routing."""
         operation = getattr(exchange.request, "operation", None)
-        return (_asked_for(exchange.request) if operation is None else operation.name,)
+        return (_operation_name(exchange.request) if operation is None else operation.name,)
 
     def common_headers(self, request_id: str) -> str:
         """Return the header lines of every response."""
@@ -79,11 +81,11 @@ class S3Service:
             f"Server: {SERVER}\r\nDate: {http_date(self._context.clock.now_us() // 1_000_000)}\r\n"
         )
 
-    def refusal(self, error: Exception, exchange: Exchange) -> Reply:
+    def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the S3 error response for an exception."""
         s3_error = as_s3_error(error)
         resource = exchange.target.partition("?")[0]
-        s3_error.details = (*s3_error.details, *_names(s3_error, exchange.request))
+        s3_error.details = (*s3_error.details, *_resource_details(s3_error, exchange.request))
         settings = self._context.settings
         body = error_xml(s3_error, resource, exchange.request_id, settings.host_id)
         headers = [("Content-Type", "application/xml"), *s3_error.headers]
@@ -97,11 +99,11 @@ class S3Service:
             # Without it, `mc alias set` accepts a wrong secret.
             headers.append(("x-minio-error-code", s3_error.code))
         if exchange.request is not None:
-            headers += answer_headers(self._context, exchange.request)
-        return Reply(s3_error.status, headers, body, error_code=s3_error.code)
+            headers += cors_response_headers(self._context, exchange.request)
+        return HttpResponse(s3_error.status, headers, body, error_code=s3_error.code)
 
 
-def _asked_for(request: S3Request | None) -> str:
+def _operation_name(request: S3Request | None) -> str:
     if request is None:
         return UNKNOWN
     if request.method == "OPTIONS":
@@ -112,7 +114,7 @@ def _asked_for(request: S3Request | None) -> str:
         return UNKNOWN
 
 
-def _names(error: S3Error, request: S3Request | None) -> tuple[tuple[str, str], ...]:
+def _resource_details(error: S3Error, request: S3Request | None) -> tuple[tuple[str, str], ...]:
     """Return the XML details that name the error's bucket or key, as AWS does."""
     if request is None or error.details:
         return ()

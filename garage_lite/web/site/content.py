@@ -9,23 +9,25 @@ from typing import Final
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.objects import MOVED, ObjectVersion
-from garage_lite.core.store.objects.requests import Outcome
+from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
+from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import check_key
-from garage_lite.web.http.response import Reply
-from garage_lite.web.media_types import is_packable, media_type
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.media_types import is_compressible, media_type
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.headers import NAMES, http_date, read_condition, wanted_range
-from garage_lite.web.s3.protocol.responses import fill
+from garage_lite.web.s3.protocol.headers import NAMES, http_date, read_condition, requested_range
+from garage_lite.web.s3.protocol.responses import attach_content
 from garage_lite.web.site.encodings import Coding, accepted
 
-_OF_COPY: Final = frozenset(["ETag", "Last-Modified", "Cache-Control", "Expires", "Vary"])
+_NOT_MODIFIED_HEADERS: Final = frozenset(
+    ["ETag", "Last-Modified", "Cache-Control", "Expires", "Vary"]
+)
 """Headers that a 304 response repeats (RFC 9110, section 15.4.5)."""
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class PageRequest:
     """The object to serve, and how to serve it."""
 
     key: bytes
@@ -50,50 +52,52 @@ async def find(objects: Objects, bucket: BucketId, key: bytes) -> ObjectVersion 
         return None
 
 
-async def show(objects: Objects, bucket: BucketId, shown: Shown) -> Reply | None:
+async def serve_page(
+    objects: Objects, bucket: BucketId, request: PageRequest
+) -> HttpResponse | None:
     """Return the response that serves the object, or None if it does not exist.
 
     Raises NotAllowedHere for an object encrypted with SSE-C, S3Error for a failed condition or an
     unsatisfiable range, and Unavailable.
     """
-    page = await find(objects, bucket, shown.key)
+    page = await find(objects, bucket, request.key)
     if page is None:
         return None
     check_key(page.meta.encryption, None)
     stored = dict(page.meta.headers)
-    if MOVED in stored and shown.status == 200:
-        return Reply(301, [("Location", stored[MOVED])])
-    content_type = media_type(stored.get("content-type"), shown.key)
+    if REDIRECT_LOCATION_HEADER in stored and request.status == 200:
+        return HttpResponse(301, [("Location", stored[REDIRECT_LOCATION_HEADER])])
+    content_type = media_type(stored.get("content-type"), request.key)
     version, coding, varies = page, None, False
-    if "content-encoding" not in stored and is_packable(content_type):
+    if "content-encoding" not in stored and is_compressible(content_type):
         varies = True
-        version, coding = await packed(objects, bucket, page, shown)
+        version, coding = await select_variant(objects, bucket, page, request)
     headers = page_headers(page, version, content_type, coding, varies=varies)
-    if is_unmodified(version, shown):
-        kept = [pair for pair in headers if pair[0] in _OF_COPY]
-        return Reply(304, kept, error_code="NotModified")
-    bounds = wanted_range(shown.header, version) if shown.with_content else None
+    if is_unmodified(version, request):
+        kept = [pair for pair in headers if pair[0] in _NOT_MODIFIED_HEADERS]
+        return HttpResponse(304, kept, error_code="NotModified")
+    bounds = requested_range(request.header, version) if request.with_content else None
     start, end = bounds or (0, version.size)
-    reply = Reply(shown.status, headers)
+    reply = HttpResponse(request.status, headers)
     if bounds is not None:
         reply.status = 206
         headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
-    if shown.with_content:
-        await fill(reply, objects, bucket, version, start, end)
+    if request.with_content:
+        await attach_content(reply, objects, bucket, version, start, end)
     else:
         reply.length = end - start
     return reply
 
 
-async def packed(
-    objects: Objects, bucket: BucketId, page: ObjectVersion, shown: Shown
+async def select_variant(
+    objects: Objects, bucket: BucketId, page: ObjectVersion, request: PageRequest
 ) -> tuple[ObjectVersion, Coding | None]:
     """Return the stored precompressed variant that the client prefers, or else the page itself."""
-    if shown.accept_encoding is None:
+    if request.accept_encoding is None:
         return page, None
-    room = KEY_BYTES_MAX - len(shown.key)
-    codings = [c for c in accepted(shown.accept_encoding) if len(c.suffix) <= room]
-    found = await objects.heads(bucket, [shown.key + coding.suffix for coding in codings])
+    room = KEY_BYTES_MAX - len(request.key)
+    codings = [c for c in accepted(request.accept_encoding) if len(c.suffix) <= room]
+    found = await objects.heads(bucket, [request.key + coding.suffix for coding in codings])
     for version, coding in zip(found, codings, strict=True):
         if version is not None and version.meta.encryption is None:
             return version, coding
@@ -116,7 +120,7 @@ def page_headers(
         ("Accept-Ranges", "bytes"),
     ]
     for name, value in page.meta.headers:
-        if name not in ("content-type", MOVED):
+        if name not in ("content-type", REDIRECT_LOCATION_HEADER):
             headers.append((NAMES.get(name, name), value))
     if coding is not None:
         headers.append(("Content-Encoding", coding.name))
@@ -125,16 +129,16 @@ def page_headers(
     return headers
 
 
-def is_unmodified(version: ObjectVersion, shown: Shown) -> bool:
+def is_unmodified(version: ObjectVersion, request: PageRequest) -> bool:
     """Return whether the client's cached copy is current. Raises S3Error if a condition fails."""
-    condition = read_condition(shown.header)
+    condition = read_condition(request.header)
     if condition is None:
         return False
     outcome, header = condition.outcome(version)
-    if outcome is Outcome.FAILED:
+    if outcome is ConditionOutcome.FAILED:
         raise S3Error(
             "PreconditionFailed",
             "At least one of the pre-conditions you specified did not hold",
             ("Condition", header),
         )
-    return outcome is Outcome.NOT_MODIFIED
+    return outcome is ConditionOutcome.NOT_MODIFIED

@@ -28,9 +28,9 @@ def accepted(header: str) -> tuple[Coding, ...]:
         weights[_OLD_NAMES.get(name, name)] = _weight(parameters)
     anything = weights.get("*", 0.0)
     plain = weights.get("identity", 0.0)
-    liked = [(weights.get(coding.name, anything), coding) for coding in CODINGS]
-    liked = [(weight, coding) for weight, coding in liked if weight > 0 and weight >= plain]
-    return tuple(coding for _, coding in sorted(liked, key=lambda pair: -pair[0]))
+    ranked = [(weights.get(coding.name, anything), coding) for coding in CODINGS]
+    ranked = [(weight, coding) for weight, coding in ranked if weight > 0 and weight >= plain]
+    return tuple(coding for _, coding in sorted(ranked, key=lambda pair: -pair[0]))
 
 
 def _weight(parameters: list[str]) -> float:

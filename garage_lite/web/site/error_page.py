@@ -6,20 +6,20 @@ from html import escape
 from http import HTTPStatus
 from typing import Final
 
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.errors import S3Error
 
 _POLICY: Final = "default-src 'none'"
 
 
-def error_page(error: S3Error, *, told: bool = True) -> Reply:
+def error_page(error: S3Error, *, detailed: bool = True) -> HttpResponse:
     """Return the error page, which is Garage's apart from the declarations.
 
     With `detailed`, it shows the error code and message.
     """
     status = f"{error.status} {HTTPStatus(error.status).phrase}"
     text = f"<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n"
-    if told:
+    if detailed:
         text += (
             f"<ul>\n<li>Code: {escape(error.code)}</li>\n"
             f"<li>Message: {escape(error.message)}</li>\n</ul>\n"
@@ -29,7 +29,9 @@ def error_page(error: S3Error, *, told: bool = True) -> Reply:
         ("Content-Security-Policy", _POLICY),
         *error_headers(error),
     ]
-    return Reply(error.status, headers, text.encode("utf-8", "replace"), error_code=error.code)
+    return HttpResponse(
+        error.status, headers, text.encode("utf-8", "replace"), error_code=error.code
+    )
 
 
 def error_headers(error: S3Error) -> list[tuple[str, str]]:

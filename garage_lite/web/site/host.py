@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from garage_lite.core.errors import BadRequest
-from garage_lite.core.model.website import Asked
+from garage_lite.core.model.website import WebsiteRequest
 
 DOMAIN_CHARACTERS_MAX: Final = 253
 
@@ -43,7 +43,7 @@ def bucket_name(domain: str, root_domain: str | None) -> str:
     return domain
 
 
-def read_target(target: str, hosts: Sequence[str]) -> Asked:
+def read_target(target: str, hosts: Sequence[str]) -> WebsiteRequest:
     """Parse a request's domain, path and query. `hosts` are the values of its Host headers.
 
     Raises BadHost, or BadRequest if the target is not a path or the path is not UTF-8.
@@ -62,7 +62,7 @@ def read_target(target: str, hosts: Sequence[str]) -> Asked:
     path, _, query = target.partition("?")
     raw_query = query.partition("#")[0].encode("utf-8", "surrogateescape")
     path = path.partition("#")[0]
-    return Asked(domain, _decoded(path), quote_from_bytes(raw_query, safe=_QUERY_SAFE))
+    return WebsiteRequest(domain, _decoded(path), quote_from_bytes(raw_query, safe=_QUERY_SAFE))
 
 
 def _decoded(path: str) -> bytes:

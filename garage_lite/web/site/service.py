@@ -14,21 +14,29 @@ from http import HTTPStatus
 from typing import Final
 
 from garage_lite.core.errors import NodeError, NoSuchBucket, NoSuchKey, Unavailable
-from garage_lite.core.metrics import Labels, Requests
+from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.model import cors
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.website import Asked, Move, Show, Step, find_rule, follow, steps
+from garage_lite.core.model.website import (
+    RedirectStep,
+    RoutingStep,
+    ServeStep,
+    WebsiteRequest,
+    find_rule,
+    follow,
+    steps,
+)
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.http.middleware import SERVER
-from garage_lite.web.http.request import Exchange
-from garage_lite.web.http.response import Reply
-from garage_lite.web.http.server import Door, open_door
+from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.http.server import HttpListener, open_listener
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import http_date
-from garage_lite.web.site.content import Shown, has_object, show
+from garage_lite.web.site.content import PageRequest, has_object, serve_page
 from garage_lite.web.site.error_page import error_headers, error_page
 from garage_lite.web.site.host import bucket_name, read_target
 
@@ -49,7 +57,7 @@ class NoSite(NoSuchBucket):
 class SiteContext:
     """The dependencies and settings of the website service."""
 
-    directory: Directory
+    directory: CatalogCache
     objects: Objects
     clock: Clock
     entropy: Entropy
@@ -62,9 +70,9 @@ class SiteContext:
 
 async def serve_sites(
     context: SiteContext, addresses: Sequence[str], *, certificate: Certificate | None = None
-) -> Door:
+) -> HttpListener:
     """Start the website listener. See `open_listener` for the addresses and errors."""
-    return await open_door(
+    return await open_listener(
         SiteService(context),
         addresses,
         clock=context.clock,
@@ -78,33 +86,33 @@ async def serve_sites(
 class SiteService:
     """The request handler of one website listener."""
 
-    asker: Final = "host"
+    requester_kind: Final = "host"
 
     def __init__(self, context: SiteContext) -> None:
         self._context = context
         names = ("host", "method") if context.host_in_metrics else ("method",)
-        self.counts = Requests(*names, status_text=status_text)
+        self.counts = RequestMetrics(*names, status_text=status_text)
 
-    async def answer(self, exchange: Exchange) -> Reply:
+    async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request.
 
         Raises S3Error or the core's errors for server errors and for errors before the site is
         known.
         """
-        asked = read_target(exchange.target, exchange.headers.getall("Host", ()))
-        exchange.who = asked.domain
-        bucket = exchange.request = await self._site(asked.domain)
+        target = read_target(exchange.target, exchange.headers.getall("Host", ()))
+        exchange.requester = target.domain
+        bucket = exchange.request = await self._site(target.domain)
         if exchange.method not in METHODS:
             raise method_not_allowed()
         if exchange.method == "OPTIONS":
             return preflight(bucket, exchange)
         try:
-            reply = await self._serve(bucket, asked, exchange)
+            reply = await self._serve(bucket, target, exchange)
         except Exception as error:
             reply = await self._error_document(bucket, as_s3_error(error), error, exchange)
         if bucket.cors.value is not None:
             origin = exchange.headers.get("Origin")
-            reply.headers += cors.of_answer(bucket.cors.value, origin, exchange.method)
+            reply.headers += cors.response_headers(bucket.cors.value, origin, exchange.method)
         return reply
 
     async def _site(self, domain: str) -> Bucket:
@@ -113,7 +121,7 @@ class SiteService:
             raise Unavailable("No layout was applied yet.")
         directory = self._context.directory
         if not directory.is_fresh:
-            await directory.fresh()
+            await directory.ensure_fresh()
         try:
             bucket = await directory.find(bucket_name(domain, self._context.root_domain))
         except NoSuchBucket as error:
@@ -122,44 +130,48 @@ class SiteService:
             raise NoSite
         return bucket
 
-    async def _serve(self, bucket: Bucket, asked: Asked, exchange: Exchange) -> Reply:
+    async def _serve(
+        self, bucket: Bucket, target: WebsiteRequest, exchange: HttpExchange
+    ) -> HttpResponse:
         """Return the response of the first step that succeeds.
 
         Raises NoSuchKey if none does, and the errors of serving an object.
         """
         document = bucket.website.value
         try:
-            for step in steps(document, asked):
-                reply = await self._try(bucket, step, exchange)
+            for step in steps(document, target):
+                reply = await self._try_step(bucket, step, exchange)
                 if reply is not None:
                     return reply
         except Exception as error:
             # The steps already cover the routing rules for 404. A failed condition or range is not
             # an error of the page.
             status = as_s3_error(error).status
-            rule = None if status in (412, 416) else find_rule(document, asked.key, status)
+            rule = None if status in (412, 416) else find_rule(document, target.key, status)
             if rule is None:
                 raise
             if isinstance(error, NodeError):
                 log.warning("request %s: %s", exchange.request_id, error)
-            reply = await self._try(bucket, follow(document, rule, asked), exchange)
+            reply = await self._try_step(bucket, follow(document, rule, target), exchange)
             if reply is None:
                 raise
             return reply
         raise NoSuchKey
 
-    async def _try(self, bucket: Bucket, step: Step, exchange: Exchange) -> Reply | None:
+    async def _try_step(
+        self, bucket: Bucket, step: RoutingStep, exchange: HttpExchange
+    ) -> HttpResponse | None:
         """Return the response of one step, or None if its object does not exist."""
         objects = self._context.objects
-        if isinstance(step, Move):
+        if isinstance(step, RedirectStep):
             if step.if_exists and not await has_object(objects, bucket.id, step.if_exists):
                 return None
-            return Reply(step.status, [("Location", step.location)])
-        return await show(objects, bucket.id, shown(step, exchange))
+            return HttpResponse(step.status, [("Location", step.location)])
+        return await serve_page(objects, bucket.id, page_request(step, exchange))
 
     async def _error_document(
-        self, bucket: Bucket, error: S3Error, cause: Exception, exchange: Exchange
-    ) -> Reply:
+        self, bucket: Bucket, error: S3Error, cause: Exception, exchange: HttpExchange
+    ) -> HttpResponse:
         """Return the response to a client error. A GET gets the site's error document, if it has
         one.
 
@@ -169,9 +181,9 @@ class SiteService:
             raise cause
         key = bucket.website.value["error_document"]
         if exchange.method == "GET" and key:
-            step = Show(key.lstrip("/").encode(), error.status)
+            step = ServeStep(key.lstrip("/").encode(), error.status)
             try:
-                reply = await self._try(bucket, step, exchange)
+                reply = await self._try_step(bucket, step, exchange)
             except NoSuchKey:
                 reply = None
             if reply is not None:
@@ -180,12 +192,12 @@ class SiteService:
                 return reply
         return error_page(error)
 
-    def labels(self, exchange: Exchange) -> Labels:
+    def labels(self, exchange: HttpExchange) -> Labels:
         """Return the method and, if configured, the website."""
         method = exchange.method if exchange.method in METHODS else OTHER_METHOD
         if not self._context.host_in_metrics:
             return (method,)
-        return (NO_HOST if exchange.request is None else exchange.who, method)
+        return (NO_HOST if exchange.request is None else exchange.requester, method)
 
     def common_headers(self, request_id: str) -> str:
         """Return the header lines of every response."""
@@ -194,10 +206,10 @@ class SiteService:
             f"X-Content-Type-Options: nosniff\r\nServer: {SERVER}\r\nDate: {http_date(now_s)}\r\n"
         )
 
-    def refusal(self, error: Exception, exchange: Exchange) -> Reply:
+    def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the default error page."""
         if isinstance(error, NoSite):
-            return error_page(S3Error("NotFound", error.message), told=False)
+            return error_page(S3Error("NotFound", error.message), detailed=False)
         return error_page(as_s3_error(error))
 
 
@@ -206,14 +218,14 @@ def status_text(status: int) -> str:
     return f"{status} {HTTPStatus(status).phrase}"
 
 
-def shown(step: Show, exchange: Exchange) -> Shown:
+def page_request(step: ServeStep, exchange: HttpExchange) -> PageRequest:
     """Return the page request for a step.
 
     Conditions and ranges are ignored if the page is served in place of the requested one.
     """
     header = exchange.headers.get
     own = step.status == 200
-    return Shown(
+    return PageRequest(
         key=step.key,
         status=step.status,
         with_content=exchange.method == "GET",
@@ -232,14 +244,14 @@ def method_not_allowed() -> S3Error:
     return error
 
 
-def preflight(bucket: Bucket, exchange: Exchange) -> Reply:
+def preflight(bucket: Bucket, exchange: HttpExchange) -> HttpResponse:
     """Respond to a CORS preflight request. Raises S3Error if the request is not allowed."""
     header = exchange.headers.get
     origin, method = header("Origin"), header("Access-Control-Request-Method")
     if origin is None or method is None:
-        return Reply(204, [("Allow", ", ".join(METHODS))])
+        return HttpResponse(204, [("Allow", ", ".join(METHODS))])
     wanted = cors.requested(header("Access-Control-Request-Headers"))
     found = cors.allowed(bucket.cors.value, origin, method, wanted)
     if found is None:
         raise S3Error("AccessForbidden", "This CORS request is not allowed.")
-    return Reply(200, found)
+    return HttpResponse(200, found)

@@ -7,40 +7,42 @@ from itertools import count
 import pytest
 
 from garage_lite.core.block.markers import (
-    FORGOTTEN_MAX,
+    REMOVED_DIRECTORIES_MAX,
     DataDirectory,
-    Decision,
-    Found,
-    Remembered,
-    any_given_up,
+    IdentifiedDirectory,
+    KnownDirectory,
+    PathState,
+    any_removed,
     decode_remembered,
     encode_remembered,
-    made,
+    identify_directories,
+    mark_created,
     marker_id,
     marker_text,
-    recognise,
     remember,
 )
 from garage_lite.core.errors import DataDirError
 
 A, B, C = (letter * 16 for letter in (b"a", b"b", b"c"))
-NOTHING = Found(exists=True, marker=None)
-KNOWN = {A: Remembered("/a", True)}
+NOTHING = PathState(exists=True, marker=None)
+KNOWN = {A: KnownDirectory("/a", True)}
 
 
-def with_marker(id: bytes) -> Found:
-    return Found(True, marker_text(id, "me"))
+def with_marker(id: bytes) -> PathState:
+    return PathState(True, marker_text(id, "me"))
 
 
 def decide(
-    found: Found, known: dict[bytes, Remembered] | None = None, read_only: bool = False
-) -> Decision:
+    found: PathState, known: dict[bytes, KnownDirectory] | None = None, read_only: bool = False
+) -> IdentifiedDirectory:
     """What `/a` is, beside a writable `/b` that is in order."""
     directories = [DataDirectory("/a", 1, read_only), DataDirectory("/b", 1)]
-    remembered = {B: Remembered("/b", True), **(known or {})}
+    remembered = {B: KnownDirectory("/b", True), **(known or {})}
     numbers = count()
     here = [found, with_marker(B)]
-    return recognise(directories, here, remembered, lambda: b"new%013d" % next(numbers))[0]
+    return identify_directories(directories, here, remembered, lambda: b"new%013d" % next(numbers))[
+        0
+    ]
 
 
 def test_a_new_directory_gets_a_marker() -> None:
@@ -49,40 +51,46 @@ def test_a_new_directory_gets_a_marker() -> None:
 
 
 def test_a_known_directory_is_known_again() -> None:
-    assert decide(with_marker(A), KNOWN) == Decision(A, DataDirectory("/a", 1), False)
+    assert decide(with_marker(A), KNOWN) == IdentifiedDirectory(A, DataDirectory("/a", 1), False)
 
 
 def test_a_directory_may_be_mounted_elsewhere() -> None:
-    assert decide(with_marker(A), {A: Remembered("/old", True)}).id == A
+    assert decide(with_marker(A), {A: KnownDirectory("/old", True)}).id == A
 
 
 def test_a_start_that_was_cut_short_is_taken_up() -> None:
-    half = {A: Remembered("/a", False)}
-    assert decide(NOTHING, half) == Decision(A, DataDirectory("/a", 1), True)
-    assert decide(with_marker(A), half) == Decision(A, DataDirectory("/a", 1), False)
+    half = {A: KnownDirectory("/a", False)}
+    assert decide(NOTHING, half) == IdentifiedDirectory(A, DataDirectory("/a", 1), True)
+    assert decide(with_marker(A), half) == IdentifiedDirectory(A, DataDirectory("/a", 1), False)
 
 
 def test_an_empty_marker_takes_a_directory_over() -> None:
     for text in ("", "\n"):
-        assert decide(Found(True, text), KNOWN).new
-        assert decide(Found(True, text), KNOWN).id != A
+        assert decide(PathState(True, text), KNOWN).new
+        assert decide(PathState(True, text), KNOWN).id != A
 
 
 @pytest.mark.parametrize(
     ("found", "known", "words"),
     [
         (NOTHING, KNOWN, "Is its disk mounted"),
-        (Found(False, None), KNOWN, "Is its disk mounted"),
+        (PathState(False, None), KNOWN, "Is its disk mounted"),
         (with_marker(C), KNOWN, "wrong disk is mounted at /a"),
         (with_marker(C), {}, "another Garage Lite node"),
         (with_marker(B), KNOWN, "the same directory"),
-        (Found(True, "hello\n"), KNOWN, "not a marker"),
-        (Found(True, marker_text(A, "me").replace("format 1", "format 2")), KNOWN, "newer version"),
-        (Found(True, marker_text(A, "me").replace("id 61", "id zz")), KNOWN, "damaged"),
-        (Found(True, marker_text(A[:4], "me")), KNOWN, "damaged"),
+        (PathState(True, "hello\n"), KNOWN, "not a marker"),
+        (
+            PathState(True, marker_text(A, "me").replace("format 1", "format 2")),
+            KNOWN,
+            "newer version",
+        ),
+        (PathState(True, marker_text(A, "me").replace("id 61", "id zz")), KNOWN, "damaged"),
+        (PathState(True, marker_text(A[:4], "me")), KNOWN, "damaged"),
     ],
 )
-def test_anything_else_is_refused(found: Found, known: dict[bytes, Remembered], words: str) -> None:
+def test_anything_else_is_refused(
+    found: PathState, known: dict[bytes, KnownDirectory], words: str
+) -> None:
     with pytest.raises(DataDirError, match=words) as refused:
         decide(found, known)
     assert "/a" in refused.value.message
@@ -93,7 +101,7 @@ def test_a_read_only_directory_must_be_known() -> None:
     with pytest.raises(DataDirError, match="read_only"):
         decide(NOTHING, read_only=True)
     with pytest.raises(DataDirError, match="read_only"):
-        decide(Found(True, ""), KNOWN, read_only=True)
+        decide(PathState(True, ""), KNOWN, read_only=True)
 
 
 def test_the_set_itself_must_make_sense() -> None:
@@ -101,9 +109,11 @@ def test_the_set_itself_must_make_sense() -> None:
         raise AssertionError
 
     with pytest.raises(DataDirError, match="no directory that may be written"):
-        recognise([DataDirectory("/a", 1, True)], [NOTHING], {}, never)
+        identify_directories([DataDirectory("/a", 1, True)], [NOTHING], {}, never)
     with pytest.raises(DataDirError, match="/b needs a capacity"):
-        recognise([DataDirectory("/a", 1), DataDirectory("/b")], [NOTHING, NOTHING], {}, never)
+        identify_directories(
+            [DataDirectory("/a", 1), DataDirectory("/b")], [NOTHING, NOTHING], {}, never
+        )
 
 
 def test_markers_are_read_back() -> None:
@@ -111,28 +121,34 @@ def test_markers_are_read_back() -> None:
 
 
 def test_what_is_remembered() -> None:
-    new = Decision(A, DataDirectory("/a", 1), True)
-    before = {B: Remembered("/b", True), C: Remembered("/half", False)}
+    new = IdentifiedDirectory(A, DataDirectory("/a", 1), True)
+    before = {B: KnownDirectory("/b", True), C: KnownDirectory("/half", False)}
     now = remember([new], before)
     assert now == {
-        A: Remembered("/a", False),
-        B: Remembered("", True),
-        C: Remembered("", True),
+        A: KnownDirectory("/a", False),
+        B: KnownDirectory("", True),
+        C: KnownDirectory("", True),
     }
-    assert made(now) == {**now, A: Remembered("/a", True)}
+    assert mark_created(now) == {**now, A: KnownDirectory("/a", True)}
     assert decode_remembered(encode_remembered(now)) == now
     assert decode_remembered(None) == {}
 
 
 def test_directories_out_of_use_are_not_remembered_without_end() -> None:
-    before = {bytes([number]) * 16: Remembered("", True) for number in range(FORGOTTEN_MAX + 20)}
-    assert len(remember([Decision(A, DataDirectory("/a"), True)], before)) == FORGOTTEN_MAX + 1
+    before = {
+        bytes([number]) * 16: KnownDirectory("", True)
+        for number in range(REMOVED_DIRECTORIES_MAX + 20)
+    }
+    assert (
+        len(remember([IdentifiedDirectory(A, DataDirectory("/a"), True)], before))
+        == REMOVED_DIRECTORIES_MAX + 1
+    )
 
 
 def test_a_directory_is_given_up_once_and_only_if_it_goes() -> None:
-    a, b = (Decision(bytes([n]) * 16, DataDirectory(f"/{n}"), new=False) for n in (1, 2))
+    a, b = (IdentifiedDirectory(bytes([n]) * 16, DataDirectory(f"/{n}"), new=False) for n in (1, 2))
     both = remember([a, b], {})
-    assert any_given_up([a], both)
-    assert not any_given_up([a], remember([a], both))
-    assert not any_given_up([a, b._replace(directory=DataDirectory("/moved"))], both)
-    assert not any_given_up([a, b], remember([a], {}))
+    assert any_removed([a], both)
+    assert not any_removed([a], remember([a], both))
+    assert not any_removed([a, b._replace(directory=DataDirectory("/moved"))], both)
+    assert not any_removed([a, b], remember([a], {}))

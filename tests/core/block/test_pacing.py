@@ -9,15 +9,15 @@ from hypothesis import strategies as st
 from garage_lite.core.block.pacing import (
     BURST_US,
     REST_US_MAX,
-    Bandwidth,
-    Pace,
+    BandwidthSchedule,
+    RateWindow,
     TokenBucket,
-    Window,
+    Tranquilizer,
 )
 
 
 def test_rest_follows_the_average_of_the_last_steps() -> None:
-    pace = Pace()
+    pace = Tranquilizer()
     assert pace.rest_us(100, 4) == 400
     assert pace.rest_us(300, 4) == 800
     assert pace.rest_us(300, 0) == 0
@@ -27,16 +27,16 @@ def test_rest_follows_the_average_of_the_last_steps() -> None:
 @pytest.mark.parametrize(
     ("text", "windows"),
     [
-        ("0", [Window(0)]),
-        ("1500", [Window(1500)]),
-        ("2M", [Window(2_000_000)]),
-        ("64K 8:00-23:30", [Window(64_000, 480, 1410)]),
-        ("2M 22:00-06:00, 1G", [Window(2_000_000, 1320, 360), Window(10**9)]),
-        ("3 00:00-24:00", [Window(3, 0, 0)]),
+        ("0", [RateWindow(0)]),
+        ("1500", [RateWindow(1500)]),
+        ("2M", [RateWindow(2_000_000)]),
+        ("64K 8:00-23:30", [RateWindow(64_000, 480, 1410)]),
+        ("2M 22:00-06:00, 1G", [RateWindow(2_000_000, 1320, 360), RateWindow(10**9)]),
+        ("3 00:00-24:00", [RateWindow(3, 0, 0)]),
     ],
 )
-def test_rates_and_hours_are_read(text: str, windows: list[Window]) -> None:
-    assert list(Bandwidth.parse(text).windows) == windows
+def test_rates_and_hours_are_read(text: str, windows: list[RateWindow]) -> None:
+    assert list(BandwidthSchedule.parse(text).windows) == windows
 
 
 @pytest.mark.parametrize(
@@ -45,16 +45,16 @@ def test_rates_and_hours_are_read(text: str, windows: list[Window]) -> None:
 )
 def test_what_is_no_rate_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"expected|hour|day|most"):
-        Bandwidth.parse(text)
+        BandwidthSchedule.parse(text)
 
 
 def test_the_first_window_that_holds_counts() -> None:
-    bandwidth = Bandwidth.parse("1 08:00-12:00, 2 22:00-06:00, 3 09:00-10:00")
+    bandwidth = BandwidthSchedule.parse("1 08:00-12:00, 2 22:00-06:00, 3 09:00-10:00")
     hours = {hour: bandwidth.rate_at(hour * 60) for hour in range(24)}
     assert {hour for hour, rate in hours.items() if rate == 1} == {8, 9, 10, 11}
     assert {hour for hour, rate in hours.items() if rate == 2} == {22, 23, 0, 1, 2, 3, 4, 5}
     assert sorted(set(hours.values())) == [0, 1, 2]
-    assert Bandwidth.parse("7").rate_at(1439) == 7
+    assert BandwidthSchedule.parse("7").rate_at(1439) == 7
 
 
 @given(

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from garage_lite.core.block.placement import (
     SLICES,
+    DirectoryWeight,
     Placement,
-    Share,
     place,
     quotas,
     slice_of,
@@ -24,12 +24,15 @@ def name(number: int) -> bytes:
 
 
 @st.composite
-def shares(draw: st.DrawFn) -> list[Share]:
+def shares(draw: st.DrawFn) -> list[DirectoryWeight]:
     numbers = draw(st.lists(st.integers(1, 9), min_size=1, max_size=6, unique=True))
     weights = draw(
         st.lists(st.integers(0, 8000), min_size=len(numbers), max_size=len(numbers)).filter(any)
     )
-    return [Share(name(number), weight) for number, weight in zip(numbers, weights, strict=True)]
+    return [
+        DirectoryWeight(name(number), weight)
+        for number, weight in zip(numbers, weights, strict=True)
+    ]
 
 
 def block_in(number: int) -> BlockHash:
@@ -42,7 +45,9 @@ def test_slices_come_from_the_bytes_that_do_not_name_folders() -> None:
 
 
 @given(shares())
-def test_every_block_has_one_home_and_shares_follow_the_capacities(given: list[Share]) -> None:
+def test_every_block_has_one_home_and_shares_follow_the_capacities(
+    given: list[DirectoryWeight],
+) -> None:
     placement = place(given)
     assert len(placement.primary) == len(placement.former) == SLICES
     total = sum(share.weight for share in given)
@@ -54,7 +59,9 @@ def test_every_block_has_one_home_and_shares_follow_the_capacities(given: list[S
 
 
 @given(shares(), shares())
-def test_a_change_moves_as_few_slices_as_possible(before: list[Share], after: list[Share]) -> None:
+def test_a_change_moves_as_few_slices_as_possible(
+    before: list[DirectoryWeight], after: list[DirectoryWeight]
+) -> None:
     old, new = place(before), place(after, place(before))
     quota = quotas(after)
     must_move = sum(max(0, count - quota.get(id, 0)) for id, count in old.shares().items())
@@ -65,7 +72,7 @@ def test_a_change_moves_as_few_slices_as_possible(before: list[Share], after: li
 
 @given(shares(), shares())
 def test_what_moved_is_still_looked_for_where_it_was(
-    before: list[Share], after: list[Share]
+    before: list[DirectoryWeight], after: list[DirectoryWeight]
 ) -> None:
     old, new = place(before), place(after, place(before))
     ids = {share.id for share in after}
@@ -81,7 +88,7 @@ def test_what_moved_is_still_looked_for_where_it_was(
 
 @given(shares(), shares(), shares())
 def test_places_are_kept_and_forgotten(
-    first: list[Share], second: list[Share], third: list[Share]
+    first: list[DirectoryWeight], second: list[DirectoryWeight], third: list[DirectoryWeight]
 ) -> None:
     placement = place(third, place(second, place(first)))
     assert Placement.decode(placement.encode()) == placement
@@ -91,20 +98,22 @@ def test_places_are_kept_and_forgotten(
         primary not in former
         for primary, former in zip(placement.primary, placement.former, strict=True)
     )
-    settled = placement.settled()
+    settled = placement.rebalanced()
     assert settled.primary == placement.primary and not any(settled.former)
     assert place(third, settled) == settled
 
 
 def test_a_read_only_directory_keeps_its_blocks_and_gets_none() -> None:
-    both = place([Share(name(1), 10), Share(name(2), 10)])
-    after = place([Share(name(1), 0), Share(name(2), 10)], both)
+    both = place([DirectoryWeight(name(1), 10), DirectoryWeight(name(2), 10)])
+    after = place([DirectoryWeight(name(1), 0), DirectoryWeight(name(2), 10)], both)
     assert after.shares() == {name(2): SLICES}
     assert Counter(former for former in after.former)[(name(1),)] == SLICES // 2
 
 
 def test_new_slices_are_mixed_so_that_no_run_shares_a_disk() -> None:
-    placement = place([Share(name(1), 1), Share(name(2), 1), Share(name(3), 2)])
+    placement = place(
+        [DirectoryWeight(name(1), 1), DirectoryWeight(name(2), 1), DirectoryWeight(name(3), 2)]
+    )
     for start in range(0, SLICES - 8, 8):
         assert len(set(placement.primary[start : start + 8])) == 3
 
@@ -113,11 +122,11 @@ def test_new_slices_are_mixed_so_that_no_run_shares_a_disk() -> None:
     "bad",
     [
         [],
-        [Share(name(1), 0)],
-        [Share(name(1), 1), Share(name(1), 1)],
-        [Share(bytes([number // 256, number % 256]) * 8, 1) for number in range(256)],
+        [DirectoryWeight(name(1), 0)],
+        [DirectoryWeight(name(1), 1), DirectoryWeight(name(1), 1)],
+        [DirectoryWeight(bytes([number // 256, number % 256]) * 8, 1) for number in range(256)],
     ],
 )
-def test_impossible_sets_are_refused(bad: list[Share]) -> None:
+def test_impossible_sets_are_refused(bad: list[DirectoryWeight]) -> None:
     with pytest.raises(ValueError):
         place(bad)

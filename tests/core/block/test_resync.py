@@ -12,24 +12,24 @@ from garage_lite.core.block.resync import (
     DELETE_DELAY_US,
     LEASE_CHECK_US,
     RETRY_FIRST_US,
-    Action,
-    Facts,
+    BlockStatus,
+    LocalBlockState,
+    ResyncAction,
+    ResyncDecision,
     ResyncEntry,
     Row,
-    Standing,
-    Verdict,
-    after_asking,
     after_failure,
     backoff_us,
     block_of,
-    counts,
     decide,
+    decide_handoff,
     deletion_rows,
+    dequeue_rows,
     due_of,
     entry_key,
+    is_index_row_valid,
     requeued_rows,
     resync_rows,
-    settled_rows,
     stale_rows,
 )
 from garage_lite.core.errors import StorageFailed
@@ -41,7 +41,7 @@ NOW = 1_700_000_000_000_000
 BLOCK = BlockHash(b"\xab" * 32)
 DEAD = ResyncEntry(NOW, 0, NOW - DELETE_DELAY_US)
 LATER = ResyncEntry(NOW + DELETE_DELAY_US)
-H, N, S, U, X = Standing
+H, N, S, U, X = BlockStatus
 
 
 def test_entries_and_keys_are_read_back() -> None:
@@ -60,73 +60,75 @@ def test_the_queue_is_in_order_of_time() -> None:
 @pytest.mark.parametrize(
     ("entry", "facts", "verdict"),
     [
-        (ResyncEntry(NOW), Facts(2, True), Verdict(Action.DROP)),
-        (DEAD, Facts(1, True), Verdict(Action.DROP)),
-        (ResyncEntry(NOW), Facts(1, False), Verdict(Action.FETCH)),
-        (ResyncEntry(NOW), Facts(0, False), Verdict(Action.DROP)),
-        (DEAD, Facts(0, True), Verdict(Action.DELETE)),
+        (ResyncEntry(NOW), LocalBlockState(2, True), ResyncDecision(ResyncAction.DROP)),
+        (DEAD, LocalBlockState(1, True), ResyncDecision(ResyncAction.DROP)),
+        (ResyncEntry(NOW), LocalBlockState(1, False), ResyncDecision(ResyncAction.FETCH)),
+        (ResyncEntry(NOW), LocalBlockState(0, False), ResyncDecision(ResyncAction.DROP)),
+        (DEAD, LocalBlockState(0, True), ResyncDecision(ResyncAction.DELETE)),
         # Found dead only now: the whole delay from here.
         (
             ResyncEntry(NOW, 4),
-            Facts(0, True),
-            Verdict(Action.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
+            LocalBlockState(0, True),
+            ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
         ),
         # Its references may be lost.
-        (DEAD, Facts(0, True, complete=False), Verdict(Action.WAIT, LATER)),
+        (DEAD, LocalBlockState(0, True, complete=False), ResyncDecision(ResyncAction.WAIT, LATER)),
         # It belongs to others.
-        (DEAD, Facts(0, True, owner=False), Verdict(Action.OFFLOAD)),
-        (DEAD, Facts(3, True, owner=False), Verdict(Action.OFFLOAD)),
-        (DEAD, Facts(3, False, owner=False), Verdict(Action.DROP)),
+        (DEAD, LocalBlockState(0, True, owner=False), ResyncDecision(ResyncAction.HANDOFF)),
+        (DEAD, LocalBlockState(3, True, owner=False), ResyncDecision(ResyncAction.HANDOFF)),
+        (DEAD, LocalBlockState(3, False, owner=False), ResyncDecision(ResyncAction.DROP)),
         # Asked for before its time.
         (
             ResyncEntry(NOW, 0, NOW - 1),
-            Facts(0, True),
-            Verdict(Action.WAIT, ResyncEntry(NOW - 1 + DELETE_DELAY_US, 0, NOW - 1)),
+            LocalBlockState(0, True),
+            ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW - 1 + DELETE_DELAY_US, 0, NOW - 1)),
         ),
         # Noted by a clock that has gone back since.
         (
             ResyncEntry(NOW, 0, NOW + 1),
-            Facts(0, True),
-            Verdict(Action.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
+            LocalBlockState(0, True),
+            ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
         ),
         # Somebody still reads it.
         (
             DEAD,
-            Facts(0, True, leased=True),
-            Verdict(Action.WAIT, DEAD._replace(due_us=NOW + LEASE_CHECK_US)),
+            LocalBlockState(0, True, leased=True),
+            ResyncDecision(ResyncAction.WAIT, DEAD._replace(due_us=NOW + LEASE_CHECK_US)),
         ),
     ],
 )
-def test_verdicts(entry: ResyncEntry, facts: Facts, verdict: Verdict) -> None:
+def test_verdicts(entry: ResyncEntry, facts: LocalBlockState, verdict: ResyncDecision) -> None:
     assert decide(entry, facts, NOW) == verdict
 
 
 @pytest.mark.parametrize(
     ("said", "leased", "action"),
     [
-        ([H, H, X], False, Action.DELETE),
-        ([H, H, N], False, Action.DELETE),
-        ([H, H, S], False, Action.DELETE),
-        ([H, H, U], False, Action.WAIT),
-        ([H, H, H], True, Action.WAIT),
+        ([H, H, X], False, ResyncAction.DELETE),
+        ([H, H, N], False, ResyncAction.DELETE),
+        ([H, H, S], False, ResyncAction.DELETE),
+        ([H, H, U], False, ResyncAction.WAIT),
+        ([H, H, H], True, ResyncAction.WAIT),
         ([H, N, X], False, None),
         ([H, U, U], False, None),
         ([N, U, U], False, None),
         ([U, X, X], False, None),
         ([X, X, X], False, None),
         ([], False, None),
-        ([U, S, X], False, Action.DELETE),
-        ([S, S, X], True, Action.WAIT),
+        ([U, S, X], False, ResyncAction.DELETE),
+        ([S, S, X], True, ResyncAction.WAIT),
     ],
 )
-def test_what_owners_say_decides(said: list[Standing], leased: bool, action: Action | None) -> None:
-    verdict = after_asking(DEAD, said, 2, 2, leased=leased, now_us=NOW)
+def test_what_owners_say_decides(
+    said: list[BlockStatus], leased: bool, action: ResyncAction | None
+) -> None:
+    verdict = decide_handoff(DEAD, said, 2, 2, leased=leased, now_us=NOW)
     assert (verdict.action if verdict else None) == action
 
 
 def test_a_file_that_no_owner_wants_has_its_delay() -> None:
-    verdict = after_asking(ResyncEntry(NOW, 3), [U, U, U], 2, 2, leased=False, now_us=NOW)
-    assert verdict == Verdict(Action.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW))
+    verdict = decide_handoff(ResyncEntry(NOW, 3), [U, U, U], 2, 2, leased=False, now_us=NOW)
+    assert verdict == ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW))
 
 
 def test_failures_wait_longer_each_time_up_to_about_an_hour() -> None:
@@ -226,16 +228,16 @@ class QueueMachine(RuleBasedStateMachine):
         if not due or due[0] > self.now:
             return
         entry = self.entry
-        if entry is None or not counts(due[0], entry):
+        if entry is None or not is_index_row_valid(due[0], entry):
             self.write(stale_rows(BLOCK, due[0]))
             return
         self.wanted = [other for other in self.wanted if other > self.now]
-        verdict = decide(entry, Facts(int(self.live), self.present, leased), self.now)
-        if verdict.action is Action.DELETE:
+        verdict = decide(entry, LocalBlockState(int(self.live), self.present, leased), self.now)
+        if verdict.action is ResyncAction.DELETE:
             assert not self.live and not leased
             assert self.now - self.dead_since >= DELETE_DELAY_US
             self.present = False
-        if verdict.action is Action.FETCH:
+        if verdict.action is ResyncAction.FETCH:
             assert self.live
             if not peer_has_it:
                 self.write(requeued_rows(BLOCK, due[0], after_failure(entry, self.now)))
@@ -247,7 +249,7 @@ class QueueMachine(RuleBasedStateMachine):
         elif entry.due_us > due[0]:
             self.write(stale_rows(BLOCK, due[0]))
         else:
-            self.write(settled_rows(BLOCK, due[0]))
+            self.write(dequeue_rows(BLOCK, due[0]))
 
     @invariant()
     def what_needs_a_look_gets_one(self) -> None:
@@ -256,13 +258,15 @@ class QueueMachine(RuleBasedStateMachine):
             return
         entry = self.entry
         assert entry is not None
-        assert any(counts(due, entry) for due in self.due())
+        assert any(is_index_row_valid(due, entry) for due in self.due())
 
     @invariant()
     def no_look_is_lost(self) -> None:
         if self.wanted:
             entry = self.entry
-            assert any(counts(due, entry) and due <= min(self.wanted) for due in self.due())
+            assert any(
+                is_index_row_valid(due, entry) and due <= min(self.wanted) for due in self.due()
+            )
 
     def teardown(self) -> None:
         """Left alone with willing peers, the queue runs empty and all is as it should be."""

@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.block.format import LEAVES
-from garage_lite.core.block.pacing import REST_US_MAX, STEPS_REMEMBERED, Pace
+from garage_lite.core.block.pacing import REST_US_MAX, STEPS_AVERAGED, Tranquilizer
 from garage_lite.core.block.scrub import (
     DAY_US,
-    NEXT,
     PAUSE_US,
-    Phase,
+    TRANSITIONS,
+    ScrubPhase,
     ScrubState,
     first_state,
     next_run_us,
@@ -22,7 +22,7 @@ from garage_lite.core.block.scrub import (
 
 NOW = 1_700_000_000_000_000
 RANDOM = b"\x80\x00\x00\x00"
-RUNNING = ScrubState(Phase.RUNNING, 0, b"d", 77, completed_us=5, corruptions=3)
+RUNNING = ScrubState(ScrubPhase.RUNNING, 0, b"d", 77, completed_us=5, corruptions=3)
 
 
 @given(st.binary(min_size=4, max_size=4))
@@ -38,35 +38,35 @@ def test_the_spread_is_whole() -> None:
 
 def test_a_run_starts_when_due_and_ends_with_the_next_one_planned() -> None:
     waiting = first_state(NOW, RANDOM)
-    assert waiting.on_time(waiting.due_us - 1) == waiting
-    running = waiting.on_time(waiting.due_us)
-    assert running.phase is Phase.RUNNING and (running.directory, running.leaf) == (b"", 0)
+    assert waiting.advanced(waiting.due_us - 1) == waiting
+    running = waiting.advanced(waiting.due_us)
+    assert running.phase is ScrubPhase.RUNNING and (running.directory, running.leaf) == (b"", 0)
     done = replace(running, directory=b"d", leaf=9).completed(NOW, RANDOM)
-    assert done == ScrubState(Phase.WAITING, next_run_us(NOW, RANDOM), completed_us=NOW)
+    assert done == ScrubState(ScrubPhase.WAITING, next_run_us(NOW, RANDOM), completed_us=NOW)
 
 
 def test_a_pause_keeps_the_place_and_ends_by_itself() -> None:
     paused = RUNNING.after("pause", NOW, RANDOM)
-    assert paused == replace(RUNNING, phase=Phase.PAUSED, due_us=NOW + PAUSE_US)
-    assert paused.on_time(NOW + PAUSE_US - 1) == paused
-    assert paused.on_time(NOW + PAUSE_US).phase is Phase.RUNNING
-    assert paused.on_time(NOW + PAUSE_US).leaf == 77
+    assert paused == replace(RUNNING, phase=ScrubPhase.PAUSED, due_us=NOW + PAUSE_US)
+    assert paused.advanced(NOW + PAUSE_US - 1) == paused
+    assert paused.advanced(NOW + PAUSE_US).phase is ScrubPhase.RUNNING
+    assert paused.advanced(NOW + PAUSE_US).leaf == 77
     resumed = paused.after("resume", NOW, RANDOM)
     assert resumed == RUNNING
 
 
 def test_a_cancel_gives_the_place_up() -> None:
     cancelled = RUNNING.after("cancel", NOW, RANDOM)
-    assert cancelled == ScrubState(Phase.WAITING, next_run_us(NOW, RANDOM), b"", 0, 5, 3)
+    assert cancelled == ScrubState(ScrubPhase.WAITING, next_run_us(NOW, RANDOM), b"", 0, 5, 3)
 
 
-@pytest.mark.parametrize("phase", list(Phase))
+@pytest.mark.parametrize("phase", list(ScrubPhase))
 @pytest.mark.parametrize("command", ["start", "pause", "resume", "cancel", "dance"])
-def test_commands_that_make_no_sense_are_refused(phase: Phase, command: str) -> None:
+def test_commands_that_make_no_sense_are_refused(phase: ScrubPhase, command: str) -> None:
     state = replace(RUNNING, phase=phase).after(command, NOW, RANDOM)
-    assert (state is not None) == ((phase, command) in NEXT)
+    assert (state is not None) == ((phase, command) in TRANSITIONS)
     if state is not None:
-        assert state.phase is NEXT[phase, command]
+        assert state.phase is TRANSITIONS[phase, command]
 
 
 def test_the_state_is_kept() -> None:
@@ -82,11 +82,11 @@ def test_progress_goes_through_the_directories() -> None:
 
 
 def test_work_rests_in_proportion_to_the_average_step() -> None:
-    pace = Pace()
+    pace = Tranquilizer()
     assert pace.rest_us(100, 2) == 200
     assert pace.rest_us(300, 2) == 400
     assert pace.rest_us(200, 0) == 0
-    for _ in range(STEPS_REMEMBERED):
+    for _ in range(STEPS_AVERAGED):
         last = pace.rest_us(50, 4)
     assert last == 200
     assert pace.rest_us(10**12, 1000) == REST_US_MAX

@@ -10,7 +10,7 @@ import msgpack
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
-from garage_lite.core.net.rpc.session import CALL_SECONDS, Reply, Request
+from garage_lite.core.net.rpc.session import CALL_SECONDS, RpcReply, RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
@@ -46,17 +46,17 @@ class DirectPeers:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         if node not in self.connected():
             raise NotConnected
         self._all.calls.append((self._node, node, endpoint))
         handler = self._all.endpoints[node].handlers[endpoint]
         try:
-            result = await handler(Request(self._node, _copied(payload), stream))
+            result = await handler(RpcRequest(self._node, _copied(payload), stream))
         except GarageLiteError as error:
             raise PeerFailed(type(error).__name__, error.message) from error
-        reply = result if isinstance(result, Reply) else Reply(result)
-        return Reply(_copied(reply.payload), reply.stream)
+        reply = result if isinstance(result, RpcReply) else RpcReply(result)
+        return RpcReply(_copied(reply.payload), reply.stream)
 
     def connected(self) -> Collection[NodeId]:
         if self._node in self._all.cut:

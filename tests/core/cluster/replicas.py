@@ -19,18 +19,18 @@ from typing import Any, Final, Self
 import msgpack
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import Tables
-from garage_lite.core.cluster.table.service import READ, Question
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.service import READ, ReadOp
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, DamagedRow, GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NotConnected
-from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, Reply, Request
+from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, RpcReply, RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
@@ -39,7 +39,7 @@ from garage_lite.core.wire.send_queue import NORMAL
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, SimLoop
 
-_PAGED: Final = (Question.RANGE, Question.FOLD)
+_PAGED: Final = (ReadOp.RANGE, ReadOp.FOLD)
 _LOG_BYTES: Final = 4 << 20
 """Each node fills such a file with zeros when it starts, which is most of a short test's time."""
 ROUND_TRIP: Final = 0.2
@@ -77,7 +77,7 @@ class SlowPeers:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         world, target = self._world, node[0] - 1
         if not world.linked(self._number, target):
             raise NotConnected
@@ -93,7 +93,7 @@ class SlowPeers:
             raise CallTimedOut from error
         if isinstance(answer, PeerFailed):
             raise answer
-        return Reply(msgpack.unpackb(msgpack.packb(answer)))
+        return RpcReply(msgpack.unpackb(msgpack.packb(answer)))
 
     def connected(self) -> Collection[NodeId]:
         world = self._world
@@ -116,7 +116,7 @@ class Member:
         self.store: MetadataStore
         self.replica: Replica
         self.layout: ClusterLayout
-        self.tables: Tables
+        self.tables: TableCoordinator
         self._world = world
 
     async def open(self, mode: Consistency) -> None:
@@ -128,12 +128,12 @@ class Member:
         here = node_id(self.number)
         self.layout = ClusterLayout(self.replica, self.clock, here, Parameters(copies), mode)
         self.cluster = cluster = Cluster(here, self.endpoints, SlowPeers(self._world, self.number))
-        self.tables = Tables(self.replica, self.layout, cluster, self.clock, entropy)
+        self.tables = TableCoordinator(self.replica, self.layout, cluster, self.clock, entropy)
 
         async def pull(node: NodeId) -> None:
             await self.layout.merge(self._world.members[node[0] - 1].layout.history)
 
-        self.tables.pull_layout_by(pull)
+        self.tables.set_layout_puller(pull)
 
     async def close(self) -> None:
         vars(self.store).pop("commit", None)
@@ -205,7 +205,7 @@ class Replicas:
         for member in self.members:
             await member.close()
 
-    def __getitem__(self, number: int) -> Tables:
+    def __getitem__(self, number: int) -> TableCoordinator:
         return self.members[number].tables
 
     def holders(self, key: bytes) -> list[int]:
@@ -222,7 +222,7 @@ class Replicas:
         history = first if first.current.number else LayoutHistory.fresh(Parameters(self.copies))
         number = history.current.number + 1
         for other in range(self.count):
-            role = Role(f"zone{other}", GIB) if other in numbers else None
+            role = NodeRole(f"zone{other}", GIB) if other in numbers else None
             if role is not None or node_id(other) in history.current.roles:
                 history = history.with_role(node_id(other), role, 10 * number)
         await self.know(history.applied(number, 10 * number + 5))
@@ -237,7 +237,7 @@ class Replicas:
 
     async def forget_layout(self, number: int, history: LayoutHistory) -> None:
         """A node that was away: it knows what it knew then."""
-        self.members[number].layout._show(history)
+        self.members[number].layout._publish(history)
 
     async def know(self, history: LayoutHistory) -> None:
         """Tell every node of a layout, until all know what all know."""
@@ -274,7 +274,7 @@ class Replicas:
     async def answer(self, source: int, target: int, endpoint: str, payload: Any) -> Any:
         if self.page_rows is not None and endpoint == READ and payload[1] in _PAGED:
             payload[-1] = self.page_rows
-        request = Request(node_id(source), payload)
+        request = RpcRequest(node_id(source), payload)
         try:
             return await self.members[target].endpoints.handlers[endpoint](request)
         except GarageLiteError as error:

@@ -8,13 +8,13 @@ from typing import Any
 
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
+    VersionTimestamp,
     inline_row,
     object_prefix,
     object_row,
-    stamp_of,
+    timestamp_of,
 )
 from garage_lite.core.table.schema import Update
 from tests.sim.harness.loop import run
@@ -29,24 +29,28 @@ def ident(number: int) -> VersionId:
     return VersionId(number.to_bytes(16, "big"))
 
 
-def stamp(number: int) -> Stamp:
-    return Stamp(1_700_000_000_000_000 + number, 0, ident(number))
+def stamp(number: int) -> VersionTimestamp:
+    return VersionTimestamp(1_700_000_000_000_000 + number, 0, ident(number))
 
 
 def version(
-    number: int, *, floor: Floor = Floor.ALL, kind: Kind = Kind.INLINE, key: bytes = KEY
+    number: int,
+    *,
+    floor: Supersedes = Supersedes.ALL,
+    kind: VersionKind = VersionKind.INLINE,
+    key: bytes = KEY,
 ) -> Update:
-    made = ObjectVersion(stamp(number), kind, 0, size=3, etag=bytes(16), floor=floor)
-    return Update(object_row(object_prefix(BUCKET, key), made.stamp), made.encode())
+    made = ObjectVersion(stamp(number), kind, 0, size=3, etag=bytes(16), supersedes=floor)
+    return Update(object_row(object_prefix(BUCKET, key), made.timestamp), made.encode())
 
 
 def removed(row: Update) -> Update:
-    gone = ObjectVersion.decode(stamp_of(row.key), row.value)._replace(removed=True)
+    gone = ObjectVersion.decode(timestamp_of(row.key), row.value)._replace(removed=True)
     return Update(row.key, gone.encode())
 
 
 def decoded(rows: list[tuple[bytes, bytes]]) -> list[ObjectVersion]:
-    return [ObjectVersion.decode(stamp_of(key), value) for key, value in rows]
+    return [ObjectVersion.decode(timestamp_of(key), value) for key, value in rows]
 
 
 def inline(number: int) -> Update:

@@ -7,20 +7,20 @@ import contextlib
 from collections.abc import Callable
 from typing import Any, Self
 
-from garage_lite.core.cluster.layout.gossip import LayoutExchange
-from garage_lite.core.cluster.sync.anti_entropy import TableSync
-from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.layout.gossip import LayoutGossip
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.sync.digest import TABLES
 from garage_lite.core.table.schema import Update
-from garage_lite.core.workers.runtime.runner import State
-from garage_lite.core.workers.table.anti_entropy import SyncWorker
-from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
+from garage_lite.core.workers.runtime.runner import WorkerState
+from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
+from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.cluster.replicas import Member, Replicas, node_id
 
 SHARED = [table for tables in TABLES.values() for table in tables] + [Table.INLINE]
@@ -31,10 +31,10 @@ class Syncing(Replicas):
 
     def __init__(self, count: int, copies: int | None = None, **more: Any) -> None:
         super().__init__(count, copies, **more)
-        self.sync: dict[int, TableSync] = {}
-        self.workers: dict[int, SyncWorker] = {}
-        self.sweepers: dict[int, TombstoneWorker] = {}
-        self.exchanges: dict[int, LayoutExchange] = {}
+        self.sync: dict[int, AntiEntropy] = {}
+        self.workers: dict[int, AntiEntropyWorker] = {}
+        self.sweepers: dict[int, TombstoneGcWorker] = {}
+        self.exchanges: dict[int, LayoutGossip] = {}
         self.down: set[int] = set()
 
     async def __aenter__(self) -> Self:
@@ -51,20 +51,20 @@ class Syncing(Replicas):
 
     async def _equip(self, member: Member) -> None:
         state = NodeState(member.tables)
-        sync = TableSync.make(
+        sync = AntiEntropy.make(
             member.store,
             member.tables,
             state,
             member.layout,
             member.cluster,
-            Recovering(member.store, state, member.layout),
+            RecoveryTracker(member.store, state, member.layout),
             Throttle(member.clock),
         )
         self.sync[member.number] = sync
         consistent = member.layout.mode is Consistency.CONSISTENT
-        self.workers[member.number] = SyncWorker(sync, consistent=consistent)
-        self.sweepers[member.number] = TombstoneWorker(sync)
-        exchange = LayoutExchange(member.layout, member.cluster)
+        self.workers[member.number] = AntiEntropyWorker(sync, consistent=consistent)
+        self.sweepers[member.number] = TombstoneGcWorker(sync)
+        exchange = LayoutGossip(member.layout, member.cluster)
         self.exchanges[member.number] = exchange
         exchange.start()
         await sync.start()
@@ -114,7 +114,7 @@ class Syncing(Replicas):
         at = 100 * history.current.number + 100
         history = history.with_parameters(Parameters(copies), at)
         for other in range(self.count):
-            role = Role(f"zone{other}", GIB) if other in numbers else None
+            role = NodeRole(f"zone{other}", GIB) if other in numbers else None
             if role is not None or node_id(other) in history.current.roles:
                 history = history.with_role(node_id(other), role, at)
         await self.members[by].layout.merge(history.applied(history.current.number + 1, at + 1))
@@ -162,10 +162,10 @@ class Syncing(Replicas):
             await self.members[number].plant(*rows[at : at + 100])
 
 
-async def run_worker(worker: SyncWorker | TombstoneWorker) -> None:
+async def run_worker(worker: AntiEntropyWorker | TombstoneGcWorker) -> None:
     while True:
         step = await worker.work()
-        if step.state is State.IDLE:
+        if step.state is WorkerState.IDLE:
             await worker.wait()
 
 

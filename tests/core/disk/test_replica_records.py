@@ -10,11 +10,11 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
-    Stamp,
     Table,
+    VersionTimestamp,
     block_ref_row,
     inline_row,
     object_prefix,
@@ -34,10 +34,12 @@ def ident(number: int) -> VersionId:
     return VersionId(number.to_bytes(16, "big"))
 
 
-def version(number: int, kind: Kind) -> Update:
-    size = 0 if kind is Kind.DELETE_MARKER else 5
-    row = ObjectVersion(Stamp(number, 0, ident(number)), kind, 0, size, floor=Floor.ALL)
-    return Update(object_row(PREFIX, row.stamp), row.encode())
+def version(number: int, kind: VersionKind) -> Update:
+    size = 0 if kind is VersionKind.DELETE_MARKER else 5
+    row = ObjectVersion(
+        VersionTimestamp(number, 0, ident(number)), kind, 0, size, supersedes=Supersedes.ALL
+    )
+    return Update(object_row(PREFIX, row.timestamp), row.encode())
 
 
 def pending(state: PendingState) -> Update:
@@ -47,15 +49,18 @@ def pending(state: PendingState) -> Update:
 
 STEPS: Sequence[tuple[list[Update], set[int]]] = (
     (
-        [version(1, Kind.INLINE), Update(inline_row(BUCKET, ident(1)), b"12345")],
+        [version(1, VersionKind.INLINE), Update(inline_row(BUCKET, ident(1)), b"12345")],
         {Table.OBJECT, Table.INLINE, Table.COUNTER},
     ),
     (
-        [version(2, Kind.DELETE_MARKER)],
+        [version(2, VersionKind.DELETE_MARKER)],
         {Table.OBJECT, Table.INLINE, Table.COUNTER, Table.TOMBSTONE},
     ),
-    ([version(3, Kind.BLOCKS)], {Table.OBJECT, Table.PENDING, Table.COUNTER, Table.TOMBSTONE}),
-    ([version(4, Kind.DELETE_MARKER)], {Table.OBJECT, Table.TOMBSTONE}),
+    (
+        [version(3, VersionKind.BLOCKS)],
+        {Table.OBJECT, Table.PENDING, Table.COUNTER, Table.TOMBSTONE},
+    ),
+    ([version(4, VersionKind.DELETE_MARKER)], {Table.OBJECT, Table.TOMBSTONE}),
     ([pending(PendingState.WRITING)], {Table.PENDING, Table.COUNTER}),
     (
         [pending(PendingState.REMOVED)],

@@ -9,25 +9,25 @@ import pytest
 
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
-    Condition,
-    Disk,
-    Kind,
-    NodeSeen,
-    Observed,
+    ConditionKind,
+    DiskStatus,
+    HealthCondition,
+    NodeObservation,
+    Observations,
     conditions,
 )
 from garage_lite.core.health.events import (
     EVENTS_MAX,
-    MOMENTS_MS,
-    Event,
-    Turn,
-    kept,
-    news,
+    REPEAT_INTERVAL_MS,
+    HealthEvent,
+    Transition,
+    new_events,
     read_events,
     still_open,
+    trim_log,
 )
 
-GOOD = Disk("/data", 50, 100)
+GOOD = DiskStatus("/data", 50, 100)
 
 
 class House:
@@ -36,7 +36,7 @@ class House:
     def __init__(self) -> None:
         self.now_ms = 0
         self.off: dict[str, int] = {}
-        self.logs: dict[str, list[Event]] = {"a": [], "b": [], "c": []}
+        self.logs: dict[str, list[HealthEvent]] = {"a": [], "b": [], "c": []}
         self.told: list[str] = []
         self.more: dict[str, dict[str, Any]] = {}
 
@@ -44,15 +44,15 @@ class House:
         """Every living node judges once, one after another."""
         for me in sorted(set(self.logs) - set(self.off)):
             nodes = tuple(
-                NodeSeen(node, f"{node}-1", node not in self.off, self.away(node))
+                NodeObservation(node, f"{node}-1", node not in self.off, self.away(node))
                 for node in self.logs
             )
-            observed = Observed(me, 10_000, nodes, (GOOD,))
+            observed = Observations(me, 10_000, nodes, (GOOD,))
             observed = replace(observed, **self.more.get(me, {}))
             everything = [event for log in self.logs.values() for event in log]
             found = conditions(observed, still_open(everything))
-            events = news(found, everything, self.now_ms, observed)
-            self.logs[me] = kept([*self.logs[me], *events])
+            events = new_events(found, everything, self.now_ms, observed)
+            self.logs[me] = trim_log([*self.logs[me], *events])
             self.told += [f"{me}: {event.about.key} {event.turn.value}" for event in events]
 
     def away(self, node: str) -> float:
@@ -95,9 +95,9 @@ def test_a_dead_node_is_not_back_when_another_restarts() -> None:
 
 
 def test_nodes_that_start_together_after_a_day_are_not_called_off() -> None:
-    nodes = (NodeSeen("a", "a-1", True), NodeSeen("b", "b-1", False, 86_400))
-    assert conditions(Observed("a", 20, nodes, (GOOD,))) == []
-    (off,) = conditions(Observed("a", 400, nodes, (GOOD,)))
+    nodes = (NodeObservation("a", "a-1", True), NodeObservation("b", "b-1", False, 86_400))
+    assert conditions(Observations("a", 20, nodes, (GOOD,))) == []
+    (off,) = conditions(Observations("a", 400, nodes, (GOOD,)))
     assert off.key == "node_off:b"
 
 
@@ -121,9 +121,9 @@ def test_each_node_speaks_for_its_disks_and_its_clock() -> None:
 def test_a_clock_that_holds_writes_is_told_by_others_and_ended_by_its_node() -> None:
     house = House()
 
-    def nodes(ahead: float | None) -> tuple[NodeSeen, ...]:
+    def nodes(ahead: float | None) -> tuple[NodeObservation, ...]:
         return tuple(
-            NodeSeen(node, f"{node}-1", True, None, ahead if node == "b" else None)
+            NodeObservation(node, f"{node}-1", True, None, ahead if node == "b" else None)
             for node in house.logs
         )
 
@@ -140,8 +140,8 @@ def test_a_clock_that_holds_writes_is_told_by_others_and_ended_by_its_node() -> 
 
 
 def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
-    alone = Observed("a", 10_000, (NodeSeen("a", "a-1", True),), clock_holds_writes=True)
-    (event,) = news(conditions(alone), [], 0, alone)
+    alone = Observations("a", 10_000, (NodeObservation("a", "a-1", True),), clock_holds_writes=True)
+    (event,) = new_events(conditions(alone), [], 0, alone)
     assert event.about.key == "clock_wrong:a"
 
 
@@ -155,7 +155,7 @@ def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
 def test_space_that_wavers_is_no_row_of_events(free: list[int], told: list[str]) -> None:
     house = House()
     for percent in free:
-        house.more["a"] = {"disks": (GOOD, Disk("/small", percent, 100))}
+        house.more["a"] = {"disks": (GOOD, DiskStatus("/small", percent, 100))}
         house.pass_time(60)
     assert house.told == [f"a: {each.replace(' ', ':a ')}" for each in told]
 
@@ -164,11 +164,11 @@ def test_damaged_blocks_are_told_once_a_day() -> None:
     house = House()
     for count in range(1, 49):
         house.more["c"] = {"damaged_blocks": count}
-        house.pass_time(MOMENTS_MS // 1000 // 24)
+        house.pass_time(REPEAT_INTERVAL_MS // 1000 // 24)
     assert house.told == ["c: blocks_damaged:c noticed"] * 2
-    house.pass_time(MOMENTS_MS // 1000)
+    house.pass_time(REPEAT_INTERVAL_MS // 1000)
     assert len(house.told) == 3
-    house.pass_time(MOMENTS_MS // 1000)
+    house.pass_time(REPEAT_INTERVAL_MS // 1000)
     assert len(house.told) == 3, "no more were found"
 
 
@@ -190,25 +190,29 @@ def test_missing_blocks_are_no_news_while_a_node_is_off_that_may_have_them() -> 
 
 def test_a_stuck_layout_names_whom_it_waits_for() -> None:
     house = House()
-    house.more["a"] = {"waited_for": ("c",), "layout_version": 7}
+    house.more["a"] = {"blocking_nodes": ("c",), "layout_version": 7}
     house.look()
     (event,) = house.logs["a"]
     assert event.about.detail == {"name": "c-1", "version": 7}
 
 
 def test_logs_are_bounded_and_forget_nothing_open() -> None:
-    about = Condition(Kind.CLOCK_WRONG, "a")
-    first = Event(0, Turn.BEGUN, Condition(Kind.NODE_OFF, "b"))
-    flapping = [Event(n + 1, (Turn.BEGUN, Turn.ENDED)[n % 2], about) for n in range(400)]
-    log: list[Event] = [first]
+    about = HealthCondition(ConditionKind.CLOCK_WRONG, "a")
+    first = HealthEvent(0, Transition.BEGUN, HealthCondition(ConditionKind.NODE_OFF, "b"))
+    flapping = [
+        HealthEvent(n + 1, (Transition.BEGUN, Transition.ENDED)[n % 2], about) for n in range(400)
+    ]
+    log: list[HealthEvent] = [first]
     for event in flapping:
-        log = kept([*log, event])
+        log = trim_log([*log, event])
     assert len(log) == EVENTS_MAX and log[0] is first and log[-1] is flapping[-1]
     assert still_open(log) == {"node_off:b": first}
 
 
 def test_events_are_read_again_and_strange_ones_passed_over() -> None:
-    event = Event(5, Turn.ENDED, Condition(Kind.DISK_LOW, "a", {"percent": 9}))
+    event = HealthEvent(
+        5, Transition.ENDED, HealthCondition(ConditionKind.DISK_LOW, "a", {"percent": 9})
+    )
     strange = [[5, "ended", "aliens", "a", {}], [5], "x", None]
-    assert read_events([event.told(), *strange]) == [event]
+    assert read_events([event.pack(), *strange]) == [event]
     assert read_events(None) == []

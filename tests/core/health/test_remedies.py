@@ -6,32 +6,39 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.health.conditions import Condition, Kind
-from garage_lite.core.health.remedies import Action, Refusal, RoleOf, Safety, Situation, troubles
+from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.remedies import (
+    NodeRoleStatus,
+    RemedyAction,
+    Safety,
+    Situation,
+    UnavailableReason,
+    problems_of,
+)
 
 ROLES = tuple(
-    RoleOf(node, f"{node}-1", zone, 10**12, ("ssd",), node != "c")
+    NodeRoleStatus(node, f"{node}-1", zone, 10**12, ("ssd",), node != "c")
     for node, zone in (("a", "nantes"), ("b", "lyon"), ("c", "lille"))
 )
 SITUATION = Situation(Safety(3, 2, True, True), ROLES, (), 4, False)
 
 
-def actions(kind: Kind, situation: Situation = SITUATION) -> dict[str, Action]:
-    (trouble,) = troubles([(Condition(kind, "c"), 5)], situation)
+def actions(kind: ConditionKind, situation: Situation = SITUATION) -> dict[str, RemedyAction]:
+    (trouble,) = problems_of([(HealthCondition(kind, "c"), 5)], situation)
     assert trouble.since_ms == 5 and trouble.safety.least == 2
     return {action.name: action for action in trouble.actions}
 
 
 def test_the_last_copies_are_never_given_up_for_a_node_that_is_off() -> None:
-    offered = actions(Kind.NODE_OFF)
-    assert offered["remove_node"].refusal is Refusal.TOO_FEW_NODES
+    offered = actions(ConditionKind.NODE_OFF)
+    assert offered["remove_node"].refusal is UnavailableReason.TOO_FEW_NODES
     assert offered["remove_node"].calls == ()
-    assert offered["other_node"].refusal is Refusal.NO_OTHER_NODE
+    assert offered["other_node"].refusal is UnavailableReason.NO_OTHER_NODE
     assert offered["wait"].refusal is None and offered["shut_out"].is_final
 
 
 def test_a_spare_node_takes_the_whole_place() -> None:
-    offered = actions(Kind.NODE_OFF, replace(SITUATION, spare=(("d", "lille-2"),)))
+    offered = actions(ConditionKind.NODE_OFF, replace(SITUATION, spare=(("d", "lille-2"),)))
     update, preview, apply = offered["replace_node:lille-2"].calls
     assert update.parameters["roles"] == [
         {"id": "d", "zone": "lille", "capacity": 10**12, "tags": ["ssd"]},
@@ -48,25 +55,27 @@ def test_a_fourth_node_may_go_also_while_a_change_waits_for_it() -> None:
     """As when a new box has joined before the dead one was taken out."""
     moving = replace(FOUR, change_running=True)
     for situation in (FOUR, moving):
-        assert actions(Kind.NODE_OFF, situation)["remove_node"].calls
-    assert actions(Kind.LAYOUT_STUCK, moving)["remove_node"].calls
-    assert "skip_dead" not in actions(Kind.LAYOUT_STUCK, moving), "it would change nothing"
+        assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].calls
+    assert actions(ConditionKind.LAYOUT_STUCK, moving)["remove_node"].calls
+    assert "skip_dead" not in actions(ConditionKind.LAYOUT_STUCK, moving), "it would change nothing"
 
 
 def test_a_node_that_is_up_is_not_replaced_while_a_change_is_running() -> None:
     spare = replace(SITUATION, spare=(("d", "lille-2"),), change_running=True)
-    offered = actions(Kind.METADATA_FAILED, spare)
-    assert offered["replace_node:lille-2"].refusal is Refusal.CHANGE_RUNNING
+    offered = actions(ConditionKind.METADATA_FAILED, spare)
+    assert offered["replace_node:lille-2"].refusal is UnavailableReason.CHANGE_RUNNING
 
 
 def test_a_gateway_may_always_go() -> None:
     gateway = ROLES[2]._replace(capacity=None)
     situation = replace(SITUATION, roles=(*ROLES[:2], gateway), safety=Safety(2, 2, True, True))
-    assert actions(Kind.NODE_OFF, situation)["remove_node"].refusal is None
+    assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].refusal is None
 
 
 def test_data_is_given_up_only_by_an_action_of_its_own() -> None:
-    offered = actions(Kind.LAYOUT_STUCK, replace(SITUATION, roles=ROLES[:2], change_running=True))
+    offered = actions(
+        ConditionKind.LAYOUT_STUCK, replace(SITUATION, roles=ROLES[:2], change_running=True)
+    )
     bodies = {name: action.calls[0].parameters for name, action in offered.items() if action.calls}
     assert bodies == {
         "skip_dead": {"version": 4, "allowMissingData": False},
@@ -74,6 +83,8 @@ def test_data_is_given_up_only_by_an_action_of_its_own() -> None:
     }
 
 
-@pytest.mark.parametrize("kind", [kind for kind in Kind if kind is not Kind.BLOCKS_DAMAGED])
-def test_there_is_advice_on_everything_that_lasts(kind: Kind) -> None:
+@pytest.mark.parametrize(
+    "kind", [kind for kind in ConditionKind if kind is not ConditionKind.BLOCKS_DAMAGED]
+)
+def test_there_is_advice_on_everything_that_lasts(kind: ConditionKind) -> None:
     assert actions(kind)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.trackers import Tracker
 
 GB = 10**9
@@ -23,7 +23,7 @@ def history(*roles: tuple[int, str, int | None], copies: int = 3) -> LayoutHisto
     """Version 1, of (node number, zone, capacity)."""
     made = LayoutHistory.fresh(Parameters(copies))
     for number, zone, capacity in roles:
-        made = made.with_role(node(number), Role(zone, capacity), 10)
+        made = made.with_role(node(number), NodeRole(zone, capacity), 10)
     return made.applied(1, 20)
 
 
@@ -37,11 +37,11 @@ def newest_alone(known: LayoutHistory) -> LayoutHistory:
     for each in known.nodes():
         for tracker in Tracker:
             known = replace(known, trackers=known.trackers.raised(tracker, each, number))
-    return known.settled()
+    return known.pruned()
 
 
-def roles() -> st.SearchStrategy[Role]:
+def roles() -> st.SearchStrategy[NodeRole]:
     zones = st.sampled_from(["a", "b", "c"])
     capacities = st.one_of(st.none(), st.integers(1024, 10**12))
     tags = st.lists(st.sampled_from(["x", "y"]), max_size=2).map(tuple)
-    return st.builds(Role, zones, capacities, tags)
+    return st.builds(NodeRole, zones, capacities, tags)

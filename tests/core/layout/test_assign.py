@@ -53,13 +53,13 @@ def flow_reaches(nodes: Nodes, copies: int, spread: int, size: int, partitions: 
                     graph.add(plus + 2 + place, first_node + index, 1)
     for index, node in enumerate(nodes):
         graph.add(first_node + index, 1, node.capacity // size)
-    return graph.fill(0, 1) == partitions * copies
+    return graph.augment_to_max(0, 1) == partitions * copies
 
 
 def check_rules(nodes: Nodes, copies: int, spread: int, found: Assignment, partitions: int) -> None:
-    assert len(found.holders) == partitions
+    assert len(found.replicas) == partitions
     loads = [0] * len(nodes)
-    for holders in found.holders:
+    for holders in found.replicas:
         assert len(set(holders)) == copies
         assert list(holders) == sorted(holders)
         assert len({nodes[index].zone for index in holders}) >= spread
@@ -131,7 +131,7 @@ def test_no_assignment_of_that_size_moves_less(
     previous = [data.draw(held) for _ in range(partitions)]
     found = assign(nodes, copies, spread, previous, partitions)
     check_rules(nodes, copies, spread, found, partitions)
-    moves = sum(len(set(now) - old) for now, old in zip(found.holders, previous, strict=True))
+    moves = sum(len(set(now) - old) for now, old in zip(found.replicas, previous, strict=True))
     assert moves == fewest_moves(nodes, copies, spread, found.partition_size, previous)
 
 
@@ -149,7 +149,7 @@ def _held(holders: Iterable[tuple[int, ...]]) -> list[frozenset[int]]:
 def test_nothing_moves_when_nothing_changes() -> None:
     nodes = _nodes(9, 3)
     first = assign(nodes, 3, 3)
-    assert assign(nodes, 3, 3, _held(first.holders)) == first
+    assert assign(nodes, 3, 3, _held(first.replicas)) == first
 
 
 def test_forty_nodes_in_five_zones() -> None:
@@ -157,10 +157,10 @@ def test_forty_nodes_in_five_zones() -> None:
     first = assign(nodes, 3, 3)
     check_rules(nodes, 3, 3, first, PARTITIONS)
     grown = _nodes(41, 5)
-    second = assign(grown, 3, 3, _held(first.holders))
+    second = assign(grown, 3, 3, _held(first.replicas))
     check_rules(grown, 3, 3, second, PARTITIONS)
     moved = sum(
-        len(set(now) - set(old)) for now, old in zip(second.holders, first.holders, strict=True)
+        len(set(now) - set(old)) for now, old in zip(second.replicas, first.replicas, strict=True)
     )
     assert moved <= 2 * PARTITIONS * 3 // 41
 
@@ -169,13 +169,13 @@ def test_equal_arguments_give_the_assignment_written_down_here() -> None:
     """Two machines must agree: a change of these numbers is a change of the layout's format."""
     found = assign(_nodes(5, 3), 2, 2)
     assert found.partition_size == 6_756_756_756
-    assert found.holders[:4] == ((0, 4), (3, 4), (1, 3), (1, 2))
+    assert found.replicas[:4] == ((0, 4), (3, 4), (1, 3), (1, 2))
 
 
 def test_a_lost_node_is_rebuilt_from_all_others() -> None:
     equal = [StorageNode(bytes([n]) * 32, f"z{n % 3}", 10**12) for n in range(9)]
     found = assign(equal, 3, 3)
-    partners = {index for held in found.holders if 0 in held for index in held}
+    partners = {index for held in found.replicas if 0 in held for index in held}
     assert partners == {0, 1, 2, 4, 5, 7, 8}
 
 

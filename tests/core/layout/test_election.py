@@ -14,12 +14,12 @@ from garage_lite.core.layout.election import (
     majority,
     to_propose,
 )
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.version import LayoutVersion, compute
 from tests.core.layout.build import GB, node
 
 PLANS = [
-    compute(1, Parameters(1), {node(1): Role("a", size * GB)}, None) for size in range(100, 104)
+    compute(1, Parameters(1), {node(1): NodeRole("a", size * GB)}, None) for size in range(100, 104)
 ]
 
 
@@ -32,11 +32,11 @@ def test_a_ballot_is_promised_once() -> None:
     vote = Vote(1).promise((1, node(1)))
     assert vote is not None and vote.promise((1, node(1))) is None
     assert vote.accept((1, b""), PLANS[0]) is None
-    assert Vote(4).about(5) == Vote(5) and vote.about(1) == vote
+    assert Vote(4).for_version(5) == Vote(5) and vote.for_version(1) == vote
 
 
 def test_those_who_stay_decide() -> None:
-    roles = {node(n): Role("a", GB) for n in (1, 2, 3)}
+    roles = {node(n): NodeRole("a", GB) for n in (1, 2, 3)}
     current = compute(1, Parameters(2), roles, None)
     planned = compute(2, Parameters(2), {n: roles[n] for n in (node(1), node(3))}, current)
     assert electorate(current, planned) == (node(1), node(3))

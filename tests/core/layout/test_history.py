@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere, StorageFailed
 from garage_lite.core.layout.history import RETIRED_MAX, LayoutHistory
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.trackers import Tracker, Trackers
 from tests.core.layout.build import GB, history, newest_alone, node, roles, three_zones
 
@@ -18,7 +18,7 @@ from tests.core.layout.build import GB, history, newest_alone, node, roles, thre
 def grown(start: LayoutHistory, *numbers: int) -> LayoutHistory:
     """One more version for each node number, which joins zone a."""
     for number in numbers:
-        staged = start.with_role(node(number), Role("a", 100 * GB), 30)
+        staged = start.with_role(node(number), NodeRole("a", 100 * GB), 30)
         start = staged.applied(start.current.number + 1, 30)
     return start
 
@@ -82,7 +82,7 @@ def test_truncated_bytes_raise() -> None:
 
 
 def test_a_new_cluster_applies_version_1_and_forgets_0() -> None:
-    known = three_zones().settled()
+    known = three_zones().pruned()
     assert [version.number for version in known.active] == [1]
     assert known.retired == ()
     assert known.staged_roles() == {}
@@ -95,21 +95,21 @@ def test_only_the_next_number_can_be_applied(number: int) -> None:
 
 
 def test_too_few_nodes_make_no_layout() -> None:
-    staged = LayoutHistory.fresh(Parameters(3)).with_role(node(1), Role("a", GB), 10)
+    staged = LayoutHistory.fresh(Parameters(3)).with_role(node(1), NodeRole("a", GB), 10)
     with pytest.raises(NotAllowedHere, match=r"positive capacity \(1\)"):
         staged.applied(1, 20)
 
 
 def test_two_nodes_compute_the_same_version() -> None:
-    staged = three_zones().with_role(node(4), Role("b", 70 * GB), 30)
+    staged = three_zones().with_role(node(4), NodeRole("b", 70 * GB), 30)
     assert staged.applied(2, 30).current.encode() == staged.applied(2, 99).current.encode()
 
 
 def test_the_replication_factor_belongs_to_the_version() -> None:
     alone = history((1, "a", 100 * GB), copies=1)
-    known = alone.with_role(node(2), Role("b", 100 * GB), 30)
-    known = known.with_role(node(3), Role("c", 100 * GB), 30)
-    known = known.with_parameters(Parameters(3), 30).applied(2, 30).settled()
+    known = alone.with_role(node(2), NodeRole("b", 100 * GB), 30)
+    known = known.with_role(node(3), NodeRole("c", 100 * GB), 30)
+    known = known.with_parameters(Parameters(3), 30).applied(2, 30).pruned()
     assert [version.copies for version in known.active] == [1, 3]
 
 
@@ -117,8 +117,8 @@ def test_data_may_have_a_factor_of_its_own() -> None:
     staged = three_zones().with_parameters(Parameters(3, 2), 30)
     current = staged.applied(2, 30).current
     assert current.metadata and current.data
-    assert {len(held) for held in current.metadata.holders} == {3}
-    assert {len(held) for held in current.data.holders} == {2}
+    assert {len(held) for held in current.metadata.replicas} == {3}
+    assert {len(held) for held in current.data.replicas} == {2}
     assert current.data.partition_size > current.metadata.partition_size
 
 
@@ -166,14 +166,14 @@ def test_the_way_from_one_version_to_the_next() -> None:
 
 
 def test_with_two_copies_both_holders_must_have_pushed() -> None:
-    pair = history((1, "a", 100 * GB), (2, "b", 100 * GB), copies=2).settled()
+    pair = history((1, "a", 100 * GB), (2, "b", 100 * GB), copies=2).pruned()
     known = grown(pair, 3).synced(node(1), 2)
     assert known.read_version() == 1
     assert known.synced(node(2), 2).read_version() == 2
 
 
 def test_a_dead_node_only_delays_and_can_be_skipped() -> None:
-    known = grown(three_zones().settled(), 4)
+    known = grown(three_zones().pruned(), 4)
     alive = [node(1), node(2), node(4)]
     for who in alive:
         known = known.advanced(who, None)
@@ -186,9 +186,9 @@ def test_a_dead_node_only_delays_and_can_be_skipped() -> None:
 
 def test_skipping_needs_a_transition_and_a_version_of_it() -> None:
     with pytest.raises(InvalidArgument, match="only one live"):
-        three_zones().settled().skipping_dead(1, [], False)
+        three_zones().pruned().skipping_dead(1, [], False)
     with pytest.raises(InvalidArgument, match="following version numbers: 2"):
-        grown(three_zones().settled(), 4).skipping_dead(3, [], False)
+        grown(three_zones().pruned(), 4).skipping_dead(3, [], False)
 
 
 def test_few_retired_versions_are_kept() -> None:
@@ -215,6 +215,6 @@ def test_trackers_only_grow(raises: list[tuple[Tracker, int, int]]) -> None:
 
 
 def test_a_node_that_left_is_no_longer_tracked() -> None:
-    known = three_zones().settled()
+    known = three_zones().pruned()
     gone = replace(known, trackers=known.trackers.raised(Tracker.ACK, node(9), 1))
-    assert node(9) not in gone.settled().trackers.ack
+    assert node(9) not in gone.pruned().trackers.ack

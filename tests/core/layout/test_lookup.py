@@ -5,7 +5,7 @@ from __future__ import annotations
 from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.quorum import Consistency
 from tests.core.layout.build import GB, history, newest_alone, node, three_zones
 
@@ -22,17 +22,17 @@ def test_before_the_first_layout_there_is_nobody() -> None:
 
 
 def test_a_node_alone_is_its_own_quorum() -> None:
-    lookup = Lookup(history((1, "dc1", GB), copies=1).settled(), CONSISTENT)
+    lookup = Lookup(history((1, "dc1", GB), copies=1).pruned(), CONSISTENT)
     (written,) = lookup.write_sets(77)
     assert written == lookup.read_set(77) == (1, (node(1),), 1)
-    assert lookup.everywhere_sets() == [written]
+    assert lookup.catalog_write_sets() == [written]
     assert lookup.partitions_of(node(1)) == list(range(PARTITIONS))
     assert lookup.block_writers(0) == (node(1),)
 
 
 def test_while_data_moves_writes_go_to_both_and_reads_to_the_old() -> None:
-    known = three_zones().settled().with_role(node(1), None, 30)
-    known = known.with_role(node(4), Role("a", 100 * GB), 30).applied(2, 30)
+    known = three_zones().pruned().with_role(node(1), None, 30)
+    known = known.with_role(node(4), NodeRole("a", 100 * GB), 30).applied(2, 30)
     lookup = Lookup(known, CONSISTENT)
     old, new = lookup.write_sets(0)
     assert set(old.nodes) == {node(1), node(2), node(3)}
@@ -45,7 +45,7 @@ def test_while_data_moves_writes_go_to_both_and_reads_to_the_old() -> None:
 
 
 def test_each_mode_has_its_quorums() -> None:
-    known = three_zones().settled()
+    known = three_zones().pruned()
     for mode, write, read in (
         (Consistency.CONSISTENT, 2, 2),
         (Consistency.DEGRADED, 2, 1),
@@ -58,15 +58,15 @@ def test_each_mode_has_its_quorums() -> None:
 
 
 def test_a_gateway_holds_rows_that_are_everywhere_and_no_partition() -> None:
-    known = history((1, "a", GB), (2, "a", None), copies=1).settled()
+    known = history((1, "a", GB), (2, "a", None), copies=1).pruned()
     lookup = Lookup(known, CONSISTENT)
-    assert lookup.everywhere_sets()[0].nodes == (node(1), node(2))
+    assert lookup.catalog_write_sets()[0].nodes == (node(1), node(2))
     assert lookup.partitions_of(node(2)) == []
 
 
 def test_blocks_are_looked_for_near_first_then_where_they_used_to_be() -> None:
-    known = three_zones().settled().with_role(node(1), None, 30)
-    known = known.with_role(node(4), Role("a", 100 * GB), 30).applied(2, 30)
+    known = three_zones().pruned().with_role(node(1), None, 30)
+    known = known.with_role(node(4), NodeRole("a", 100 * GB), 30).applied(2, 30)
     distances = {node(1): 4.0, node(2): 3.0, node(3): 1.0, node(4): 2.0}
     both = Lookup(known, CONSISTENT).block_readers(0, distances.__getitem__)
     assert both == [node(3), node(2), node(4), node(1)]

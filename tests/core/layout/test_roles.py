@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.layout.roles import CAPACITY_BYTES_MAX, Parameters, Role, Staging
+from garage_lite.core.layout.roles import CAPACITY_BYTES_MAX, NodeRole, Parameters, Staging
 from tests.core.layout.build import node, roles
 
 EMPTY = Staging(Lww(0, Parameters(3).pack()))
@@ -44,36 +44,39 @@ def test_unpack_gives_back_what_was_packed(staging: Staging) -> None:
 
 
 def test_edits_of_two_nodes_join() -> None:
-    here = EMPTY.with_role(node(1), Role("a", 2000), 5)
-    there = EMPTY.with_role(node(2), Role("b", None), 4)
-    assert here.merge(there).applied_to({}) == {node(1): Role("a", 2000), node(2): Role("b", None)}
+    here = EMPTY.with_role(node(1), NodeRole("a", 2000), 5)
+    there = EMPTY.with_role(node(2), NodeRole("b", None), 4)
+    assert here.merge(there).applied_to({}) == {
+        node(1): NodeRole("a", 2000),
+        node(2): NodeRole("b", None),
+    }
 
 
 def test_a_revert_elsewhere_discards_what_was_staged_before() -> None:
-    staged = EMPTY.with_role(node(1), Role("a", 2000), 5)
+    staged = EMPTY.with_role(node(1), NodeRole("a", 2000), 5)
     reverted = EMPTY.emptied(Parameters(3), 1)
     assert staged.merge(reverted).staged_roles() == {}
 
 
 def test_a_removal_and_a_change_apply_to_the_roles() -> None:
-    before = {node(1): Role("a", 2000), node(2): Role("b", 3000)}
-    staged = EMPTY.with_role(node(1), None, 1).with_role(node(2), Role("b", 4000), 1)
-    assert staged.applied_to(before) == {node(2): Role("b", 4000)}
+    before = {node(1): NodeRole("a", 2000), node(2): NodeRole("b", 3000)}
+    staged = EMPTY.with_role(node(1), None, 1).with_role(node(2), NodeRole("b", 4000), 1)
+    assert staged.applied_to(before) == {node(2): NodeRole("b", 4000)}
 
 
 @pytest.mark.parametrize(
     ("role", "words"),
     [
-        (Role("a", 1023), "at least 1K"),
-        (Role("a", CAPACITY_BYTES_MAX + 1), "at most"),
-        (Role("", 2000), "zone must not be empty"),
-        (Role("z" * 129, 2000), "at most 128"),
-        (Role("a\tb", 2000), "printable"),
-        (Role("a", 2000, ("",)), "tag must not be empty"),
-        (Role("a", 2000, ("t",) * 65), "at most 64 tags"),
+        (NodeRole("a", 1023), "at least 1K"),
+        (NodeRole("a", CAPACITY_BYTES_MAX + 1), "at most"),
+        (NodeRole("", 2000), "zone must not be empty"),
+        (NodeRole("z" * 129, 2000), "at most 128"),
+        (NodeRole("a\tb", 2000), "printable"),
+        (NodeRole("a", 2000, ("",)), "tag must not be empty"),
+        (NodeRole("a", 2000, ("t",) * 65), "at most 64 tags"),
     ],
 )
-def test_refuses_a_bad_role(role: Role, words: str) -> None:
+def test_refuses_a_bad_role(role: NodeRole, words: str) -> None:
     with pytest.raises(InvalidArgument, match=words):
         EMPTY.with_role(node(1), role, 0)
 

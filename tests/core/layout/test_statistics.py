@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.core.ids import PARTITIONS
-from garage_lite.core.layout.roles import Role
+from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.layout.statistics import statistics
 from tests.core.layout.build import GB, history, node, three_zones
 
@@ -22,7 +22,7 @@ def test_of_a_first_layout() -> None:
 
 def test_of_a_change_that_moves_partitions() -> None:
     before = three_zones()
-    after = before.with_role(node(4), Role("a", 100 * GB), 30).applied(2, 30)
+    after = before.with_role(node(4), NodeRole("a", 100 * GB), 30).applied(2, 30)
     found = statistics(after.current, before.current)
     zone_a = found.zones[0]
     assert [node.new_partitions for zone in found.zones for node in zone.nodes] == [0, 0, 0, 0]

@@ -15,7 +15,7 @@ import pytest
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.layout.roles import Role
+from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.quorum import Consistency
 from tests.core.layout.build import GB, history, node
 
@@ -57,7 +57,7 @@ class Member:
 class World:
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        start = history((1, "a", GB), (2, "b", GB), (3, "c", GB)).settled()
+        start = history((1, "a", GB), (2, "b", GB), (3, "c", GB)).pruned()
         self.members = {node(n): Member(node(n), start) for n in range(1, 6)}
         self.acknowledged: set[int] = set()
         self.written = 0
@@ -126,7 +126,7 @@ class World:
         chosen = self.random.sample(range(1, 6), 3)
         staged = self.latest.reverted(1)
         for number in range(1, 6):
-            role = Role("abcde"[number - 1], GB) if number in chosen else None
+            role = NodeRole("abcde"[number - 1], GB) if number in chosen else None
             staged = staged.with_role(node(number), role, 2)
         self.latest = staged.applied(self.latest.current.number + 1, 3)
         member = self.random.choice(list(self.members.values()))

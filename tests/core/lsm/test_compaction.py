@@ -9,16 +9,16 @@ from garage_lite.core.lsm.compaction import (
     drops_since,
     with_drop,
 )
-from garage_lite.core.lsm.manifest import SegmentEntry
+from garage_lite.core.lsm.manifest import SSTableEntry
 
 
 def entry(
     number: int, tier: int, run: int = 0, first: bytes = b"a", last: bytes = b"z"
-) -> SegmentEntry:
-    return SegmentEntry(number, run or number, tier, 10, 100, first, last)
+) -> SSTableEntry:
+    return SSTableEntry(number, run or number, tier, 10, 100, first, last)
 
 
-def numbers(runs: list[tuple[SegmentEntry, ...]]) -> list[list[int]]:
+def numbers(runs: list[tuple[SSTableEntry, ...]]) -> list[list[int]]:
     return [[segment.number for segment in run] for run in runs]
 
 
@@ -49,7 +49,7 @@ def test_a_damaged_run_is_left_alone_and_never_passed_over() -> None:
 def test_a_merge_replaces_its_inputs_range_by_range() -> None:
     newer, one, two = entry(5, 0), entry(4, 0, last=b"m"), entry(3, 0)
     older = entry(1, 2)
-    listed: tuple[SegmentEntry, ...] = (newer, one, two, older)
+    listed: tuple[SSTableEntry, ...] = (newer, one, two, older)
     made = entry(6, 1, run=60, last=b"k")
     listed = after_merge_step(listed, {3, 4}, made, 60, b"k\0")
     assert [(s.number, s.low) for s in listed] == [

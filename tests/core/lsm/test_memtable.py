@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.lsm.memtable import SCAN_ROWS, SETTLE_EVERY, Memtable
+from garage_lite.core.lsm.memtable import SCAN_ROWS, SORT_EVERY, Memtable
 
 keys = st.binary(min_size=1, max_size=3)
 rows = st.dictionaries(keys, st.none() | st.binary(max_size=3), max_size=30)
@@ -49,7 +49,7 @@ def test_many_keys_in_any_order_are_settled() -> None:
     numbers = [n * 7919 % 5000 for n in range(5000)]
     for start in range(0, 5000, 100):
         table.update({b"%05d" % n: b"" for n in numbers[start : start + 100]}, 1)
-    assert len(table.keys()) > SETTLE_EVERY
+    assert len(table.keys()) > SORT_EVERY
     assert table.keys() == [b"%05d" % n for n in range(5000)]
     assert table.bytes == 50
 

@@ -13,7 +13,12 @@ from hypothesis import strategies as st
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.lsm.bloom import MASKS, fill, key_hash, probe, word_count
 from garage_lite.core.lsm.cache import ByteCache
-from garage_lite.core.lsm.manifest import Manifest, SegmentEntry, decode_manifest, encode_manifest
+from garage_lite.core.lsm.manifest import (
+    LsmManifest,
+    SSTableEntry,
+    decode_manifest,
+    encode_manifest,
+)
 from garage_lite.core.lsm.sstable import common_prefix, decode_block, encode_block, separator
 
 COMPRESSOR = zstandard.ZstdCompressor(level=-1)
@@ -91,14 +96,14 @@ def test_a_cache_keeps_what_was_asked_for_last() -> None:
     assert cache.get(10) is None and cache.bytes == 90
 
 
-MANIFEST = Manifest(
+MANIFEST = LsmManifest(
     b"i" * 16,
     12,
     34,
     ("a log file",),
     (
-        SegmentEntry(1, 2, 3, 4, 5, b"a", b"z", b"k", ((b"x", b"y"),)),
-        SegmentEntry(9, 8, 0, 4, 5, b"a", b"z"),
+        SSTableEntry(1, 2, 3, 4, 5, b"a", b"z", b"k", ((b"x", b"y"),)),
+        SSTableEntry(9, 8, 0, 4, 5, b"a", b"z"),
     ),
 )
 

@@ -12,7 +12,7 @@ from garage_lite.core.lsm.wal import (
     HEADER_BYTES,
     PAGE_BYTES,
     ROWS,
-    LogReader,
+    WalReader,
     header,
     pack_rows,
     padding,
@@ -56,7 +56,7 @@ def test_a_record_is_read_back_whole_and_with_bytes_after_it(
         found = read_record(given_data, 0, USE)
         assert found is not None
         assert [tuple(pair) for pair in found.rows] == rows
-        assert (found.sequence, found.kind, found.use) == (sequence, ROWS, USE)
+        assert (found.sequence, found.kind, found.generation) == (sequence, ROWS, USE)
         assert found.end == len(data)
 
 
@@ -90,7 +90,7 @@ def test_a_drop_is_told_from_rows() -> None:
 @given(st.lists(st.lists(rows_of_a_record, min_size=1, max_size=4), max_size=5))
 def test_a_log_is_read_back(batches: list[list[object]]) -> None:
     for after in (b"", bytes(3 * PAGE_BYTES)):
-        reader = LogReader(log_of(batches) + after, USE)
+        reader = WalReader(log_of(batches) + after, USE)
         found = [[tuple(pair) for pair in record.rows] for record in reader]
         assert found == [rows for batch in batches for rows in batch]
         assert not reader.damage
@@ -100,13 +100,13 @@ def test_records_that_fill_their_page_exactly_are_all_read() -> None:
     room = PAGE_BYTES - HEADER_BYTES - len(pack_rows(row(1, 1000))) + 1000
     data = log_of([[row(1, room)], [row(2, room), row(3, room)], [row(4)]])
     assert len(data) == 4 * PAGE_BYTES
-    assert [r.sequence for r in LogReader(data, USE)] == [1, 2, 3, 4]
+    assert [r.sequence for r in WalReader(data, USE)] == [1, 2, 3, 4]
 
 
 def test_what_an_earlier_use_left_behind_is_not_read() -> None:
     old = log_of([[row(n)] for n in range(6)], use=USE - 1, first=1)
     new = log_of([[row(90)], [row(91)]], first=7)
-    reader = LogReader(new + old[len(new) :], USE)
+    reader = WalReader(new + old[len(new) :], USE)
     assert [r.sequence for r in reader] == [7, 8]
     assert not reader.damage and reader.end <= len(new)
 
@@ -120,7 +120,7 @@ def test_a_torn_last_batch_is_cut_at_its_first_bad_record_whatever_is_left_of_it
         for sector in range(PAGE_BYTES, len(whole), 512):
             if chance.random() < 0.2:
                 torn[sector : sector + 512] = bytes(512)
-        reader = LogReader(torn, USE)
+        reader = WalReader(torn, USE)
         found = [r.sequence for r in reader]
         assert found == list(range(1, len(found) + 1))
         assert not reader.damage
@@ -135,7 +135,7 @@ def test_a_bad_record_before_a_later_batch_is_damage_and_the_rest_is_still_read(
         data = bytearray(whole)
         place = whole.index(b"key%d" % (victim + 1))
         data[place] ^= 1
-        reader = LogReader(data, USE)
+        reader = WalReader(data, USE)
         found = [r.sequence for r in reader]
         if victim == 5:  # the last batch: as good as torn
             assert found == [1, 2, 3, 4, 5] and not reader.damage
@@ -144,7 +144,7 @@ def test_a_bad_record_before_a_later_batch_is_damage_and_the_rest_is_still_read(
             assert victim + 1 not in found and 6 in found
             assert found == sorted(found)
             for needless, is_missed in ((5, False), (victim, True)):
-                reader = LogReader(data, USE, needless=needless)
+                reader = WalReader(data, USE, flushed_sequence=needless)
                 assert [r.sequence for r in reader] == found
                 assert bool(reader.damage) == is_missed
 
@@ -155,5 +155,5 @@ def test_a_record_that_claims_a_batch_beyond_itself_is_none() -> None:
 
 @given(st.binary(max_size=300))
 def test_noise_is_no_log(noise: bytes) -> None:
-    reader = LogReader(noise, USE)
+    reader = WalReader(noise, USE)
     assert list(reader) == [] and not reader.damage

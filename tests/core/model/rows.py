@@ -27,36 +27,36 @@ from garage_lite.core.model.block_lists import (
     encode_page,
     encode_part_list,
 )
-from garage_lite.core.model.buckets import Alias, Bucket, BucketState, Closing
+from garage_lite.core.model.buckets import Alias, Bucket, BucketState, DeletionPhase
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.k2v import Item, Writes, Written
+from garage_lite.core.model.k2v import Item, ReplicaValues, TimedValue
 from garage_lite.core.model.objects import (
     Checksum,
     ChecksumType,
     Encryption,
-    Floor,
-    Kind,
     ObjectMeta,
     ObjectVersion,
+    Supersedes,
+    VersionKind,
 )
-from garage_lite.core.model.rowkeys import Stamp
+from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
+from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
 
 Decoder = Callable[[bytes], Any]
 
 
-def _writes(discarded: int, times: set[int], replica: int) -> Writes:
+def _writes(discarded: int, times: set[int], replica: int) -> ReplicaValues:
     """A dot has one writer, so its value is the same wherever it is met."""
-    kept = [Written(t, None if t % 3 == 0 else b"%d.%d" % (replica, t)) for t in sorted(times)]
-    return Writes(discarded, tuple(one for one in kept if one.time > discarded))
+    kept = [TimedValue(t, None if t % 3 == 0 else b"%d.%d" % (replica, t)) for t in sorted(times)]
+    return ReplicaValues(discarded, tuple(one for one in kept if one.time > discarded))
 
 
 k2v_items = st.dictionaries(
     st.integers(1, 3), st.tuples(st.integers(0, 5), st.sets(st.integers(1, 9), max_size=4))
 ).map(lambda drawn: Item({n: _writes(*drawn[n], n) for n in drawn}))
 
-STAMP = Stamp(10**15, 3, VersionId(b"v" * 16))
+STAMP = VersionTimestamp(10**15, 3, VersionId(b"v" * 16))
 BUCKET = BucketId(b"b" * 32)
 
 numbers = st.one_of(st.integers(0, 3), st.integers(0, 2**53))
@@ -101,7 +101,7 @@ metas = st.builds(ObjectMeta, headers, st.none() | checksums, st.none() | encryp
 versions = st.builds(
     ObjectVersion,
     st.just(STAMP),
-    st.sampled_from(Kind),
+    st.sampled_from(VersionKind),
     mtime_ms=numbers,
     size=numbers,
     etag=octets,
@@ -109,16 +109,16 @@ versions = st.builds(
     null=st.booleans(),
     removed=st.booleans(),
     settled=st.booleans(),
-    floor=st.sampled_from(Floor),
+    floor=st.sampled_from(Supersedes),
     meta=metas,
-    replaces=st.none() | st.just(Stamp(7, 0, VersionId(b"o" * 16))),
+    replaces=st.none() | st.just(VersionTimestamp(7, 0, VersionId(b"o" * 16))),
     ballot=st.none() | st.tuples(numbers, ids(32)),
     void=st.booleans(),
     sure=st.booleans(),
     registers=maps(documents),
 )
 completions = st.builds(
-    Completed, octets, numbers, ids(32), st.none() | checksums, numbers, st.just(STAMP)
+    CompletionResult, octets, numbers, ids(32), st.none() | checksums, numbers, st.just(STAMP)
 )
 uploads = st.builds(
     Upload,
@@ -132,7 +132,7 @@ uploads = st.builds(
     registers=maps(documents),
 )
 parts = st.builds(
-    Part, ids(16).map(DataId), numbers, octets, numbers, st.none() | checksums, st.booleans()
+    UploadPart, ids(16).map(DataId), numbers, octets, numbers, st.none() | checksums, st.booleans()
 )
 pendings = st.builds(Pending, st.sampled_from(PendingState), numbers, ids(32).map(NodeId), ids(16))
 block_refs = st.builds(BlockRef, ids(32).map(BucketId), st.booleans())
@@ -147,9 +147,9 @@ buckets = st.builds(
     *[registers(documents)] * 4,
     registers(st.integers(0, 2)),
     registers(documents),
-    st.dictionaries(ids(12), st.sampled_from([int(each) for each in Closing]), max_size=2).map(
-        lambda closings: tuple(sorted(closings.items()))
-    ),
+    st.dictionaries(
+        ids(12), st.sampled_from([int(each) for each in DeletionPhase]), max_size=2
+    ).map(lambda closings: tuple(sorted(closings.items()))),
     *[registers(documents)] * 2,
 )
 bucket_states = st.builds(BucketState, registers(st.integers(0, 2)))
@@ -197,7 +197,7 @@ part_lists = st.lists(
 MERGED: dict[str, tuple[st.SearchStrategy[Any], Decoder]] = {
     "version": (versions, lambda data: ObjectVersion.decode(STAMP, data)),
     "upload": (uploads, Upload.decode),
-    "part": (parts, Part.decode),
+    "part": (parts, UploadPart.decode),
     "pending": (pendings, Pending.decode),
     "block ref": (block_refs, BlockRef.decode),
     "bucket": (buckets, lambda data: Bucket.decode(BUCKET, data)),

@@ -13,8 +13,8 @@ from garage_lite.core.model.cors import (
     CorsRule,
     allowed,
     check,
-    of_answer,
     requested,
+    response_headers,
 )
 
 PAGE = "https://app.example"
@@ -116,10 +116,10 @@ def test_the_first_rule_that_takes_the_whole_request_decides() -> None:
 
 
 def test_every_answer_of_a_bucket_with_rules_varies_by_origin() -> None:
-    assert of_answer(None, PAGE, "GET") == []
-    assert of_answer(one(), None, "GET") == [("Vary", "Origin")]
-    assert of_answer(one(), "https://evil.example", "GET") == [("Vary", "Origin")]
-    assert (ORIGIN, PAGE) in of_answer(one(), PAGE, "GET")
+    assert response_headers(None, PAGE, "GET") == []
+    assert response_headers(one(), None, "GET") == [("Vary", "Origin")]
+    assert response_headers(one(), "https://evil.example", "GET") == [("Vary", "Origin")]
+    assert (ORIGIN, PAGE) in response_headers(one(), PAGE, "GET")
 
 
 @pytest.mark.parametrize(

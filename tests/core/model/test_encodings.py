@@ -15,7 +15,7 @@ from garage_lite.core.model.block_lists import BlockEntry, decode_page, encode_p
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import stamp_from_text
+from garage_lite.core.model.rowkeys import timestamp_from_text
 from tests.core.model.rows import BUCKET, ENCODED, STAMP, buckets, counters, versions
 
 TYPES = sorted(ENCODED)
@@ -125,7 +125,7 @@ def test_etag_and_version_id_as_clients_know_them(version: ObjectVersion) -> Non
     assert bytes.fromhex(etag) == version.etag
     assert parts == (str(version.parts) if version.parts else "")
     assert version.version_id == ("null" if version.null else STAMP.text)
-    assert stamp_from_text(STAMP.text) == STAMP
+    assert timestamp_from_text(STAMP.text) == STAMP
 
 
 @given(counters, st.lists(counters, max_size=3))

@@ -18,9 +18,9 @@ from garage_lite.core.model.k2v import (
     counts_of,
     decode_token,
     encode_token,
-    highest,
     is_newer,
-    joined,
+    max_counts,
+    merge_contexts,
 )
 from tests.core.model.rows import k2v_items as items
 
@@ -88,7 +88,7 @@ def test_merge_is_a_join(a: Item, b: Item, c: Item) -> None:
 def test_who_has_read_a_merge_has_seen_both(a: Item, b: Item) -> None:
     context = a.merge(b).context
     assert not a.newer_than(context) and not b.newer_than(context)
-    assert context == joined(a.context, b.context)
+    assert context == merge_contexts(a.context, b.context)
     assert a.newer_than(b.context) == is_newer(a.context, b.context)
 
 
@@ -110,32 +110,39 @@ def test_bytes_that_are_no_item_are_refused(row: bytes) -> None:
 
 def test_the_example_of_the_paper() -> None:
     """As in Garage's specification of K2V."""
-    item = Item().written(1, 1, b"v1", {}).written(1, 2, b"v2", {}).written(2, 3, b"v3", {})
+    item = (
+        Item().with_write(1, 1, b"v1", {}).with_write(1, 2, b"v2", {}).with_write(2, 3, b"v3", {})
+    )
     assert item.context == {1: 2, 2: 3} and item.values() == [b"v1", b"v2", b"v3"]
-    simple = item.written(2, 4, b"v4", item.context)
+    simple = item.with_write(2, 4, b"v4", item.context)
     assert simple.values() == [b"v4"]
-    between = item.written(1, 5, b"v5", {1: 1})
+    between = item.with_write(1, 5, b"v5", {1: 1})
     assert between.values() == [b"v2", b"v5", b"v3"]
-    assert between.written(2, 4, b"v4", item.context).values() == [b"v5", b"v4"]
+    assert between.with_write(2, 4, b"v4", item.context).values() == [b"v5", b"v4"]
 
 
 def test_a_value_written_twice_is_shown_once() -> None:
-    item = Item().written(1, 1, b"same", {}).written(2, 1, b"same", {}).written(2, 2, None, {})
+    item = (
+        Item()
+        .with_write(1, 1, b"same", {})
+        .with_write(2, 1, b"same", {})
+        .with_write(2, 2, None, {})
+    )
     assert item.values() == [b"same", None]
     assert counts_of(item) == Counts(entries=1, conflicts=1, values=1, total_bytes=4)
     assert not item.deleted
 
 
 def test_a_deletion_keeps_what_it_has_seen() -> None:
-    item = Item().written(1, 1, b"value", {})
-    deleted = item.written(2, 9, None, item.context)
+    item = Item().with_write(1, 1, b"value", {})
+    deleted = item.with_write(2, 9, None, item.context)
     assert deleted.deleted and deleted.values() == [None]
     assert counts_of(deleted) == Counts()
     assert deleted.merge(item) == deleted, "an old copy does not bring it back"
 
 
 def test_counts_of_replicas_are_taken_one_by_one() -> None:
-    assert highest([Counts(1, 0, 5, 2), Counts(2, 0, 3, 9)]) == Counts(2, 0, 5, 9)
+    assert max_counts([Counts(1, 0, 5, 2), Counts(2, 0, 3, 9)]) == Counts(2, 0, 5, 9)
 
 
 @dataclass
@@ -150,7 +157,7 @@ class Replica:
 
     def write(self, value: bytes, context: dict[int, int], seen: set[tuple[int, int]]) -> None:
         self.time += 1
-        self.item = self.item.written(self.id, self.time, value, context)
+        self.item = self.item.with_write(self.id, self.time, value, context)
         self.history |= seen | {(self.id, self.time)}
         self.alive = {dot: old for dot, old in self.alive.items() if dot not in seen}
         self.alive[self.id, self.time] = value

@@ -30,44 +30,44 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.k2v import Counts, Item, Writes, Written
+from garage_lite.core.model.k2v import Counts, Item, ReplicaValues, TimedValue
 from garage_lite.core.model.objects import (
     Checksum,
     ChecksumType,
     Encryption,
-    Floor,
-    Kind,
     ObjectMeta,
     ObjectVersion,
+    Supersedes,
+    VersionKind,
 )
-from garage_lite.core.model.rowkeys import Stamp
+from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
+from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
 from garage_lite.core.paxos import Acceptor, Ballot, Proposal
 
-STAMP: Final = Stamp(1_700_000_000_000_000, 2, VersionId(b"v" * 16))
+STAMP: Final = VersionTimestamp(1_700_000_000_000_000, 2, VersionId(b"v" * 16))
 BUCKET: Final = BucketId(b"b" * 32)
 SHA: Final = Checksum("SHA256", b"s" * 4, ChecksumType.COMPOSITE)
 META: Final = ObjectMeta((("content-type", "text/plain"),), SHA, Encryption(b"t", b"r", "bQ=="))
 
 VERSION: Final = ObjectVersion(
     STAMP,
-    Kind.MULTIPART,
+    VersionKind.MULTIPART,
     1_700_000_000_000,
     70_000,
     b"e" * 16,
     3,
     null=False,
     removed=True,
-    settled=True,
-    floor=Floor.NULL,
+    order_final=True,
+    supersedes=Supersedes.NULL,
     meta=META,
-    replaces=Stamp(7, 0, VersionId(b"o" * 16)),
+    replaces=VersionTimestamp(7, 0, VersionId(b"o" * 16)),
     ballot=(4, b"n" * 4),
-    void=True,
-    sure=True,
+    aborted=True,
+    quorum_confirmed=True,
 )
-DONE: Final = Completed(b"e" * 16, 3, b"p" * 4, SHA, 5, STAMP)
+DONE: Final = CompletionResult(b"e" * 16, 3, b"p" * 4, SHA, 5, STAMP)
 UPLOAD: Final = Upload(
     UploadState.COMPLETED,
     9,
@@ -115,7 +115,7 @@ KEPT: Final[dict[str, tuple[Any, Decoder, str]]] = {
         "7676767676",
     ),
     "version with tags": (
-        VERSION._replace(registers=LwwMap({"tags": TAGS, "b": Lww(0, None)})),
+        VERSION._replace(attributes=LwwMap({"tags": TAGS, "b": Lww(0, None)})),
         lambda data: ObjectVersion.decode(STAMP, data),
         "9a0203cf0000018bcfe56800ce00011170c41065656565656565656565656565656565031e01c453"
         "959192ac636f6e74656e742d74797065aa746578742f706c61696e93a6534841323536c404737373"
@@ -123,7 +123,7 @@ KEPT: Final[dict[str, tuple[Any, Decoder, str]]] = {
         "6e6e6e9293a16200c093a474616773099192a161a131",
     ),
     "upload with tags": (
-        replace(UPLOAD, registers=LwwMap({"tags": Lww(0, TAGS.value)})),
+        replace(UPLOAD, attributes=LwwMap({"tags": Lww(0, TAGS.value)})),
         Upload.decode,
         "9a020209a3474b319192ac636f6e74656e742d74797065aa746578742f706c61696e93c40174c401"
         "72a462513d3da65348413235360196c4106565656565656565656565656565656503c40470707070"
@@ -145,8 +145,8 @@ KEPT: Final[dict[str, tuple[Any, Decoder, str]]] = {
         "a46c69737491c0a47265616491a2612aa474657874a27b7d9200c0",
     ),
     "part": (
-        Part(DataId(b"d" * 16), 70_000, b"e" * 16, 9, SHA, removed=True),
-        Part.decode,
+        UploadPart(DataId(b"d" * 16), 70_000, b"e" * 16, 9, SHA, removed=True),
+        UploadPart.decode,
         "9701c41064646464646464646464646464646464ce00011170c41065656565656565656565656565"
         "6565650993a6534841323536c4047373737301c3",
     ),
@@ -213,7 +213,12 @@ KEPT: Final[dict[str, tuple[Any, Decoder, str]]] = {
         "c405626c696e649192c4056e6f7465640706",
     ),
     "k2v item": (
-        Item({7: Writes(5, (Written(9, b"v"), Written(70_000, None))), 1 << 63: Writes(3)}),
+        Item(
+            {
+                7: ReplicaValues(5, (TimedValue(9, b"v"), TimedValue(70_000, None))),
+                1 << 63: ReplicaValues(3),
+            }
+        ),
         Item.decode,
         "920192930705929209c4017692ce00011170c093cf80000000000000000390",
     ),

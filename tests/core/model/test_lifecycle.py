@@ -11,10 +11,10 @@ from garage_lite.core.model.lifecycle import (
     DAY_MS,
     Calendar,
     Expiry,
-    KeyJudge,
+    KeyEvaluator,
     LifecycleRule,
-    Seen,
-    completed,
+    VersionSummary,
+    build_document,
     expiry,
     read_date,
     rules_for,
@@ -31,7 +31,7 @@ def rule(**fields: Any) -> LifecycleRule:
 
 
 def due(mtime_ms: int, calendar: Calendar = UTC, size: int = 1, **fields: Any) -> int | None:
-    found = expiry([rule(**fields)], Seen(size, mtime_ms, False), calendar)
+    found = expiry([rule(**fields)], VersionSummary(size, mtime_ms, False), calendar)
     return None if found is None else found.at_ms
 
 
@@ -60,8 +60,8 @@ def test_days_may_be_shorter_but_dates_stay_dates() -> None:
 
 def test_the_first_rule_to_be_due_counts() -> None:
     rules = [rule(days=3), rule(id="s", days=2), rule(id="t", date="2100-01-01")]
-    assert expiry(rules, Seen(1, NOON, False), UTC) == Expiry(20_003 * DAY_MS, "s")
-    assert expiry([rule(abort_days=1)], Seen(1, NOON, False), UTC) is None
+    assert expiry(rules, VersionSummary(1, NOON, False), UTC) == Expiry(20_003 * DAY_MS, "s")
+    assert expiry([rule(abort_days=1)], VersionSummary(1, NOON, False), UTC) is None
     uploads = upload_expiry([rule(days=1), rule(abort_days=2)], NOON, UTC)
     assert uploads == Expiry(20_003 * DAY_MS, "r")
     assert upload_expiry([rule(days=1)], NOON, UTC) is None
@@ -83,7 +83,7 @@ def test_sizes(size: int, fields: dict[str, Any], fits: bool) -> None:
 
 
 def test_prefixes_and_status() -> None:
-    document = completed(
+    document = build_document(
         [
             rule(id="all", days=1),
             rule(id="logs", prefix="logs/", days=1),
@@ -101,18 +101,20 @@ OLD = 20_000 * DAY_MS
 DAYS_LATER = OLD + 10 * DAY_MS
 
 
-def verdicts(*versions: Seen, now_ms: int = DAYS_LATER, **fields: Any) -> tuple[str, bool]:
-    judge = KeyJudge([rule(**fields)], now_ms, UTC)
-    found = "".join(judge.judge(version).name[0] for version in versions)
-    return found, judge.lone_marker_goes
+def verdicts(
+    *versions: VersionSummary, now_ms: int = DAYS_LATER, **fields: Any
+) -> tuple[str, bool]:
+    judge = KeyEvaluator([rule(**fields)], now_ms, UTC)
+    found = "".join(judge.evaluate(version).name[0] for version in versions)
+    return found, judge.has_expired_marker
 
 
-def data(day: int) -> Seen:
-    return Seen(1, OLD + day * DAY_MS, False)
+def data(day: int) -> VersionSummary:
+    return VersionSummary(1, OLD + day * DAY_MS, False)
 
 
-def marker(day: int) -> Seen:
-    return Seen(0, OLD + day * DAY_MS, True)
+def marker(day: int) -> VersionSummary:
+    return VersionSummary(0, OLD + day * DAY_MS, True)
 
 
 def test_only_the_current_version_expires() -> None:
@@ -153,8 +155,8 @@ def test_every_rule_gets_an_id_of_its_own() -> None:
         rule(id="", days=1),
         cast(LifecycleRule, {"enabled": True, "days": 1}),
     ]
-    assert [one["id"] for one in completed(rules)["rules"]] == ["rule-1", "rule-2", "rule-3"]
-    assert completed([]) == {"rules": []}
+    assert [one["id"] for one in build_document(rules)["rules"]] == ["rule-1", "rule-2", "rule-3"]
+    assert build_document([]) == {"rules": []}
 
 
 @pytest.mark.parametrize(
@@ -177,16 +179,16 @@ def test_every_rule_gets_an_id_of_its_own() -> None:
 )
 def test_bad_rules_are_refused(fields: dict[str, Any], error: type[Exception]) -> None:
     with pytest.raises(error):
-        completed([rule(**fields)])
+        build_document([rule(**fields)])
 
 
 def test_documents_are_bounded() -> None:
     with pytest.raises(InvalidArgument, match="unique"):
-        completed([rule(days=1), rule(days=2)])
+        build_document([rule(days=1), rule(days=2)])
     with pytest.raises(InvalidSetting):
-        completed([rule(id=str(n), days=1) for n in range(1001)])
+        build_document([rule(id=str(n), days=1) for n in range(1001)])
     with pytest.raises(InvalidSetting):
-        completed([rule(id=str(n), days=1, prefix="p" * 1000) for n in range(132)])
+        build_document([rule(id=str(n), days=1, prefix="p" * 1000) for n in range(132)])
 
 
 def test_dates() -> None:

@@ -17,9 +17,9 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.tags import Tag, document, made_with, of_registers
-from garage_lite.core.model.uploads import NEXT, Part, Upload, UploadState
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.tags import Tag, document, from_attributes, initial_attributes
+from garage_lite.core.model.uploads import TRANSITIONS, Upload, UploadPart, UploadState
 from tests.core.model.rows import BUCKET, MERGED, STAMP
 
 TYPES = sorted(MERGED)
@@ -64,28 +64,32 @@ def test_merging_bytes_is_merging_rows(kind: str, data: st.DataObject) -> None:
 
 
 def test_removal_and_floor_of_a_version_only_rise() -> None:
-    plain = ObjectVersion(STAMP, Kind.INLINE, 1, 10)
-    removed = plain._replace(removed=True, floor=Floor.NULL)
-    floored = plain._replace(floor=Floor.ALL, settled=True)
-    assert removed.merge(floored) == plain._replace(removed=True, settled=True, floor=Floor.ALL)
+    plain = ObjectVersion(STAMP, VersionKind.INLINE, 1, 10)
+    removed = plain._replace(removed=True, supersedes=Supersedes.NULL)
+    floored = plain._replace(supersedes=Supersedes.ALL, order_final=True)
+    assert removed.merge(floored) == plain._replace(
+        removed=True, order_final=True, supersedes=Supersedes.ALL
+    )
 
 
 def test_the_higher_ballot_stays() -> None:
-    low = ObjectVersion(STAMP, Kind.INLINE, 1, ballot=(1, b"n"))
+    low = ObjectVersion(STAMP, VersionKind.INLINE, 1, ballot=(1, b"n"))
     high = low._replace(ballot=(2, b"a"))
     assert low.merge(high) == high
     assert low._replace(ballot=None).merge(low) == low
 
 
 def test_the_tags_set_last_stay_whatever_becomes_of_the_version() -> None:
-    made = ObjectVersion(STAMP, Kind.INLINE, 1, 10, registers=made_with([Tag("a", "1")]))
+    made = ObjectVersion(
+        STAMP, VersionKind.INLINE, 1, 10, attributes=initial_attributes([Tag("a", "1")])
+    )
     named: dict[str, Lww[Any]] = {"tags": Lww(7, document([Tag("b", "2")])), "other": Lww(3, True)}
-    tagged = made._replace(registers=LwwMap(named))
-    untagged = made._replace(registers=LwwMap({"tags": Lww(8, None)}))
-    assert of_registers(made.merge(tagged).registers) == (Tag("b", "2"),)
-    assert tagged.merge(untagged).registers == LwwMap({**named, "tags": Lww(8, None)})
-    assert tagged.gone().merge(made) == made._replace(removed=True)
-    assert made.gone().merge(tagged) == tagged._replace(removed=True)
+    tagged = made._replace(attributes=LwwMap(named))
+    untagged = made._replace(attributes=LwwMap({"tags": Lww(8, None)}))
+    assert from_attributes(made.merge(tagged).attributes) == (Tag("b", "2"),)
+    assert tagged.merge(untagged).attributes == LwwMap({**named, "tags": Lww(8, None)})
+    assert tagged.as_removed().merge(made) == made._replace(removed=True)
+    assert made.as_removed().merge(tagged) == tagged._replace(removed=True)
 
 
 def test_a_deleted_bucket_stays_deleted_and_forgets_nothing_else() -> None:
@@ -111,7 +115,7 @@ def test_a_deleted_reference_stays_deleted() -> None:
 
 
 def test_a_removed_part_stays_removed_and_keeps_what_it_was() -> None:
-    part = Part(data=STAMP.id, size=3, etag=b"e", mtime_ms=1)  # type: ignore[arg-type]
+    part = UploadPart(data=STAMP.id, size=3, etag=b"e", mtime_ms=1)  # type: ignore[arg-type]
     assert part.merge(replace(part, removed=True)) == replace(part, removed=True)
 
 
@@ -136,7 +140,7 @@ def test_completion_and_abort_of_an_upload_exclude_each_other() -> None:
     assert removed.after("complete") is None
 
 
-@pytest.mark.parametrize(("state", "event"), sorted(NEXT))
+@pytest.mark.parametrize(("state", "event"), sorted(TRANSITIONS))
 def test_no_event_takes_an_upload_back(state: UploadState, event: str) -> None:
     before = Upload(state, 1, "GK1")
     after = before.after(event)

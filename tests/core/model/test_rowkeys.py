@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId, partition_of
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Stamp, Table
+from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table, VersionTimestamp
 
 BUCKET = BucketId(b"\x42" * 32)
 VERSION = VersionId(b"\x07" * 16)
@@ -20,7 +20,7 @@ bytes_with_edges = st.lists(
 ).map(b"".join)
 names = st.one_of(bytes_with_edges, st.binary(max_size=30))
 stamps = st.builds(
-    Stamp,
+    VersionTimestamp,
     st.one_of(st.integers(0, 2), st.integers(0, 2**64 - 1)),
     st.one_of(st.integers(0, 2), st.integers(0, 2**16 - 1)),
     st.binary(min_size=16, max_size=16).map(VersionId),
@@ -35,19 +35,26 @@ def test_escaping_is_undone(name: bytes) -> None:
 
 
 @given(buckets, names, stamps)
-def test_an_object_row_gives_back_its_parts(bucket: BucketId, name: bytes, stamp: Stamp) -> None:
+def test_an_object_row_gives_back_its_parts(
+    bucket: BucketId, name: bytes, stamp: VersionTimestamp
+) -> None:
     row = rowkeys.object_row(rowkeys.object_prefix(bucket, name), stamp)
     assert rowkeys.object_name_of(row) == name
-    assert rowkeys.stamp_of(row) == stamp
+    assert rowkeys.timestamp_of(row) == stamp
     assert row[0] == Table.OBJECT
     assert row[1] == partition_of(bucket)
     assert row[2:34] == bucket
 
 
 @given(names, names, stamps, stamps)
-@example(b"a", b"a\x00", Stamp(0, 0, VersionId(bytes(16))), Stamp(1, 0, VersionId(bytes(16))))
+@example(
+    b"a",
+    b"a\x00",
+    VersionTimestamp(0, 0, VersionId(bytes(16))),
+    VersionTimestamp(1, 0, VersionId(bytes(16))),
+)
 def test_rows_are_in_order_of_name_then_newest_first(
-    name: bytes, other: bytes, stamp: Stamp, later: Stamp
+    name: bytes, other: bytes, stamp: VersionTimestamp, later: VersionTimestamp
 ) -> None:
     row = rowkeys.object_row(rowkeys.object_prefix(BUCKET, name), stamp)
     other_row = rowkeys.object_row(rowkeys.object_prefix(BUCKET, other), later)
@@ -84,9 +91,11 @@ def test_after_a_prefix_comes_the_least_that_does_not_start_so(prefix: bytes, ot
 
 
 @given(stamps, st.integers(1, 10_000), names)
-def test_the_other_rows_give_back_their_parts(stamp: Stamp, number: int, name: bytes) -> None:
+def test_the_other_rows_give_back_their_parts(
+    stamp: VersionTimestamp, number: int, name: bytes
+) -> None:
     part = rowkeys.part_row(BUCKET, VERSION, number, stamp)
-    assert (rowkeys.part_number_of(part), rowkeys.stamp_of(part)) == (number, stamp)
+    assert (rowkeys.part_number_of(part), rowkeys.timestamp_of(part)) == (number, stamp)
     upload = rowkeys.upload_row(BUCKET, name, VERSION)
     assert (rowkeys.upload_name_of(upload), rowkeys.upload_id_of(upload)) == (name, VERSION)
     page = rowkeys.page_row(BUCKET, DATA, end=stamp.clock)
@@ -95,7 +104,7 @@ def test_the_other_rows_give_back_their_parts(stamp: Stamp, number: int, name: b
 
 @given(st.integers(1, 10_000), st.integers(1, 10_000), stamps, stamps)
 def test_parts_are_in_order_of_number_then_newest_first(
-    number: int, other: int, stamp: Stamp, later: Stamp
+    number: int, other: int, stamp: VersionTimestamp, later: VersionTimestamp
 ) -> None:
     row = rowkeys.part_row(BUCKET, VERSION, number, stamp)
     other_row = rowkeys.part_row(BUCKET, VERSION, other, later)
@@ -112,7 +121,7 @@ def test_the_first_page_at_or_after_a_byte_holds_it(ends: list[int], data: st.Da
 
 
 def test_the_bloom_filters_leave_out_what_varies_under_one_name() -> None:
-    stamp = Stamp(1, 2, VERSION)
+    stamp = VersionTimestamp(1, 2, VERSION)
     block = BlockHash(b"\x09" * 32)
     prefixes = {
         rowkeys.object_row(rowkeys.object_prefix(BUCKET, b"k"), stamp): rowkeys.object_prefix(
@@ -124,7 +133,7 @@ def test_the_bloom_filters_leave_out_what_varies_under_one_name() -> None:
         rowkeys.part_list_row(BUCKET, VERSION, end=1): rowkeys.part_lists_prefix(BUCKET, VERSION),
         rowkeys.block_ref_row(block, DATA): rowkeys.block_refs_prefix(block),
     }
-    for beside in (rowkeys.buried_row, rowkeys.undecided_row):
+    for beside in (rowkeys.deep_version_row, rowkeys.undecided_row):
         prefixes |= {
             beside(row): beside(prefix)
             for row, prefix in prefixes.items()
@@ -136,14 +145,14 @@ def test_the_bloom_filters_leave_out_what_varies_under_one_name() -> None:
 
 
 def test_rows_of_different_tables_never_meet() -> None:
-    stamp = Stamp(1, 2, VERSION)
+    stamp = VersionTimestamp(1, 2, VERSION)
     rows = [
         rowkeys.object_row(rowkeys.object_prefix(BUCKET, b"k"), stamp),
         rowkeys.inline_row(BUCKET, VERSION),
         rowkeys.pending_row(BUCKET, DATA),
         rowkeys.counter_row(BUCKET),
         rowkeys.cascade_row(BUCKET, VERSION, rowkeys.CascadeKind.DATA),
-        rowkeys.everywhere_row(Table.BUCKET, BUCKET),
+        rowkeys.catalog_row(Table.BUCKET, BUCKET),
         rowkeys.local_row(Table.NODE, b"name"),
     ]
     for row, other in combinations(rows, 2):
@@ -151,18 +160,18 @@ def test_rows_of_different_tables_never_meet() -> None:
 
 
 @given(stamps)
-def test_a_stamp_is_found_by_its_text_and_by_no_other(stamp: Stamp) -> None:
+def test_a_stamp_is_found_by_its_text_and_by_no_other(stamp: VersionTimestamp) -> None:
     text = stamp.text
-    assert rowkeys.stamp_from_text(text) == stamp
+    assert rowkeys.timestamp_from_text(text) == stamp
     for other in (text[:-2], text + "00", " " + text, "null", "", text[:-1] + "g"):
-        assert rowkeys.stamp_from_text(other) is None
-    assert text == text.upper() or rowkeys.stamp_from_text(text.upper()) is None
+        assert rowkeys.timestamp_from_text(other) is None
+    assert text == text.upper() or rowkeys.timestamp_from_text(text.upper()) is None
 
 
 @given(names, stamps)
-def test_a_buried_row_leads_to_its_object_row(name: bytes, stamp: Stamp) -> None:
+def test_a_buried_row_leads_to_its_object_row(name: bytes, stamp: VersionTimestamp) -> None:
     row = rowkeys.object_row(rowkeys.object_prefix(BUCKET, name), stamp)
-    assert rowkeys.object_row_of(rowkeys.buried_row(row)) == row
-    assert rowkeys.buried_row(row).startswith(
-        rowkeys.buried_row(rowkeys.object_prefix(BUCKET, name))
+    assert rowkeys.object_row_of(rowkeys.deep_version_row(row)) == row
+    assert rowkeys.deep_version_row(row).startswith(
+        rowkeys.deep_version_row(rowkeys.object_prefix(BUCKET, name))
     )

@@ -14,12 +14,12 @@ from garage_lite.core.errors import InvalidSetting
 from garage_lite.core.model.website import (
     DOCUMENT_BYTES_MAX,
     RULES_MAX,
-    Asked,
-    Move,
+    RedirectStep,
     RoutingRule,
-    Show,
-    Step,
+    RoutingStep,
+    ServeStep,
     WebsiteDocument,
+    WebsiteRequest,
     check,
     find_rule,
     follow,
@@ -41,43 +41,45 @@ def rule(code: int = 302, *, on: dict[str, Any] | None = None, **target: Any) ->
     return found
 
 
-def tried(document: WebsiteDocument, path: str, query: str = "") -> list[Step]:
+def tried(document: WebsiteDocument, path: str, query: str = "") -> list[RoutingStep]:
     check(document)
-    return list(steps(document, Asked("blog.example.org", path.encode(), query)))
+    return list(steps(document, WebsiteRequest("blog.example.org", path.encode(), query)))
 
 
 # --- what a path leads to
 
 
 def test_the_root_is_the_index_document() -> None:
-    assert tried(site(), "/") == [Show(b"index.html")]
-    assert tried(site(index_document="start.htm"), "/a b/") == [Show(b"a b/start.htm")]
+    assert tried(site(), "/") == [ServeStep(b"index.html")]
+    assert tried(site(index_document="start.htm"), "/a b/") == [ServeStep(b"a b/start.htm")]
 
 
 def test_what_looks_like_a_folder_gets_a_slash_if_it_has_an_index() -> None:
     assert tried(site(), "/docs é", "a=b&c") == [
-        Show("docs é".encode()),
-        Move("/docs%20%C3%A9/?a=b&c", 302, if_exists="docs é/index.html".encode()),
+        ServeStep("docs é".encode()),
+        RedirectStep("/docs%20%C3%A9/?a=b&c", 302, if_exists="docs é/index.html".encode()),
     ]
 
 
 def test_keys_are_opaque() -> None:
-    assert tried(site(), "/../a//./b")[0] == Show(b"../a//./b")
-    assert tried(site(), "//")[0] == Show(b"/index.html")
+    assert tried(site(), "/../a//./b")[0] == ServeStep(b"../a//./b")
+    assert tried(site(), "//")[0] == ServeStep(b"/index.html")
 
 
 def test_a_folder_never_leads_to_another_site() -> None:
     _, move = tried(site(), "//evil.example/x")
-    assert isinstance(move, Move)
+    assert isinstance(move, RedirectStep)
     assert move.location == "/%2Fevil.example/x/"
     assert move.if_exists == b"/evil.example/x/index.html"
 
 
 def test_a_rule_for_a_prefix_comes_before_the_object() -> None:
     document = site(rule(301, on={"prefix": "docs/"}, replace_prefix="documents/"))
-    assert tried(document, "/docs/a b", "q=1") == [Move("/documents/a%20b?q=1", 301)]
-    assert tried(document, "/docs/") == [Move("/documents/", 301)], "no index document's name"
-    assert tried(document, "/doc")[0] == Show(b"doc")
+    assert tried(document, "/docs/a b", "q=1") == [RedirectStep("/documents/a%20b?q=1", 301)]
+    assert tried(document, "/docs/") == [RedirectStep("/documents/", 301)], (
+        "no index document's name"
+    )
+    assert tried(document, "/doc")[0] == ServeStep(b"doc")
 
 
 def test_the_first_rule_that_fits_decides() -> None:
@@ -86,8 +88,8 @@ def test_the_first_rule_that_fits_decides() -> None:
         rule(302, on={"prefix": "a/"}, replace_key="second"),
         rule(303, on={"prefix": "a/b/c/"}, replace_key="third"),
     )
-    assert tried(document, "/a/b/c/d") == [Move("/first", 301)]
-    assert tried(document, "/a/c") == [Move("/second", 302)]
+    assert tried(document, "/a/b/c/d") == [RedirectStep("/first", 301)]
+    assert tried(document, "/a/c") == [RedirectStep("/second", 302)]
 
 
 @pytest.mark.parametrize(
@@ -106,11 +108,13 @@ def test_the_first_rule_that_fits_decides() -> None:
 )
 def test_where_a_rule_leads(target: dict[str, Any], location: str) -> None:
     document = site(rule(307, on={"prefix": "old/"}, **target))
-    assert tried(document, "/old/page", "q") == [Move(location, 307)]
+    assert tried(document, "/old/page", "q") == [RedirectStep(location, 307)]
 
 
 def test_a_rule_without_condition_is_for_every_request() -> None:
-    assert tried(site(rule(308, host="example.net")), "/a") == [Move("//example.net/a", 308)]
+    assert tried(site(rule(308, host="example.net")), "/a") == [
+        RedirectStep("//example.net/a", 308)
+    ]
 
 
 def test_rules_for_404_come_last() -> None:
@@ -118,11 +122,11 @@ def test_rules_for_404_come_last() -> None:
         rule(301, on={"error": 404, "prefix": "old/"}, host="archive.example"),
         rule(200, on={"error": 404}, replace_key="index.html"),
     )
-    assert tried(document, "/old/x")[-1] == Move("//archive.example/old/x", 301)
+    assert tried(document, "/old/x")[-1] == RedirectStep("//archive.example/old/x", 301)
     assert tried(document, "/app/settings") == [
-        Show(b"app/settings"),
-        Move("/app/settings/", 302, if_exists=b"app/settings/index.html"),
-        Show(b"index.html", 200),
+        ServeStep(b"app/settings"),
+        RedirectStep("/app/settings/", 302, if_exists=b"app/settings/index.html"),
+        ServeStep(b"index.html", 200),
     ]
 
 
@@ -131,18 +135,20 @@ def test_a_rule_that_shows_another_object() -> None:
         rule(200, on={"prefix": "v1/"}, replace_prefix="v2/"),
         rule(404, on={"prefix": "gone/"}, replace_key="gone.html"),
     )
-    assert tried(document, "/v1/") == [Show(b"v2/index.html")]
+    assert tried(document, "/v1/") == [ServeStep(b"v2/index.html")]
     assert tried(document, "/v1/a") == [
-        Show(b"v2/a"),
-        Move("/v2/a/", 302, if_exists=b"v2/a/index.html"),
+        ServeStep(b"v2/a"),
+        RedirectStep("/v2/a/", 302, if_exists=b"v2/a/index.html"),
     ]
-    assert tried(document, "/gone/a") == [Show(b"gone.html", 404)]
+    assert tried(document, "/gone/a") == [ServeStep(b"gone.html", 404)]
 
 
 def test_redirect_of_all_requests() -> None:
     document = site(redirect_all={"host": "example.net", "protocol": "https"})
-    assert tried(document, "/a/b", "c=d") == [Move("https://example.net/a/b?c=d", 301)]
-    assert tried(site(redirect_all={"host": "example.net"}), "/") == [Move("//example.net/", 301)]
+    assert tried(document, "/a/b", "c=d") == [RedirectStep("https://example.net/a/b?c=d", 301)]
+    assert tried(site(redirect_all={"host": "example.net"}), "/") == [
+        RedirectStep("//example.net/", 301)
+    ]
 
 
 def test_rules_for_other_errors_are_not_for_404() -> None:
@@ -150,13 +156,13 @@ def test_rules_for_other_errors_are_not_for_404() -> None:
     assert len(tried(site(only), "/a")) == 2
     found = find_rule(site(only), b"a", 400)
     assert found is not None
-    assert follow(site(only), found, Asked("h", b"/a")) == Move("/bad.html", 302)
+    assert follow(site(only), found, WebsiteRequest("h", b"/a")) == RedirectStep("/bad.html", 302)
 
 
 def test_later_steps_cost_nothing_until_they_are_asked_for() -> None:
     rules = [rule(200, on={"error": 404, "prefix": f"{n}/"}, replace_key="x") for n in range(1000)]
-    first = list(islice(steps(site(*rules), Asked("h", b"/a")), 1))
-    assert first == [Show(b"a")]
+    first = list(islice(steps(site(*rules), WebsiteRequest("h", b"/a")), 1))
+    assert first == [ServeStep(b"a")]
 
 
 @given(st.text(max_size=40), st.text(max_size=10), st.text(max_size=10))
@@ -166,8 +172,8 @@ def test_a_redirect_stays_on_the_site_and_names_the_key(
     document = site(rule(302, on={"prefix": prefix}, replace_prefix=replaced))
     raw = b"/" + path.encode("utf-8", "ignore")
     prefix_raw = prefix.encode("utf-8", "ignore")
-    for step in steps(document, Asked("h", raw)):
-        if isinstance(step, Move):
+    for step in steps(document, WebsiteRequest("h", raw)):
+        if isinstance(step, RedirectStep):
             parts = urlsplit("http://h" + step.location)
             assert not step.location.startswith(("//", "/\\"))
             assert parts.netloc == "h"

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row, upload_row
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row, upload_row
 from garage_lite.core.model.uploads import Upload
-from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from tests.core.tables_on_disk import TablesOnDisk
 
@@ -24,9 +24,9 @@ class Office:
     """Where buckets and keys are made."""
 
     disk: TablesOnDisk
-    directory: Directory
+    directory: CatalogCache
     buckets: Buckets
-    keys: Keys
+    keys: AccessKeys
 
     async def key(self, name: str = "", *, may_create: bool = True) -> str:
         key = await self.keys.create(name)
@@ -34,8 +34,10 @@ class Office:
         return key.id
 
     async def put_row(self, bucket: BucketId, key: bytes, number: int, **fields: object) -> None:
-        stamp = Stamp(self.disk.tables.stamp(), 0, VersionId(number.to_bytes(16, "big")))
-        version = ObjectVersion(stamp, **{"kind": Kind.INLINE, "mtime_ms": 1, **fields})  # type: ignore[arg-type]
+        stamp = VersionTimestamp(
+            self.disk.tables.next_timestamp(), 0, VersionId(number.to_bytes(16, "big"))
+        )
+        version = ObjectVersion(stamp, **{"kind": VersionKind.INLINE, "mtime_ms": 1, **fields})  # type: ignore[arg-type]
         row = object_row(object_prefix(bucket, key), stamp)
         await self.disk.tables.write([Update(row, version.encode())])
 
@@ -47,6 +49,6 @@ class Office:
 @pytest.fixture
 async def office(tmp_path: Path) -> AsyncIterator[Office]:
     disk = await TablesOnDisk.open(tmp_path)
-    directory = await Directory.load(disk.tables)
-    yield Office(disk, directory, Buckets(disk.tables), Keys(disk.tables, directory))
+    directory = await CatalogCache.load(disk.tables)
+    yield Office(disk, directory, Buckets(disk.tables), AccessKeys(disk.tables, directory))
     await disk.close()

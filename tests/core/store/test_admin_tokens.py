@@ -14,18 +14,18 @@ from garage_lite.core.errors import InvalidArgument, NoSuchAdminToken, StorageFa
 from garage_lite.core.limits import KIB, MIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store import admin_tokens, password_hash
-from garage_lite.core.store.admin_tokens import TokenChange, Tokens
-from garage_lite.core.store.catalog.cache import Directory
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.store.admin_tokens import AdminTokens, TokenChange
+from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.password_hash import PasswordHasher
 from tests.core.tables_on_disk import TablesOnDisk
 
 
 @dataclass
 class Desk:
     disk: TablesOnDisk
-    directory: Directory
-    tokens: Tokens
+    directory: CatalogCache
+    tokens: AdminTokens
     hashed: list[bytes]
     """What was hashed to be compared."""
 
@@ -33,7 +33,7 @@ class Desk:
 @pytest.fixture
 async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
     disk = await TablesOnDisk.open(tmp_path)
-    directory = await Directory.load(disk.tables)
+    directory = await CatalogCache.load(disk.tables)
     hashed: list[bytes] = []
     plain = password_hash._matches
 
@@ -42,7 +42,7 @@ async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         return plain(secret, form)
 
     monkeypatch.setattr(password_hash, "_matches", counted)
-    verbs = Tokens(disk.tables, directory, SlowHash(Budget(24 * MIB)))
+    verbs = AdminTokens(disk.tables, directory, PasswordHasher(MemoryBudget(24 * MIB)))
     yield Desk(disk, directory, verbs, hashed)
     await disk.close()
 
@@ -52,34 +52,34 @@ async def test_a_new_token_opens_and_its_secret_is_kept_nowhere(desk: Desk) -> N
     assert re.fullmatch(r"[0-9a-f]{24}\.[A-Za-z0-9_-]{43}", text)
     assert text.startswith(token.id) and token.hashed.startswith("$argon2id$v=19$m=16384,t=2,p=1$")
     assert token.scope.value == ["*"] and token.expiration_ms.value is None
-    assert await desk.tokens.verified(text) == token == desk.directory.admin_token(token.id)
+    assert await desk.tokens.verify(text) == token == desk.directory.admin_token(token.id)
     (row,) = (await desk.disk.rows(Table.TOKEN)).values()
     assert text[25:].encode() not in row and text not in repr(token)
 
 
 async def test_a_wrong_secret_opens_nothing_however_often_the_right_one_did(desk: Desk) -> None:
     token, text = await desk.tokens.create(TokenChange())
-    await desk.tokens.verified(text)
+    await desk.tokens.verify(text)
     wrong = text[:-1] + ("A" if text[-1] != "A" else "B")
     for each in (wrong, token.id, f"{token.id}.", text + "x", text + " ", "", ".", "é" * 68):
-        assert await desk.tokens.verified(each) is None
+        assert await desk.tokens.verify(each) is None
     assert desk.hashed == [text.encode(), wrong.encode()], "what can't be right costs nothing"
 
 
 async def test_a_token_is_hashed_once_until_it_changes(desk: Desk) -> None:
     token, text = await desk.tokens.create(TokenChange())
-    assert desk.tokens.remembered(text) is None
+    assert desk.tokens.verify_cached(text) is None
     for _ in range(3):
-        assert await desk.tokens.verified(text) == token
-    assert len(desk.hashed) == 1 and desk.tokens.remembered(text) == token
+        assert await desk.tokens.verify(text) == token
+    assert len(desk.hashed) == 1 and desk.tokens.verify_cached(text) == token
     await desk.tokens.delete(token.id)
-    assert desk.tokens.remembered(text) is None and await desk.tokens.verified(text) is None
+    assert desk.tokens.verify_cached(text) is None and await desk.tokens.verify(text) is None
     assert len(desk.hashed) == 1, "what is deleted is not even tried"
 
 
 async def test_many_who_show_it_at_once_cost_one_hash(desk: Desk) -> None:
     token, text = await desk.tokens.create(TokenChange())
-    shown = await asyncio.gather(*(desk.tokens.verified(text) for _ in range(50)))
+    shown = await asyncio.gather(*(desk.tokens.verify(text) for _ in range(50)))
     assert shown == [token] * 50 and len(desk.hashed) == 1
 
 
@@ -87,25 +87,27 @@ async def test_memory_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(admin_tokens, "TOKENS_REMEMBERED_MAX", 1)
     first, second = [(await desk.tokens.create(TokenChange()))[1] for _ in range(2)]
     for text in (first, second):
-        assert await desk.tokens.verified(text) is not None
-    assert desk.tokens.remembered(first) is None and desk.tokens.remembered(second) is not None
+        assert await desk.tokens.verify(text) is not None
+    assert (
+        desk.tokens.verify_cached(first) is None and desk.tokens.verify_cached(second) is not None
+    )
 
 
 async def test_an_expired_token_opens_nothing(desk: Desk) -> None:
     now_ms = desk.disk.tables.now_ms()
     _, text = await desk.tokens.create(TokenChange(expires=True, expiration_ms=now_ms + 10))
-    assert await desk.tokens.verified(text) is not None
+    assert await desk.tokens.verify(text) is not None
     desk.disk.clock.us += 10_000
-    assert await desk.tokens.verified(text) is None and desk.tokens.remembered(text) is None
+    assert await desk.tokens.verify(text) is None and desk.tokens.verify_cached(text) is None
     await desk.tokens.update(text[:24], TokenChange(expires=True))
-    assert await desk.tokens.verified(text) is not None
+    assert await desk.tokens.verify(text) is not None
 
 
 async def test_changes_and_scopes(desk: Desk) -> None:
     token, text = await desk.tokens.create(TokenChange(name="a", scope=["ListKeys"]))
     assert token.allows("ListKeys") and not token.allows("CreateKey")
     await desk.tokens.update(token.id, TokenChange(name="b", scope=["Metrics", "UpdateAdminToken"]))
-    changed = await desk.tokens.verified(text)
+    changed = await desk.tokens.verify(text)
     assert changed is not None and changed.name.value == "b"
     assert changed.allows("CreateKey"), "who can change tokens can change his own"
     for token_id in ("ab" * 12, "", "ü"):
@@ -121,7 +123,7 @@ async def test_a_deleted_token_is_gone_also_after_a_restart(desk: Desk) -> None:
     await desk.tokens.delete(token.id)
     with pytest.raises(NoSuchAdminToken):
         await desk.tokens.delete(token.id)
-    again = await Directory.load(desk.disk.tables)
+    again = await CatalogCache.load(desk.disk.tables)
     assert again.admin_tokens() == [kept] == desk.directory.admin_tokens()
     assert again.admin_token(token.id) is None
 
@@ -146,7 +148,7 @@ async def test_there_is_an_end_to_tokens(desk: Desk, monkeypatch: pytest.MonkeyP
 
 
 async def test_one_hash_at_a_time_within_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
-    budget = Budget(24 * MIB)
+    budget = MemoryBudget(24 * MIB)
     free: list[int] = []
 
     def made(secret: bytes, passes: int) -> str:
@@ -154,7 +156,7 @@ async def test_one_hash_at_a_time_within_the_budget(monkeypatch: pytest.MonkeyPa
         return "hash"
 
     monkeypatch.setattr(password_hash, "_made", made)
-    slow = SlowHash(budget)
+    slow = PasswordHasher(budget)
     asked = [asyncio.create_task(slow.make(b"x")) for _ in range(SLOW_HASHES_MAX + 3)]
     results = await asyncio.gather(*asked, return_exceptions=True)
     assert [type(each) for each in results[-3:]] == [TooBusy] * 3
@@ -164,7 +166,7 @@ async def test_one_hash_at_a_time_within_the_budget(monkeypatch: pytest.MonkeyPa
 
 
 async def test_who_leaves_does_not_free_what_is_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
-    budget = Budget(24 * MIB)
+    budget = MemoryBudget(24 * MIB)
     begun, end = asyncio.Event(), asyncio.Event()
 
     async def in_thread(work: object) -> str:
@@ -173,7 +175,7 @@ async def test_who_leaves_does_not_free_what_is_in_use(monkeypatch: pytest.Monke
         return "hash"
 
     monkeypatch.setattr(asyncio, "to_thread", in_thread)
-    slow = SlowHash(budget)
+    slow = PasswordHasher(budget)
     task = asyncio.create_task(slow.make(b"x"))
     await begun.wait()
     task.cancel()
@@ -197,9 +199,9 @@ async def test_who_leaves_does_not_free_what_is_in_use(monkeypatch: pytest.Monke
 )
 async def test_a_row_does_not_decide_what_a_check_costs(form: str) -> None:
     with pytest.raises(StorageFailed):
-        await SlowHash(Budget(24 * MIB)).matches(b"x", form)
+        await PasswordHasher(MemoryBudget(24 * MIB)).matches(b"x", form)
 
 
 async def test_garbage_of_the_right_form_matches_nothing() -> None:
     form = "$argon2id$v=19$m=16384,t=2,p=1$c2FsdA$aGFzaA"
-    assert not await SlowHash(Budget(24 * MIB)).matches(b"x", form)
+    assert not await PasswordHasher(MemoryBudget(24 * MIB)).matches(b"x", form)

@@ -23,7 +23,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Permission, Versioning
-from garage_lite.core.model.objects import Floor, Kind
+from garage_lite.core.model.objects import Supersedes, VersionKind
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.buckets import LocalAlias
 from tests.core.store.catalog_fixture import Office, office
@@ -277,7 +277,7 @@ async def test_deletion_by_a_key_takes_the_last_name_with_the_bucket(office: Off
 
 async def test_a_version_or_a_delete_marker_keeps_the_bucket(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
-    await office.put_row(bucket_id, b"k", 1, kind=Kind.DELETE_MARKER, null=False)
+    await office.put_row(bucket_id, b"k", 1, kind=VersionKind.DELETE_MARKER, null=False)
     with pytest.raises(BucketNotEmpty):
         await office.buckets.delete(bucket_id)
 
@@ -285,7 +285,7 @@ async def test_a_version_or_a_delete_marker_keeps_the_bucket(office: Office) -> 
 async def test_tombstones_do_not_keep_the_bucket(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.put_row(bucket_id, b"k", 1)
-    await office.put_row(bucket_id, b"k", 2, kind=Kind.DELETE_MARKER, floor=Floor.ALL)
+    await office.put_row(bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
     await office.put_row(bucket_id, b"other", 3, removed=True)
     await office.buckets.delete(bucket_id)
     assert office.directory.buckets() == []
@@ -318,11 +318,13 @@ async def test_what_is_cleared_away_during_the_deletion_does_not_keep_the_bucket
     """As the parts of an upload that was completed or aborted just before."""
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.put_row(bucket_id, b"k", 1)
-    await office.put_row(bucket_id, b"k", 2, kind=Kind.DELETE_MARKER, floor=Floor.ALL)
+    await office.put_row(bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
 
     async def come_and_go() -> None:
         await office.put_row(bucket_id, b"other", 3)
-        await office.put_row(bucket_id, b"other", 4, kind=Kind.DELETE_MARKER, floor=Floor.ALL)
+        await office.put_row(
+            bucket_id, b"other", 4, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL
+        )
 
     interrupt(monkeypatch, come_and_go)
     await office.buckets.delete(bucket_id)

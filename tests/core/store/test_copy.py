@@ -19,10 +19,10 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.block_lists import LIST_PARTS, PAGE_BLOCKS
-from garage_lite.core.model.objects import Checksum, Kind, ObjectVersion
+from garage_lite.core.model.objects import Checksum, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
-from garage_lite.core.store.multipart.complete import PartClaim
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.store.objects.checksums import digests_of
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -40,7 +40,7 @@ async def copy(
     condition: ReadCondition | None = None,
     **more: object,
 ) -> ObjectVersion:
-    wanted = Source(w.bucket.id, source, condition=condition, customer_key=source_key)
+    wanted = CopySource(w.bucket.id, source, condition=condition, customer_key=source_key)
     version, _ = await w.copies.copy_object(
         CopyRequest(wanted, w.bucket, target, **more)  # type: ignore[arg-type]
     )
@@ -49,12 +49,12 @@ async def copy(
 
 async def copy_part(
     w: World, upload_id: VersionId, number: int, source: bytes, *span: int
-) -> PartClaim:
+) -> CompletedPart:
     first, last = span or (None, None)
-    wanted = Source(w.bucket.id, source)
+    wanted = CopySource(w.bucket.id, source)
     request = CopyPartRequest(wanted, w.bucket, b"key", upload_id, number, first, last)
     part = await w.copies.copy_part(request, await w.copies.source_of_part(request))
-    return PartClaim(number, part.etag_text)
+    return CompletedPart(number, part.etag_text)
 
 
 @pytest.mark.parametrize("size", [0, 70, BLOCK, 5 * BLOCK + 3])
@@ -122,7 +122,7 @@ async def test_a_multipart_source_becomes_one_run(w: World) -> None:
     await complete(w, upload_id, await put_all(w, upload_id))
     source = await w.objects.head(w.bucket.id, b"key")
     version = await copy(w, b"key", b"b")
-    assert version.kind is Kind.BLOCKS and version.etag_text == source.etag_text
+    assert version.kind is VersionKind.BLOCKS and version.etag_text == source.etag_text
     await w.objects.delete(w.bucket, b"key")
     await w.cascade()
     assert await w.get(b"b") == WHOLE
@@ -253,7 +253,7 @@ async def test_an_encrypted_part_shares_nothing(w: World) -> None:
     source = await w.put(b"a", WHOLE)
     files = len(w.block_files())
     upload_id = await create(w, customer_key=KEY)
-    request = CopyPartRequest(Source(w.bucket.id, b"a"), w.bucket, b"key", upload_id, 1)
+    request = CopyPartRequest(CopySource(w.bucket.id, b"a"), w.bucket, b"key", upload_id, 1)
     with pytest.raises(NotAllowedHere):
         await w.copies.copy_part(request, source)
     await w.copies.copy_part(replace(request, customer_key=KEY), source)
@@ -262,7 +262,7 @@ async def test_an_encrypted_part_shares_nothing(w: World) -> None:
 
 async def test_a_part_whose_source_has_gone_leaves_nothing(w: World) -> None:
     source = await w.put(b"a", WHOLE)
-    request = CopyPartRequest(Source(w.bucket.id, b"a"), w.bucket, b"key", await create(w), 1)
+    request = CopyPartRequest(CopySource(w.bucket.id, b"a"), w.bucket, b"key", await create(w), 1)
     await w.objects.delete(w.bucket, b"a")
     await w.cascade()
     with pytest.raises(Unavailable):
@@ -296,7 +296,7 @@ async def test_a_copy_of_an_upload_of_one_empty_part(w: World) -> None:
 async def test_a_gap_in_the_list_of_parts_is_neither_read_nor_copied_over(w: World) -> None:
     upload_id = await create(w)
     claims = [
-        PartClaim(number, (await put_part(w, upload_id, number, b"x")).etag_text)
+        CompletedPart(number, (await put_part(w, upload_id, number, b"x")).etag_text)
         for number in range(1, LIST_PARTS + 3)
     ]
     await complete(w, upload_id, claims)

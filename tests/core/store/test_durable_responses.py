@@ -18,14 +18,14 @@ from tests.core.store.world import World
 async def twice(w: World, request: Callable[[], Coroutine[Any, Any, object]]) -> list[object]:
     """What both are answered; neither before the disk has taken the first."""
     begun, may_end = threading.Event(), threading.Event()
-    write = w.metadata._log.write
+    write = w.metadata._wal.write
 
     def slowly(entries: Any) -> int:
         begun.set()
         may_end.wait(60)
         return write(entries)
 
-    with patch.object(w.metadata._log, "write", slowly):
+    with patch.object(w.metadata._wal, "write", slowly):
         tasks = [asyncio.create_task(request())]
         await asyncio.to_thread(begun.wait, 60)
         tasks.append(asyncio.create_task(request()))

@@ -10,10 +10,10 @@ import pytest
 
 from garage_lite.core.errors import BadDigest, GarageLiteError, NoSuchKey
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.store.copy import CopyRequest, Source
-from garage_lite.core.store.multipart.complete import PartClaim
-from garage_lite.core.workers.runtime.runner import State
-from garage_lite.core.workers.table.abandoned_writes import LostDataWorker
+from garage_lite.core.store.copy import CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart
+from garage_lite.core.workers.runtime.runner import WorkerState
+from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from tests.core.store.multipart.test_service import complete, create, put_part
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
@@ -67,7 +67,7 @@ class Model:
             await asyncio.sleep(self.random.choice([0, 0, 0, 0.0005]))
         put.cancel()
         await asyncio.wait([put])
-        await self.w.storage.settle()
+        await self.w.storage.wait_for_cleanups()
         await self.w.barrier()
         try:
             stored = await self.w.get(key)
@@ -82,7 +82,7 @@ class Model:
         self.objects.pop(key, None)
 
     async def copy(self, key: bytes) -> None:
-        source = Source(self.w.bucket.id, key)
+        source = CopySource(self.w.bucket.id, key)
         request = CopyRequest(source, self.w.bucket, key, headers=(("x-amz-meta-n", "1"),))
         try:
             await self.w.copies.copy_object(request)
@@ -97,7 +97,7 @@ class Model:
             if self.random.random() < 0.3:
                 await put_part(self.w, upload_id, number, self.content(), key)
             part = await put_part(self.w, upload_id, number, content, key)
-            claims.append(PartClaim(number, part.etag_text))
+            claims.append(CompletedPart(number, part.etag_text))
         if self.random.random() < 0.3:
             await self.w.uploads.abort(self.w.bucket.id, key, upload_id)
             return
@@ -156,8 +156,8 @@ async def test_what_a_dead_writer_left_behind_goes(tmp_path: Path) -> None:
         w.abandoned = True
     async with World(tmp_path) as w:
         assert (await w.left()).pending == 1
-        worker = LostDataWorker(w.tables, w.storage.node, w.storage.boot)
-        while (await worker.work()).state is not State.IDLE:
+        worker = AbandonedWriteWorker(w.tables, w.storage.node, w.storage.boot)
+        while (await worker.work()).state is not WorkerState.IDLE:
             pass
         await w.nothing_left()
         assert await w.get(b"key") == b"old"

@@ -9,20 +9,20 @@ import pytest
 
 from garage_lite.core.errors import Forbidden, InvalidArgument
 from garage_lite.core.limits import SHARED_SETTING_BYTES_MAX, SHARED_SETTINGS_MAX
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.settings import SharedSettings
 from tests.core.tables_on_disk import TablesOnDisk
 
 
 async def test_a_setting_is_there_after_a_restart_until_it_is_unset(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
-    settings = SharedSettings(disk.tables, await Directory.load(disk.tables))
+    settings = SharedSettings(disk.tables, await CatalogCache.load(disk.tables))
     assert settings.get("alerts") is None
     await settings.set("alerts", {"to": ["a@example.org"], "on": True})
     await disk.close()
 
     disk = await TablesOnDisk.open(tmp_path, disk.clock)
-    settings = SharedSettings(disk.tables, await Directory.load(disk.tables))
+    settings = SharedSettings(disk.tables, await CatalogCache.load(disk.tables))
     assert settings.get("alerts") == {"to": ["a@example.org"], "on": True}
     await settings.set("alerts", None)
     assert settings.get("alerts") is None
@@ -31,7 +31,7 @@ async def test_a_setting_is_there_after_a_restart_until_it_is_unset(tmp_path: Pa
 
 async def test_a_change_sees_what_is_there_and_may_refuse(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
-    settings = SharedSettings(disk.tables, await Directory.load(disk.tables))
+    settings = SharedSettings(disk.tables, await CatalogCache.load(disk.tables))
 
     def one_more(number: Any) -> Any:
         if number == 2:
@@ -47,7 +47,7 @@ async def test_a_change_sees_what_is_there_and_may_refuse(tmp_path: Path) -> Non
 
 async def test_settings_are_bounded(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
-    settings = SharedSettings(disk.tables, await Directory.load(disk.tables))
+    settings = SharedSettings(disk.tables, await CatalogCache.load(disk.tables))
     with pytest.raises(InvalidArgument, match="too long"):
         await settings.set("n", "x" * SHARED_SETTING_BYTES_MAX)
     for name in ("", "É", "a b", "x" * 101):

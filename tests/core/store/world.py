@@ -33,19 +33,19 @@ from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
     Table,
+    catalog_row,
     counter_row,
-    everywhere_row,
     local_row,
 )
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.multipart.service import Uploads
-from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.table.schema import Update
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.system import SystemEntropy
 from tests.core.blocks_on_disk import lone_blocks
@@ -120,12 +120,12 @@ class World:
         self,
         directory: Path,
         options: StoreOptions = OPTIONS,
-        budget: Budget | None = None,
+        budget: MemoryBudget | None = None,
         fsync: bool = False,
     ) -> None:
         self.directory = directory
         self.options = options
-        self.budget = budget or Budget(1 << 20, patience_s=0.02)
+        self.budget = budget or MemoryBudget(1 << 20, reclaim_after_s=0.02)
         self.bucket = Bucket(BucketId(bytes(range(32))), created_ms=0)
         self.clock = TestClock()
         self.abandoned = False
@@ -164,7 +164,7 @@ class World:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.storage.settle()
+        await self.storage.wait_for_cleanups()
         if self.abandoned:
             return
         await self.tables.close()
@@ -201,7 +201,7 @@ class World:
         return b"".join([piece async for piece in stream])
 
     async def keep_bucket(self, bucket: Bucket) -> None:
-        row = everywhere_row(Table.BUCKET, bucket.id)
+        row = catalog_row(Table.BUCKET, bucket.id)
         await self.tables.write([Update(row, bucket.encode())])
 
     def versioning(self, state: Versioning) -> None:
@@ -230,9 +230,9 @@ class World:
 
     async def cascade(self) -> None:
         """Take back all that failed, and let the cascades eat."""
-        await self.storage.settle()
+        await self.storage.wait_for_cleanups()
         worker = CascadeWorker(self.tables, self.blocks.store.leases)
-        while (await worker.work()).state is not State.IDLE:
+        while (await worker.work()).state is not WorkerState.IDLE:
             pass
 
     async def left(self) -> Left:

@@ -8,27 +8,27 @@ from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
 from garage_lite.core.sync.batches import (
     RECORD_BYTES,
     RECORD_ROWS,
-    received,
+    parse_sync_rows,
     records,
     size_of,
     with_inline,
 )
-from garage_lite.core.sync.digest import Place, Realm
+from garage_lite.core.sync.digest import Shard, TableGroup
 
 BUCKET = BucketId(b"\x07" * 32)
-PLACE = Place(Realm.METADATA, 7)
+PLACE = Shard(TableGroup.METADATA, 7)
 
 
 def inline_version(number: int) -> tuple[bytes, bytes, bytes]:
     """A row, its value, and the key of its bytes."""
     id_ = VersionId(number.to_bytes(16, "big"))
-    stamp = Stamp(number + 1, 0, id_)
-    made = ObjectVersion(stamp, Kind.INLINE, 0, size=3, etag=bytes(16))
+    stamp = VersionTimestamp(number + 1, 0, id_)
+    made = ObjectVersion(stamp, VersionKind.INLINE, 0, size=3, etag=bytes(16))
     return object_row(object_prefix(BUCKET, b"k"), stamp), made.encode(), inline_row(BUCKET, id_)
 
 
@@ -69,4 +69,4 @@ def test_a_version_without_its_bytes_stays_and_is_not_taken() -> None:
 )
 def test_what_is_no_row_of_the_place_is_refused(sent: object) -> None:
     with pytest.raises(InvalidArgument):
-        received([sent], PLACE)
+        parse_sync_rows([sent], PLACE)

@@ -13,28 +13,28 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.sync.digest import (
     DIGEST_BYTES,
     TABLES,
-    Digest,
-    Digests,
-    Place,
-    Realm,
-    bucket_of,
+    DigestCache,
+    Shard,
+    ShardDigest,
+    TableGroup,
     compare,
-    place_of,
     row_hash,
+    shard_of,
+    slot_of,
 )
 
-PLACE = Place(Realm.METADATA, 7)
+PLACE = Shard(TableGroup.METADATA, 7)
 keys = st.builds(
     lambda table, own: bytes((table, 7)) + own,
-    st.sampled_from(TABLES[Realm.METADATA]),
+    st.sampled_from(TABLES[TableGroup.METADATA]),
     st.binary(min_size=1, max_size=3),
 )
 values = st.binary(max_size=3)
 rows = st.dictionaries(keys, values, max_size=30)
 
 
-def digest_of(held: dict[bytes, bytes]) -> Digest:
-    digest = Digest()
+def digest_of(held: dict[bytes, bytes]) -> ShardDigest:
+    digest = ShardDigest()
     digest.add(held.items())
     return digest
 
@@ -44,14 +44,14 @@ def test_equal_rows_equal_digests_and_only_those(
     mine: dict[bytes, bytes], theirs: dict[bytes, bytes]
 ) -> None:
     differing = digest_of(mine).differing(digest_of(theirs))
-    expected = {bucket_of(key) for key, _ in mine.items() ^ theirs.items()}
+    expected = {slot_of(key) for key, _ in mine.items() ^ theirs.items()}
     assert set(differing) == expected
 
 
 @given(st.lists(st.tuples(keys, st.none() | values), max_size=60))
 def test_changes_lead_where_the_rows_lead(changes: list[tuple[bytes, bytes | None]]) -> None:
     held: dict[bytes, bytes] = {}
-    digest = Digest()
+    digest = ShardDigest()
     for key, value in changes:
         digest.change(key, held.get(key), value)
         held.pop(key, None)
@@ -62,10 +62,10 @@ def test_changes_lead_where_the_rows_lead(changes: list[tuple[bytes, bytes | Non
 
 def test_encoding() -> None:
     digest = digest_of({b"\x10\x07a": b"1", b"\x10\x07b": b"2"})
-    assert Digest(digest.encode()).encode() == digest.encode()
+    assert ShardDigest(digest.encode()).encode() == digest.encode()
     assert len(digest.encode()) == DIGEST_BYTES
     with pytest.raises(InvalidArgument):
-        Digest(bytes(DIGEST_BYTES - 1))
+        ShardDigest(bytes(DIGEST_BYTES - 1))
 
 
 def test_key_and_value_are_told_apart() -> None:
@@ -92,28 +92,28 @@ def test_what_is_exchanged_makes_both_whole(
 
 
 def test_which_rows_are_compared() -> None:
-    assert place_of(bytes((Table.BUCKET, 0)) + b"x") == Place(Realm.EVERYWHERE, 0)
-    assert place_of(bytes((Table.BLOCK_REF, 9)) + b"x") == Place(Realm.DATA, 9)
-    assert place_of(bytes((Table.OBJECT, 255)) + b"x") == Place(Realm.METADATA, 255)
+    assert shard_of(bytes((Table.BUCKET, 0)) + b"x") == Shard(TableGroup.CATALOG, 0)
+    assert shard_of(bytes((Table.BLOCK_REF, 9)) + b"x") == Shard(TableGroup.DATA, 9)
+    assert shard_of(bytes((Table.OBJECT, 255)) + b"x") == Shard(TableGroup.METADATA, 255)
     for table in (Table.INLINE, Table.COUNTER, Table.NODE, Table.CASCADE, Table.RESYNC):
-        assert place_of(bytes((table, 7)) + b"x") is None
+        assert shard_of(bytes((table, 7)) + b"x") is None
 
 
-@given(st.integers(0, 255), st.sampled_from(Realm), st.binary(max_size=3))
-def test_ranges_cover_exactly_the_place(partition: int, realm: Realm, own: bytes) -> None:
-    place = Place(realm, 0 if realm is Realm.EVERYWHERE else partition)
+@given(st.integers(0, 255), st.sampled_from(TableGroup), st.binary(max_size=3))
+def test_ranges_cover_exactly_the_place(partition: int, realm: TableGroup, own: bytes) -> None:
+    place = Shard(realm, 0 if realm is TableGroup.CATALOG else partition)
     for table in Table:
         for at in {partition, place.partition}:
             key = bytes((table, at)) + own
             inside = any(start <= key < end for start, end in place.ranges())
-            assert inside == (place_of(key) == place) or realm is Realm.EVERYWHERE
+            assert inside == (shard_of(key) == place) or realm is TableGroup.CATALOG
 
 
 @pytest.mark.parametrize("seed", range(200))
 def test_changes_during_the_first_count_are_counted_once(seed: int) -> None:
     chance = random.Random(seed)
     held = {bytes((Table.OBJECT, 7, chance.randrange(40))): b"0" for _ in range(20)}
-    digests = Digests()
+    digests = DigestCache()
 
     def change() -> None:
         key = bytes((Table.OBJECT, 7, chance.randrange(40)))
@@ -135,9 +135,9 @@ def test_changes_during_the_first_count_are_counted_once(seed: int) -> None:
         if not batch:
             break
         met = batch[-1][0]
-        digests.met(PLACE, batch, met)
+        digests.add_rows(PLACE, batch, met)
     assert digests.get(PLACE) is None
-    digests.met(PLACE, [], b"\x10\x07\xff")
+    digests.add_rows(PLACE, [], b"\x10\x07\xff")
     digests.finish(PLACE)
     for _ in range(5):
         change()
@@ -148,9 +148,11 @@ def test_changes_during_the_first_count_are_counted_once(seed: int) -> None:
 
 
 @pytest.mark.parametrize("partition", [0, 7, 255])
-@pytest.mark.parametrize("realm", [Realm.METADATA, Realm.DATA])
-def test_the_ranges_of_a_place_hold_its_rows_and_no_others(realm: Realm, partition: int) -> None:
-    ranges = Place(realm, partition).ranges()
+@pytest.mark.parametrize("realm", [TableGroup.METADATA, TableGroup.DATA])
+def test_the_ranges_of_a_place_hold_its_rows_and_no_others(
+    realm: TableGroup, partition: int
+) -> None:
+    ranges = Shard(realm, partition).ranges()
     assert ranges == sorted(ranges)
     for table in TABLES[realm]:
         for other in {partition, (partition + 1) % 256, (partition - 1) % 256}:

@@ -9,10 +9,10 @@ import pytest
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import NodeId
 from garage_lite.core.quorum import Consistency, quorums
-from garage_lite.core.sync.digest import Place, Realm
-from garage_lite.core.sync.recovery import Recovery, Seen, Sources, recovered
+from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.recovery import Incarnation, RecoveryProgress, RecoverySources, recovered
 
-PLACE = Place(Realm.DATA, 9)
+PLACE = Shard(TableGroup.DATA, 9)
 
 
 def node(number: int) -> NodeId:
@@ -25,7 +25,7 @@ def test_enough_others_have_all_that_any_write_quorum_with_this_node_acknowledge
 ) -> None:
     write = quorums(copies, Consistency.CONSISTENT).write
     others = [node(n) for n in range(1, copies)]
-    wanted = Sources(frozenset(others), min(copies - write + 1, copies - 1))
+    wanted = RecoverySources(frozenset(others), min(copies - write + 1, copies - 1))
     for merged in combinations(others, wanted.needed):
         assert recovered(wanted, merged, ())
         for written in combinations([node(0), *others], write):
@@ -35,7 +35,7 @@ def test_enough_others_have_all_that_any_write_quorum_with_this_node_acknowledge
 
 
 def test_nodes_that_lost_rows_themselves_count_only_all_together() -> None:
-    wanted = Sources(frozenset({node(1), node(2)}), 2)
+    wanted = RecoverySources(frozenset({node(1), node(2)}), 2)
     assert not recovered(wanted, [node(1)], [])
     assert not recovered(wanted, [], [node(2)])
     assert recovered(wanted, [node(1)], [node(2)])
@@ -43,25 +43,27 @@ def test_nodes_that_lost_rows_themselves_count_only_all_together() -> None:
 
 
 def test_what_is_kept_comes_back_as_it_was() -> None:
-    recovery = Recovery("rot", True, frozenset({PLACE}), frozenset({Place(Realm.METADATA, 255)}))
-    assert Recovery.decode(recovery.encode()) == recovery
-    seen = Seen(b"s" * 16, 7, 8, True)
-    assert Seen.decode(seen.encode()) == seen
+    recovery = RecoveryProgress(
+        "rot", True, frozenset({PLACE}), frozenset({Shard(TableGroup.METADATA, 255)})
+    )
+    assert RecoveryProgress.decode(recovery.encode()) == recovery
+    seen = Incarnation(b"s" * 16, 7, 8, True)
+    assert Incarnation.decode(seen.encode()) == seen
     with pytest.raises(StorageFailed):
-        Recovery.decode(seen.encode())
+        RecoveryProgress.decode(seen.encode())
 
 
 def test_only_stale_places_are_hidden_and_only_until_they_are_shown_or_done() -> None:
-    assert Recovery("old", True).hides(PLACE)
-    assert not Recovery("new", False).hides(PLACE)
-    assert not Recovery("old", True, shown=frozenset({PLACE})).hides(PLACE)
-    assert not Recovery("old", True, done=frozenset({PLACE})).hides(PLACE)
+    assert RecoveryProgress("old", True).hides(PLACE)
+    assert not RecoveryProgress("new", False).hides(PLACE)
+    assert not RecoveryProgress("old", True, cleaned=frozenset({PLACE})).hides(PLACE)
+    assert not RecoveryProgress("old", True, done=frozenset({PLACE})).hides(PLACE)
 
 
 def test_a_store_follows_the_one_remembered_if_it_is_that_one_grown() -> None:
-    seen = Seen(b"one", 10, 0)
-    assert seen.follows(b"one", 10) and seen.follows(b"one", 11)
-    assert not seen.follows(b"one", 9)
-    assert not seen.follows(b"two", 11)
-    assert not Seen(b"one", 10, 0, missed=True).follows(b"one", 11)
-    assert Seen(b"", 0, 0).follows(b"two", 0), "nothing is remembered"
+    seen = Incarnation(b"one", 10, 0)
+    assert seen.is_continued_by(b"one", 10) and seen.is_continued_by(b"one", 11)
+    assert not seen.is_continued_by(b"one", 9)
+    assert not seen.is_continued_by(b"two", 11)
+    assert not Incarnation(b"one", 10, 0, missed_gc=True).is_continued_by(b"one", 11)
+    assert Incarnation(b"", 0, 0).is_continued_by(b"two", 0), "nothing is remembered"

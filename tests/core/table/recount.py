@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import ObjectVersion, survivors
-from garage_lite.core.model.rowkeys import STAMP_BYTES, Table, in_bucket, stamp_of
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.objects import ObjectVersion, live_versions
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, in_bucket, timestamp_of
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 
 
 def recount(bucket: BucketId, rows: Mapping[bytes, bytes]) -> Counters:
@@ -22,10 +22,10 @@ def recount(bucket: BucketId, rows: Mapping[bytes, bytes]) -> Counters:
 
     by_name: dict[bytes, list[ObjectVersion]] = defaultdict(list)
     for key, value in of(Table.OBJECT):
-        by_name[key[:-STAMP_BYTES]].append(ObjectVersion.decode(stamp_of(key), value))
-    alive = [survivors(versions) for versions in by_name.values()]
+        by_name[key[:-TIMESTAMP_BYTES]].append(ObjectVersion.decode(timestamp_of(key), value))
+    alive = [live_versions(versions) for versions in by_name.values()]
     uploads = [Upload.decode(value) for _, value in of(Table.UPLOAD)]
-    parts = [Part.decode(value) for _, value in of(Table.PART) if value]
+    parts = [UploadPart.decode(value) for _, value in of(Table.PART) if value]
     pendings = [Pending.decode(value) for _, value in of(Table.PENDING)]
     return Counters(
         objects=sum(bool(versions) and versions[0].has_data for versions in alive),

@@ -13,9 +13,9 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
-from garage_lite.core.model.rowkeys import CascadeKind, Stamp, Table, stamp_of
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
+from garage_lite.core.model.rowkeys import CascadeKind, Table, VersionTimestamp, timestamp_of
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.schema import Change, Removal, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from tests.core.table.views import DictView
@@ -28,16 +28,20 @@ def version_id(number: int) -> VersionId:
     return VersionId(number.to_bytes(16, "big"))
 
 
-def version(number: int, kind: Kind = Kind.INLINE, floor: Floor = Floor.ALL) -> ObjectVersion:
-    size = 0 if kind is Kind.DELETE_MARKER else number
-    return ObjectVersion(Stamp(number, 0, version_id(number)), kind, number, size, floor=floor)
+def version(
+    number: int, kind: VersionKind = VersionKind.INLINE, floor: Supersedes = Supersedes.ALL
+) -> ObjectVersion:
+    size = 0 if kind is VersionKind.DELETE_MARKER else number
+    return ObjectVersion(
+        VersionTimestamp(number, 0, version_id(number)), kind, number, size, supersedes=floor
+    )
 
 
 def put(row: ObjectVersion, name: bytes = b"photo") -> list[Change]:
     changes: list[Change] = [
-        Update(rowkeys.object_row(rowkeys.object_prefix(BUCKET, name), row.stamp), row.encode())
+        Update(rowkeys.object_row(rowkeys.object_prefix(BUCKET, name), row.timestamp), row.encode())
     ]
-    if row.kind is Kind.INLINE:
+    if row.kind is VersionKind.INLINE:
         changes.append(Update(rowkeys.inline_row(BUCKET, row.id), b"x" * row.size))
     return changes
 
@@ -55,7 +59,7 @@ def test_an_overwrite_drops_the_version_below_it_with_its_bytes() -> None:
     view = DictView()
     view.apply(put(version(1)))
     view.apply(put(version(2)))
-    assert [stamp_of(key).clock for key in view.of(Table.OBJECT)] == [2]
+    assert [timestamp_of(key).clock for key in view.of(Table.OBJECT)] == [2]
     assert list(view.of(Table.INLINE)) == [rowkeys.inline_row(BUCKET, version_id(2))]
     assert counters(view) == Counters(objects=1, total_bytes=2)
 
@@ -64,16 +68,16 @@ def test_a_late_version_leaves_nothing_behind() -> None:
     view = DictView()
     view.apply(put(version(2)))
     view.apply(put(version(1)))
-    assert [stamp_of(key).clock for key in view.of(Table.OBJECT)] == [2]
+    assert [timestamp_of(key).clock for key in view.of(Table.OBJECT)] == [2]
     assert list(view.of(Table.INLINE)) == [rowkeys.inline_row(BUCKET, version_id(2))]
 
 
 def test_an_overwritten_big_object_cascades() -> None:
     view = DictView()
-    view.apply(put(version(1, Kind.BLOCKS)))
-    view.apply(put(version(2, Kind.MULTIPART)))
+    view.apply(put(version(1, VersionKind.BLOCKS)))
+    view.apply(put(version(2, VersionKind.MULTIPART)))
     assert cascades(view) == {(version_id(1), CascadeKind.DATA)}
-    view.apply(put(version(3, Kind.DELETE_MARKER)))
+    view.apply(put(version(3, VersionKind.DELETE_MARKER)))
     assert (version_id(2), CascadeKind.PARTS) in cascades(view)
     assert counters(view) == Counters()
 
@@ -81,33 +85,33 @@ def test_an_overwritten_big_object_cascades() -> None:
 def test_a_deletion_is_queued_to_be_forgotten_and_then_leaves_nothing() -> None:
     view = DictView()
     view.apply(put(version(1)))
-    view.apply(put(version(2, Kind.DELETE_MARKER)), now_ms=7)
+    view.apply(put(version(2, VersionKind.DELETE_MARKER)), now_ms=7)
     (todo,) = view.of(Table.TOMBSTONE)
     marker = todo[10:]
     assert int.from_bytes(todo[2:10], "big") == (7 + TOMBSTONE_DELAY_MS) * 1000
-    assert stamp_of(marker).clock == 2
+    assert timestamp_of(marker).clock == 2
     view.apply([Removal(marker), Update(todo, b"")])
     assert {key[0] for key in view.rows} == {Table.COUNTER}
 
 
 def test_what_says_only_removed_is_queued_to_be_forgotten_once() -> None:
     view = DictView()
-    gone = version(1, floor=Floor.NONE)._replace(removed=True)
+    gone = version(1, floor=Supersedes.NONE)._replace(removed=True)
     view.apply(put(gone), now_ms=7, alone=False)
-    view.apply(put(gone._replace(settled=True)), now_ms=8, alone=False)
+    view.apply(put(gone._replace(order_final=True)), now_ms=8, alone=False)
     assert len(view.of(Table.TOMBSTONE)) == 1
-    marker = version(2, Kind.DELETE_MARKER)
+    marker = version(2, VersionKind.DELETE_MARKER)
     view.apply(put(marker, b"other"), now_ms=9, alone=False)
-    view.apply(put(marker._replace(settled=True), b"other"), now_ms=10, alone=False)
+    view.apply(put(marker._replace(order_final=True), b"other"), now_ms=10, alone=False)
     assert len(view.of(Table.TOMBSTONE)) == 2
 
 
 def test_versions_without_a_floor_stay_until_removed_one_by_one() -> None:
     view = DictView()
     for number in (1, 2, 3):
-        view.apply(put(version(number, floor=Floor.NONE)))
+        view.apply(put(version(number, floor=Supersedes.NONE)))
     assert counters(view) == Counters(objects=1, total_bytes=6)
-    view.apply(put(version(3, floor=Floor.NONE)._replace(removed=True)))
+    view.apply(put(version(3, floor=Supersedes.NONE)._replace(removed=True)))
     assert rowkeys.inline_row(BUCKET, version_id(3)) not in view.rows
     assert counters(view) == Counters(objects=1, total_bytes=3)
     assert len(view.of(Table.OBJECT)) == 3
@@ -121,8 +125,8 @@ def test_a_repeated_update_changes_nothing() -> None:
 
 @given(st.data())
 def test_every_order_of_arrival_ends_in_the_same_rows(data: st.DataObject) -> None:
-    kinds = st.sampled_from(list(Kind))
-    floors = st.sampled_from(list(Floor))
+    kinds = st.sampled_from(list(VersionKind))
+    floors = st.sampled_from(list(Supersedes))
     rows = [
         version(number, data.draw(kinds), data.draw(floors))._replace(
             null=data.draw(st.booleans()),
@@ -135,15 +139,15 @@ def test_every_order_of_arrival_ends_in_the_same_rows(data: st.DataObject) -> No
         view = DictView()
         for row in order:
             view.apply(put(row))
-        kept = [ObjectVersion.decode(stamp_of(k), v) for k, v in view.of(Table.OBJECT).items()]
-        alive = survivors(kept)
+        kept = [ObjectVersion.decode(timestamp_of(k), v) for k, v in view.of(Table.OBJECT).items()]
+        alive = live_versions(kept)
         assert counters(view) == Counters(
             objects=int(bool(alive) and alive[0].has_data),
             total_bytes=sum(row.size for row in alive),
         )
         ends.append(view.of(Table.OBJECT))
         for row in alive:
-            if row.kind is Kind.INLINE:
+            if row.kind is VersionKind.INLINE:
                 assert rowkeys.inline_row(BUCKET, row.id) in view.rows
     assert ends[0] == ends[1]
 
@@ -165,7 +169,7 @@ def test_pending_data_that_became_an_object_does_not_cascade() -> None:
     view = DictView()
     row = rowkeys.pending_row(BUCKET, DataId(version_id(4)))
     view.apply([Update(row, Pending(PendingState.WRITING, 5, NODE, b"run").encode())])
-    view.apply(put(version(4, Kind.BLOCKS)))
+    view.apply(put(version(4, VersionKind.BLOCKS)))
     assert row not in view.rows
     assert cascades(view) == set()
     assert counters(view) == Counters(objects=1, total_bytes=4)
@@ -201,12 +205,15 @@ def test_a_reference_that_comes_deleted_queues_a_block_that_may_have_come_withou
 
 def test_a_part_sent_again_replaces_the_earlier_one_in_any_order() -> None:
     upload = version_id(1)
-    old, new = (Part(DataId(version_id(n)), n, b"e" * 16, 0) for n in (10, 20))
+    old, new = (UploadPart(DataId(version_id(n)), n, b"e" * 16, 0) for n in (10, 20))
     rows = [
-        Update(rowkeys.part_row(BUCKET, upload, 3, Stamp(n, 0, version_id(n))), part.encode())
+        Update(
+            rowkeys.part_row(BUCKET, upload, 3, VersionTimestamp(n, 0, version_id(n))),
+            part.encode(),
+        )
         for n, part in ((1, old), (2, new))
     ]
-    other = rowkeys.part_row(BUCKET, upload, 4, Stamp(1, 0, version_id(1)))
+    other = rowkeys.part_row(BUCKET, upload, 4, VersionTimestamp(1, 0, version_id(1)))
     for order in (rows, rows[::-1]):
         view = DictView()
         view.apply([Update(other, old.encode())])
@@ -237,12 +244,12 @@ def test_what_is_replaced_removes_nothing_any_more() -> None:
     view = DictView()
     first = version(1)._replace(null=False)
     view.apply(put(first))
-    view.apply(put(version(3, Kind.BLOCKS)), alone=False)
+    view.apply(put(version(3, VersionKind.BLOCKS)), alone=False)
     assert counters(view).total_bytes == 3
-    again = version(4, Kind.BLOCKS, Floor.NONE)._replace(replaces=version(3).stamp)
+    again = version(4, VersionKind.BLOCKS, Supersedes.NONE)._replace(replaces=version(3).timestamp)
     view.apply(put(again), alone=False)
-    view.apply(put(version(2, floor=Floor.NONE)._replace(null=False)), alone=False)
-    assert [stamp_of(key).clock for key in view.of(Table.OBJECT)] == [4, 3, 2, 1]
+    view.apply(put(version(2, floor=Supersedes.NONE)._replace(null=False)), alone=False)
+    assert [timestamp_of(key).clock for key in view.of(Table.OBJECT)] == [4, 3, 2, 1]
     assert rowkeys.inline_row(BUCKET, first.id) in view.rows
     assert counters(view) == Counters(objects=1, total_bytes=4 + 2 + 1)
 
@@ -251,11 +258,11 @@ def test_what_is_replaced_removes_nothing_any_more() -> None:
 def test_what_replaces_a_version_under_its_id_keeps_the_bytes(data: st.DataObject) -> None:
     """A write that came late is written again as the successor of what it met. Messages of the
     first time may come at any time, and more than once."""
-    floor = data.draw(st.sampled_from(list(Floor)))
+    floor = data.draw(st.sampled_from(list(Supersedes)))
     late = version(2, floor=floor)
-    again = late._replace(stamp=Stamp(5, 1, late.id), replaces=late.stamp)
+    again = late._replace(timestamp=VersionTimestamp(5, 1, late.id), replaces=late.timestamp)
     others = [
-        put(version(number, floor=Floor.NONE)._replace(null=False))
+        put(version(number, floor=Supersedes.NONE)._replace(null=False))
         for number in (1, 3, *range(5, 12))
     ]
     messages = [put(late), put(again), *others]

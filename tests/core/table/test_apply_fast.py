@@ -10,39 +10,47 @@ from unittest.mock import patch
 import pytest
 
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectMeta, ObjectVersion
+from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
     Table,
+    VersionTimestamp,
     inline_row,
     local_row,
     object_prefix,
     object_row,
 )
-from garage_lite.core.table.apply_fast import plan_plainly
+from garage_lite.core.table.apply_fast import try_fast_path
 from garage_lite.core.table.schema import Update
-from garage_lite.core.table.version_history import History
-from garage_lite.core.table.write_batch import Plan
+from garage_lite.core.table.version_history import VersionHistory
+from garage_lite.core.table.write_batch import WriteBatch
 from tests.core.table.views import DictView
 
 PREFIX = object_prefix(BucketId(bytes(32)), b"key")
 ONE, OTHER = VersionId(b"1" * 16), VersionId(b"2" * 16)
-OLD = Stamp(5, 0, ONE)
+OLD = VersionTimestamp(5, 0, ONE)
 
 
-def rows(stamp: Stamp, other: Stamp) -> list[Update]:
-    marks: list[dict[str, Any]] = [{}, {"sure": True}, {"removed": True}, {"replaces": other}]
-    marks.append({"removed": True, "void": True})
+def rows(stamp: VersionTimestamp, other: VersionTimestamp) -> list[Update]:
+    marks: list[dict[str, Any]] = [
+        {},
+        {"quorum_confirmed": True},
+        {"removed": True},
+        {"replaces": other},
+    ]
+    marks.append({"removed": True, "aborted": True})
     versions = [
-        ObjectVersion(stamp, kind, 1, kind * stamp.clock, floor=floor, **more)
-        for kind, floor, more in product(Kind, (Floor.NULL, Floor.ALL), marks)
+        ObjectVersion(stamp, kind, 1, kind * stamp.clock, supersedes=floor, **more)
+        for kind, floor, more in product(VersionKind, (Supersedes.NULL, Supersedes.ALL), marks)
     ]
     return [Update(object_row(PREFIX, stamp), version.encode()) for version in versions]
 
 
 @pytest.mark.parametrize("alone", [True, False])
-@pytest.mark.parametrize("stamp", [Stamp(7, 0, OTHER), Stamp(7, 0, ONE), Stamp(3, 0, OTHER)])
-def test_both_ways_give_one_record(stamp: Stamp, alone: bool) -> None:
+@pytest.mark.parametrize(
+    "stamp",
+    [VersionTimestamp(7, 0, OTHER), VersionTimestamp(7, 0, ONE), VersionTimestamp(3, 0, OTHER)],
+)
+def test_both_ways_give_one_record(stamp: VersionTimestamp, alone: bool) -> None:
     news = rows(stamp, OLD)
     for old in rows(OLD, stamp):
         view = DictView()
@@ -53,8 +61,8 @@ def test_both_ways_give_one_record(stamp: Stamp, alone: bool) -> None:
 def assert_alike(view: DictView, writes: list[list[Update]], alone: bool) -> None:
     short = [dict(view.plan(write, alone=alone)) for write in writes]
     with (
-        patch("garage_lite.core.table.apply.plan_plainly", lambda *_: False),
-        patch.object(History, "is_empty", False),
+        patch("garage_lite.core.table.apply.try_fast_path", lambda *_: False),
+        patch.object(VersionHistory, "is_empty", False),
     ):
         assert short == [dict(view.plan(write, alone=alone)) for write in writes]
 
@@ -62,16 +70,18 @@ def assert_alike(view: DictView, writes: list[list[Update]], alone: bool) -> Non
 def some_version(chance: random.Random, clock: int) -> list[Update]:
     """With its bytes, of one of a few keys."""
     bucket = BucketId(bytes([chance.random() < 0.1]) * 32)
-    stamp = Stamp(clock + chance.choice((0, 0, 0, 9)), 0, VersionId(chance.randbytes(16)))
-    (kind,) = chance.choices(list(Kind), (5, 10, 1, 1))
-    (floor,) = chance.choices(list(Floor), (1, 1, 12))
+    stamp = VersionTimestamp(
+        clock + chance.choice((0, 0, 0, 9)), 0, VersionId(chance.randbytes(16))
+    )
+    (kind,) = chance.choices(list(VersionKind), (5, 10, 1, 1))
+    (floor,) = chance.choices(list(Supersedes), (1, 1, 12))
     meta = ObjectMeta(chance.choice(((), (("content-type", "text/plain"),))))
     ballot = (1, b"\xc0\xc0") if chance.random() < 0.05 else None
     version = ObjectVersion(
-        stamp, kind, 1, kind * clock, null=bool(floor), floor=floor, meta=meta, ballot=ballot
+        stamp, kind, 1, kind * clock, null=bool(floor), supersedes=floor, meta=meta, ballot=ballot
     )
     row = object_row(object_prefix(bucket, b"%d" % chance.randrange(12)), stamp)
-    inline = [Update(inline_row(bucket, stamp.id), b"bytes")] if kind is Kind.INLINE else []
+    inline = [Update(inline_row(bucket, stamp.id), b"bytes")] if kind is VersionKind.INLINE else []
     return [Update(row, version.encode()), *inline]
 
 
@@ -80,7 +90,7 @@ def test_both_ways_agree_on_writes_of_several_keys_and_on_their_repetition(alone
     chance, view, plain = random.Random(1), DictView(), 0
     for clock in range(600):
         write = [row for _ in range(chance.randint(1, 3)) for row in some_version(chance, clock)]
-        plain += plan_plainly(Plan(view, 1, alone), write)
+        plain += try_fast_path(WriteBatch(view, 1, alone), write)
         for _ in range(2):
             assert_alike(view, [write], alone)
             view.apply(write, alone=alone)
@@ -90,5 +100,5 @@ def test_both_ways_agree_on_writes_of_several_keys_and_on_their_repetition(alone
 @pytest.mark.parametrize("value", [b"stamp", b""])
 def test_a_row_of_this_node_leaves_a_write_plain(value: bytes) -> None:
     write = [rows(OLD, OLD)[0], Update(local_row(Table.NODE, b"newest stamp"), value)]
-    assert plan_plainly(Plan(DictView(), 1, True), write)
+    assert try_fast_path(WriteBatch(DictView(), 1, True), write)
     assert_alike(DictView(), [write, write[1:], write[::-1]], alone=True)

@@ -9,19 +9,28 @@ import pytest
 
 from garage_lite.core.errors import PreconditionFailed, Unavailable
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row
-from garage_lite.core.paxos import NEVER, NOTHING, Ballot, Known, Promise, Proposal, Verdict, union
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
+from garage_lite.core.paxos import (
+    NEVER,
+    NOTHING,
+    Ballot,
+    PaxosResult,
+    Promise,
+    Proposal,
+    QuorumState,
+    combine_promises,
+)
 from garage_lite.core.table.cas import (
     SUCCESSOR_MAX,
-    VERSIONS,
-    conditional,
+    VERSION_RULES,
+    conditional_write,
     current_row,
-    finishing_blind,
     is_late,
     must_settle,
     name_of,
-    removing,
+    remove_version,
+    resolve_late_write,
     successor_of,
     undecided_rows,
 )
@@ -33,22 +42,24 @@ BALLOT = Ballot(9, b"n")
 NEW = VersionId(b"n" * 16)
 
 
-def stamp(clock: int, letter: bytes, successor: int = 0) -> Stamp:
-    return Stamp(clock, successor, VersionId(letter * 16))
+def stamp(clock: int, letter: bytes, successor: int = 0) -> VersionTimestamp:
+    return VersionTimestamp(clock, successor, VersionId(letter * 16))
 
 
-def version(at: Stamp, *, settled: bool = False) -> ObjectVersion:
-    return ObjectVersion(at, Kind.INLINE, 0, floor=Floor.ALL, settled=settled)
+def version(at: VersionTimestamp, *, settled: bool = False) -> ObjectVersion:
+    return ObjectVersion(at, VersionKind.INLINE, 0, supersedes=Supersedes.ALL, order_final=settled)
 
 
-def name(at: Stamp) -> bytes:
+def name(at: VersionTimestamp) -> bytes:
     return name_of(object_row(PREFIX, at))
 
 
-def known(*versions: ObjectVersion, notes: Sequence[Stamp] = (), forgot: int = 0) -> Known:
-    rows = {object_row(PREFIX, each.stamp): each.encode() for each in versions}
+def known(
+    *versions: ObjectVersion, notes: Sequence[VersionTimestamp] = (), forgot: int = 0
+) -> QuorumState:
+    rows = {object_row(PREFIX, each.timestamp): each.encode() for each in versions}
     promise = Promise(rows, NEVER, NOTHING, {name(at): 1 for at in notes}, forgot)
-    return union([promise], merge_rows)
+    return combine_promises([promise], merge_rows)
 
 
 def free(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
@@ -67,86 +78,98 @@ def test_a_blind_write_is_late_after_anything_stamped_no_lower() -> None:
 
 
 def test_a_successor_comes_right_after_the_newest() -> None:
-    assert successor_of([], NEW) == Stamp(0, 1, NEW)
-    assert successor_of([stamp(5, b"a", 2), stamp(5, b"z", 1)], NEW) == Stamp(5, 3, NEW)
-    assert successor_of([stamp(5, b"a", SUCCESSOR_MAX)], NEW) == Stamp(6, 0, NEW)
+    assert successor_of([], NEW) == VersionTimestamp(0, 1, NEW)
+    assert successor_of([stamp(5, b"a", 2), stamp(5, b"z", 1)], NEW) == VersionTimestamp(5, 3, NEW)
+    assert successor_of([stamp(5, b"a", SUCCESSOR_MAX)], NEW) == VersionTimestamp(6, 0, NEW)
 
 
 def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
     below = version(stamp(5, b"a"))
-    verdict = conditional(PREFIX, version(stamp(0, b"n")), anything)(known(below), BALLOT)
+    verdict = conditional_write(PREFIX, version(stamp(0, b"n")), anything)(known(below), BALLOT)
     placed = verdict.result
     assert isinstance(placed, ObjectVersion)
-    assert (placed.stamp, placed.settled, placed.ballot) == (Stamp(5, 1, NEW), True, BALLOT)
-    row = object_row(PREFIX, placed.stamp)
-    exists = bucket_exists(BucketId(b"b" * 32))
-    asked = (int(exists.rule), exists.key, exists.value)
-    assert verdict.proposal == Proposal(
-        name_of(row), ((row, placed.encode()),), (name(below.stamp),), (asked,)
+    assert (placed.timestamp, placed.order_final, placed.ballot) == (
+        VersionTimestamp(5, 1, NEW),
+        True,
+        BALLOT,
     )
-    settled = below._replace(settled=True)
-    assert verdict.confirms == ((object_row(PREFIX, below.stamp), settled.encode()),)
+    row = object_row(PREFIX, placed.timestamp)
+    exists = bucket_exists(BucketId(b"b" * 32))
+    asked = (int(exists.kind), exists.key, exists.value)
+    assert verdict.proposal == Proposal(
+        name_of(row), ((row, placed.encode()),), (name(below.timestamp),), (asked,)
+    )
+    settled = below._replace(order_final=True)
+    assert verdict.confirms == ((object_row(PREFIX, below.timestamp), settled.encode()),)
 
 
 def test_a_refusal_settles_what_it_was_decided_on_unless_that_is_settled() -> None:
-    judge = conditional(PREFIX, version(stamp(0, b"n")), free)
+    judge = conditional_write(PREFIX, version(stamp(0, b"n")), free)
     below = version(stamp(5, b"a"))
     verdict = judge(known(below), BALLOT)
     assert isinstance(verdict.result, PreconditionFailed)
-    assert verdict.proposal == Proposal(b"", (), (name(below.stamp),))
-    for firm in (known(below._replace(settled=True)), known(below, notes=[below.stamp])):
+    assert verdict.proposal == Proposal(b"", (), (name(below.timestamp),))
+    for firm in (known(below._replace(order_final=True)), known(below, notes=[below.timestamp])):
         assert judge(firm, BALLOT).proposal == NOTHING
 
 
 def test_a_conditional_write_that_was_chosen_is_not_proposed_again() -> None:
-    judge = conditional(PREFIX, version(stamp(0, b"n")), free)
-    chosen = version(Stamp(5, 1, NEW), settled=True)
+    judge = conditional_write(PREFIX, version(stamp(0, b"n")), free)
+    chosen = version(VersionTimestamp(5, 1, NEW), settled=True)
     over_it = version(stamp(7, b"z"))
-    for what in (known(chosen), known(over_it, notes=[chosen.stamp])):
+    for what in (known(chosen), known(over_it, notes=[chosen.timestamp])):
         verdict = judge(what, BALLOT)
         assert isinstance(verdict.result, ObjectVersion)
-        assert verdict.result.stamp == chosen.stamp
+        assert verdict.result.timestamp == chosen.timestamp
         assert verdict.proposal == NOTHING
 
 
 def test_a_late_write_that_is_settled_or_the_newest_stands() -> None:
     late = version(stamp(5, b"a"))
-    judge = finishing_blind(PREFIX, late, NEW)
+    judge = resolve_late_write(PREFIX, late, NEW)
     above = version(stamp(7, b"z"))
-    for what in (known(above, late._replace(settled=True)), known(above, notes=[late.stamp])):
+    for what in (
+        known(above, late._replace(order_final=True)),
+        known(above, notes=[late.timestamp]),
+    ):
         verdict = judge(what, BALLOT)
-        assert (verdict.result.stamp, verdict.proposal) == (late.stamp, NOTHING)
+        assert (verdict.result.timestamp, verdict.proposal) == (late.timestamp, NOTHING)
     verdict = judge(known(late), BALLOT)
-    assert verdict.result.stamp == late.stamp
-    assert verdict.proposal == Proposal(b"", (), (name(late.stamp),))
+    assert verdict.result.timestamp == late.timestamp
+    assert verdict.proposal == Proposal(b"", (), (name(late.timestamp),))
 
 
 def test_any_other_late_write_is_replaced_above_what_is_known_and_above_itself() -> None:
     late = version(stamp(5, b"a"))
     inline = ((b"inline", b"bytes"),)
-    for there, expected in (((), Stamp(5, 1, NEW)), ((stamp(7, b"z"),), Stamp(7, 1, NEW))):
-        judge = finishing_blind(PREFIX, late, NEW, inline)
+    for there, expected in (
+        ((), VersionTimestamp(5, 1, NEW)),
+        ((stamp(7, b"z"),), VersionTimestamp(7, 1, NEW)),
+    ):
+        judge = resolve_late_write(PREFIX, late, NEW, inline)
         verdict = judge(known(*(version(at) for at in there)), BALLOT)
-        assert (verdict.result.stamp, verdict.result.replaces) == (expected, late.stamp)
+        assert (verdict.result.timestamp, verdict.result.replaces) == (expected, late.timestamp)
         row = object_row(PREFIX, expected)
         assert verdict.proposal.rows == ((row, verdict.result.encode()), *inline)
 
 
 def test_a_replacement_that_was_chosen_is_not_made_again() -> None:
     late = version(stamp(5, b"a"))
-    verdict = finishing_blind(PREFIX, late, NEW)(known(notes=[Stamp(7, 1, NEW)]), BALLOT)
-    assert (verdict.result.stamp, verdict.proposal) == (Stamp(7, 1, NEW), NOTHING)
+    verdict = resolve_late_write(PREFIX, late, NEW)(
+        known(notes=[VersionTimestamp(7, 1, NEW)]), BALLOT
+    )
+    assert (verdict.result.timestamp, verdict.proposal) == (VersionTimestamp(7, 1, NEW), NOTHING)
 
 
 def test_where_notes_were_dropped_a_late_write_does_not_know_its_end() -> None:
     late = version(stamp(5, b"a"))
     with pytest.raises(Unavailable, match="unknown"):
-        finishing_blind(PREFIX, late, NEW)(known(forgot=4), BALLOT)
+        resolve_late_write(PREFIX, late, NEW)(known(forgot=4), BALLOT)
 
 
 def test_a_reader_settles_only_what_is_above_what_it_knows() -> None:
-    current = current_row(PREFIX, [known(version(stamp(5, b"a"))).rows], VERSIONS)
-    none = current_row(PREFIX, [{}], VERSIONS)
+    current = current_row(PREFIX, [known(version(stamp(5, b"a"))).rows], VERSION_RULES)
+    none = current_row(PREFIX, [{}], VERSION_RULES)
     above, below = (object_row(PREFIX, at) for at in (stamp(5, b"a", 1), stamp(4, b"z", 1)))
     assert must_settle([below, above], current)
     assert not must_settle([below], current)
@@ -159,14 +182,14 @@ def test_a_reader_settles_only_what_is_above_what_it_knows() -> None:
 def test_a_removal_is_met_by_readers_as_above_all_that_they_know() -> None:
     current, old = version(stamp(7, b"c"), settled=True), version(stamp(5, b"a"), settled=True)
     mine = bytes(26)
-    verdict = removing(PREFIX, mine, lambda alive: old)(known(current), BALLOT)
+    verdict = remove_version(PREFIX, mine, lambda alive: old)(known(current), BALLOT)
     (row,) = verdict.proposal.rows
-    assert row == (object_row(PREFIX, old.stamp), old._replace(removed=True).encode())
+    assert row == (object_row(PREFIX, old.timestamp), old._replace(removed=True).encode())
     (undecided,) = undecided_rows(PREFIX, verdict.proposal)
-    assert must_settle([PREFIX[:1] + undecided[1:]], object_row(PREFIX, current.stamp))
+    assert must_settle([PREFIX[:1] + undecided[1:]], object_row(PREFIX, current.timestamp))
     noted = replace(known(current), notes={mine: 9})
-    again = removing(PREFIX, mine, lambda alive: old)(noted, BALLOT)
-    assert again == Verdict(None, chosen=True)
+    again = remove_version(PREFIX, mine, lambda alive: old)(noted, BALLOT)
+    assert again == PaxosResult(None, chosen=True)
 
 
 def test_a_refused_removal_settles_what_it_was_refused_on() -> None:
@@ -174,6 +197,6 @@ def test_a_refused_removal_settles_what_it_was_refused_on() -> None:
         raise PreconditionFailed
 
     blind = version(stamp(5, b"a"))
-    verdict = removing(PREFIX, bytes(26), refuse)(known(blind), BALLOT)
+    verdict = remove_version(PREFIX, bytes(26), refuse)(known(blind), BALLOT)
     assert isinstance(verdict.result, PreconditionFailed)
-    assert verdict.proposal == Proposal(b"", (), (name(blind.stamp),))
+    assert verdict.proposal == Proposal(b"", (), (name(blind.timestamp),))

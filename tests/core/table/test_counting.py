@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.rowkeys import Table, counter_row
-from garage_lite.core.model.uploads import Part
+from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import Update
 from tests.core.model.rows import BUCKET
@@ -23,7 +23,7 @@ def of_one_size(update: Update) -> Update:
     """All copies of a part say the same of it: its writer is one."""
     if update.key[0] != Table.PART or not update.value:
         return update
-    return Update(update.key, replace(Part.decode(update.value), size=7).encode())
+    return Update(update.key, replace(UploadPart.decode(update.value), size=7).encode())
 
 
 @pytest.mark.parametrize("alone", [False, True])
@@ -31,7 +31,7 @@ def of_one_size(update: Update) -> Update:
 def test_i44_counters_never_part_from_the_rows(alone: bool, batches: list[list[Update]]) -> None:
     view = DictView()
     for batch in batches:
-        for key, value in plan_changes(batch, view, 1, alone=alone):
+        for key, value in plan_changes(batch, view, 1, single_node=alone):
             if value is None:
                 view.rows.pop(key, None)
             else:

@@ -24,14 +24,14 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
-    Stamp,
     Table,
+    VersionTimestamp,
     block_ref_row,
+    catalog_row,
     counter_row,
-    everywhere_row,
     inline_row,
     k2v_counter_row,
     k2v_prefix,
@@ -43,8 +43,8 @@ from garage_lite.core.model.rowkeys import (
     pending_row,
     upload_row,
 )
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.table.doctor import Checked, Place, check_rows
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 
 BUCKET = BucketId(b"B" * 32)
 NOW_US = 2_000_000_000_000_000
@@ -76,10 +76,10 @@ class DictRows:
 
 
 def version_row(
-    name: bytes, version: bytes, kind: Kind, size: int, clock: int = 1000, parts: int = 0
+    name: bytes, version: bytes, kind: VersionKind, size: int, clock: int = 1000, parts: int = 0
 ) -> tuple[bytes, bytes]:
-    stamp = Stamp(clock, 0, VersionId(version * 16))
-    row = ObjectVersion(stamp, kind, 1, size, b"e" * 16, parts, floor=Floor.ALL)
+    stamp = VersionTimestamp(clock, 0, VersionId(version * 16))
+    row = ObjectVersion(stamp, kind, 1, size, b"e" * 16, parts, supersedes=Supersedes.ALL)
     return object_row(object_prefix(BUCKET, name), stamp), row.encode()
 
 
@@ -97,12 +97,14 @@ def data_rows(data: bytes, blocks: list[tuple[bytes, int]]) -> Values:
 
 def sound_rows() -> Values:
     alias = Alias(Lww(1, BUCKET))
-    rows = dict([version_row(b"small", b"1", Kind.INLINE, 5)])
-    rows |= [version_row(b"big", b"2", Kind.BLOCKS, 30)]
-    rows |= [version_row(b"parts", b"3", Kind.MULTIPART, 9, parts=2)]
-    rows |= [version_row(b"small", b"0", Kind.INLINE, 99, clock=999)]  # removed by the newer one
+    rows = dict([version_row(b"small", b"1", VersionKind.INLINE, 5)])
+    rows |= [version_row(b"big", b"2", VersionKind.BLOCKS, 30)]
+    rows |= [version_row(b"parts", b"3", VersionKind.MULTIPART, 9, parts=2)]
+    rows |= [
+        version_row(b"small", b"0", VersionKind.INLINE, 99, clock=999)
+    ]  # removed by the newer one
     rows |= {
-        everywhere_row(Table.ALIAS, b"photos"): alias.encode(),
+        catalog_row(Table.ALIAS, b"photos"): alias.encode(),
         inline_row(BUCKET, VersionId(b"1" * 16)): b"hello",
         **data_rows(b"2", [(b"x", 10), (b"y", 20)]),
         **data_rows(b"p", [(b"x", 4)]),
@@ -121,33 +123,33 @@ def unfinished_rows() -> Values:
     opened = Upload(UploadState.OPEN, 0, "GK")
     completed = replace(opened, state=UploadState.COMPLETED)
     writing = Pending(PendingState.WRITING, 0, NodeId(b"n" * 32), b"boot")
-    part = Part(data, 6, b"e" * 16, 0)
+    part = UploadPart(data, 6, b"e" * 16, 0)
     return {
         upload_row(BUCKET, b"film", upload): opened.encode(),
         upload_row(BUCKET, b"film", done): completed.encode(),
-        part_row(BUCKET, upload, 1, Stamp(1000, 0, VersionId(b"s" * 16))): part.encode(),
-        part_row(BUCKET, upload, 2, Stamp(1000, 0, VersionId(b"t" * 16))): b"",
+        part_row(BUCKET, upload, 1, VersionTimestamp(1000, 0, VersionId(b"s" * 16))): part.encode(),
+        part_row(BUCKET, upload, 2, VersionTimestamp(1000, 0, VersionId(b"t" * 16))): b"",
         pending_row(BUCKET, data): Pending.done(b"film").encode(),
         pending_row(BUCKET, DataId(b"v" * 16)): writing.encode(),
     }
 
 
-def here(block: BlockHash) -> Place:
-    return Place.HERE
+def here(block: BlockHash) -> BlockPresence:
+    return BlockPresence.HERE
 
 
-def check(rows: Values, **unknown: frozenset[bytes]) -> tuple[Checked, Findings]:
+def check(rows: Values, **unknown: frozenset[bytes]) -> tuple[RowCheckResult, Findings]:
     findings = Findings()
     return check_rows(DictRows(rows, **unknown), here, NOW_US, findings), findings
 
 
 def told(findings: Findings) -> set[tuple[str, str]]:
-    return {(finding.check, finding.where) for finding in findings.told}
+    return {(finding.check, finding.where) for finding in findings.reported}
 
 
 def test_sound_rows_are_sound() -> None:
     checked, findings = check(sound_rows())
-    assert findings.sound and not findings.told
+    assert findings.sound and not findings.reported
     assert checked.rows["object"] == 4 and checked.newest_stamp == 1000
     assert not checked.counters and not checked.wanted
 
@@ -189,14 +191,14 @@ def test_what_can_t_be_read_is_told_by_name() -> None:
 def test_a_block_is_told_and_asked_for_where_this_node_keeps_it() -> None:
     block = BlockHash(b"x" * 32)
     for place, wanted in (
-        (Place.MISSING, [block]),
-        (Place.CORRUPT, [block]),
-        (Place.ELSEWHERE, []),
+        (BlockPresence.MISSING, [block]),
+        (BlockPresence.CORRUPT, [block]),
+        (BlockPresence.ELSEWHERE, []),
     ):
         findings = Findings()
 
-        def place_of(asked: BlockHash, place: Place = place) -> Place:
-            return place if asked == block else Place.HERE
+        def place_of(asked: BlockHash, place: BlockPresence = place) -> BlockPresence:
+            return place if asked == block else BlockPresence.HERE
 
         checked = check_rows(DictRows(sound_rows()), place_of, NOW_US, findings)
         assert checked.wanted == wanted
@@ -210,7 +212,7 @@ def test_a_wrong_counter_is_told_and_put_right() -> None:
         3, 44, uploads=2, parts=1, part_bytes=0, pending=0
     ).encode()
     checked, findings = check(rows)
-    (finding,) = findings.told
+    (finding,) = findings.reported
     assert (finding.check, finding.where) == ("counter", "bucket photos")
     assert finding.text == (
         "its counters say 2 uploads, there are 1; 0 part bytes, there are 6; 0 pending, there are 1"
@@ -220,7 +222,7 @@ def test_a_wrong_counter_is_told_and_put_right() -> None:
 
 
 def test_a_wrong_counter_of_k2v_items_is_told_and_put_right() -> None:
-    item = Item().written(7, 1, b"value", {})
+    item = Item().with_write(7, 1, b"value", {})
     prefix = k2v_prefix(BUCKET, b"room")
     rows = sound_rows() | {prefix + b"one": item.encode(), prefix + b"two": item.encode()}
     checked, findings = check(rows)
@@ -232,15 +234,15 @@ def test_a_wrong_counter_of_k2v_items_is_told_and_put_right() -> None:
 
 def test_a_stamp_of_the_future_is_told() -> None:
     rows = sound_rows()
-    rows |= [version_row(b"late", b"9", Kind.DELETE_MARKER, 0, clock=NOW_US + 7_200_000_000)]
+    rows |= [version_row(b"late", b"9", VersionKind.DELETE_MARKER, 0, clock=NOW_US + 7_200_000_000)]
     assert told(check(rows)[1]) == {("clock", "the clock")}
 
 
 def test_a_row_of_a_newer_program_is_told_as_such() -> None:
     rows = sound_rows()
-    key, _ = version_row(b"new", b"8", Kind.INLINE, 1)
+    key, _ = version_row(b"new", b"8", VersionKind.INLINE, 1)
     rows[key] = b"\x92\x7f\x00"
-    (finding,) = check(rows)[1].told
+    (finding,) = check(rows)[1].reported
     assert finding.check == "row" and "format 127" in finding.text
 
 
@@ -249,5 +251,5 @@ def test_findings_are_bounded_but_all_counted() -> None:
     for number in range(3000):
         findings.note("block file", str(number), "nothing uses it")
     findings.damage("log", "there", "torn")
-    assert len(findings.told) == 1001 and not findings.sound
+    assert len(findings.reported) == 1001 and not findings.sound
     assert findings.counts["block file", "note"] == 3000

@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import PendingState
-from garage_lite.core.model.objects import Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import STAMP_BYTES, Stamp, Table, stamp_of
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, VersionTimestamp, timestamp_of
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import (
     EMPTY_IS_REMOVED,
@@ -45,10 +45,10 @@ pendings = st.builds(
 removable = st.sampled_from([b"", b"a", b"ab", b"\xff"])
 
 ROWS: Final[dict[Table, tuple[bytes, st.SearchStrategy[bytes]]]] = {
-    Table.BUCKET: (rowkeys.everywhere_row(Table.BUCKET, BUCKET), _encoded(drawn.buckets)),
-    Table.ALIAS: (rowkeys.everywhere_row(Table.ALIAS, b"photos"), _encoded(drawn.aliases)),
+    Table.BUCKET: (rowkeys.catalog_row(Table.BUCKET, BUCKET), _encoded(drawn.buckets)),
+    Table.ALIAS: (rowkeys.catalog_row(Table.ALIAS, b"photos"), _encoded(drawn.aliases)),
     Table.KEY: (
-        rowkeys.everywhere_row(Table.KEY, b"GK1"),
+        rowkeys.catalog_row(Table.KEY, b"GK1"),
         _encoded(drawn.live_keys | drawn.dead_keys),
     ),
     Table.OBJECT: (rowkeys.object_row(PREFIX, STAMP), _encoded(drawn.versions)),
@@ -63,8 +63,8 @@ ROWS: Final[dict[Table, tuple[bytes, st.SearchStrategy[bytes]]]] = {
     Table.PENDING: (rowkeys.pending_row(BUCKET, DATA), _encoded(pendings)),
     Table.BUCKET_STATE: (rowkeys.bucket_state_row(BUCKET), _encoded(drawn.bucket_states)),
     Table.K2V_ITEM: (rowkeys.k2v_prefix(BUCKET, b"pk") + b"sk", _encoded(drawn.k2v_items)),
-    Table.TOKEN: (rowkeys.everywhere_row(Table.TOKEN, b"00" * 12), _encoded(drawn.tokens)),
-    Table.SETTING: (rowkeys.everywhere_row(Table.SETTING, b"name"), _encoded(drawn.settings)),
+    Table.TOKEN: (rowkeys.catalog_row(Table.TOKEN, b"00" * 12), _encoded(drawn.tokens)),
+    Table.SETTING: (rowkeys.catalog_row(Table.SETTING, b"name"), _encoded(drawn.settings)),
     Table.BLOCK_REF: (
         rowkeys.block_ref_row(BlockHash(b"h" * 32), DATA),
         _encoded(drawn.block_refs),
@@ -106,14 +106,14 @@ def test_what_is_removed_wins_every_merge(table: Table, data: st.DataObject) -> 
 def _object_update(draw: st.DrawFn) -> Update:
     """Several versions of one name, each of one kind for good, as a stamp has one writer."""
     number = draw(st.integers(1, 4))
-    stamp = Stamp(number, 0, VersionId(bytes([number]) * 16))
+    stamp = VersionTimestamp(number, 0, VersionId(bytes([number]) * 16))
     version = draw(drawn.versions)._replace(
-        stamp=stamp, kind=list(Kind)[number - 1], replaces=None, meta=_NO
+        timestamp=stamp, kind=list(VersionKind)[number - 1], replaces=None, meta=_NO
     )
     return Update(rowkeys.object_row(PREFIX, stamp), version.encode())
 
 
-_NO: Final = ObjectVersion(STAMP, Kind.INLINE, 0).meta
+_NO: Final = ObjectVersion(STAMP, VersionKind.INLINE, 0).meta
 
 
 @st.composite
@@ -132,7 +132,7 @@ def test_i3_a_stored_row_never_falls_back(batches: list[list[Update]]) -> None:
     view = DictView()
     for batch in batches:
         before = dict(view.rows)
-        for key, value in plan_changes(batch, view, 1, alone=False):
+        for key, value in plan_changes(batch, view, 1, single_node=False):
             if value is None:
                 view.rows.pop(key, None)
             else:
@@ -151,11 +151,11 @@ def _check_removals_stay(before: dict[bytes, bytes], after: dict[bytes, bytes]) 
         if key[0] in EMPTY_IS_REMOVED and old == b"":
             assert after.get(key) == b""
         if key[0] == Table.OBJECT:
-            version = ObjectVersion.decode(stamp_of(key), old)
+            version = ObjectVersion.decode(timestamp_of(key), old)
             covered = any(
-                other < key and ObjectVersion.decode(stamp_of(other), value).floor
+                other < key and ObjectVersion.decode(timestamp_of(other), value).supersedes
                 for other, value in after.items()
-                if other[:-STAMP_BYTES] == key[:-STAMP_BYTES]
+                if other[:-TIMESTAMP_BYTES] == key[:-TIMESTAMP_BYTES]
             )
             assert key in after or covered, f"{version} went without a floor above it"
 

@@ -10,7 +10,7 @@ from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.rowkeys import Table, k2v_counter_row, k2v_prefix
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import Change, Removal, Update
-from garage_lite.core.table.tombstones import row_of, says_only_removed
+from garage_lite.core.table.tombstones import is_tombstone_row, row_of
 from tests.core.model.rows import BUCKET, k2v_items
 from tests.core.table.views import DictView
 
@@ -40,7 +40,7 @@ def truth(view: DictView, prefix: bytes) -> Counts:
 def test_counters_never_part_from_the_items(alone: bool, batches: list[list[Change]]) -> None:
     view = DictView()
     for batch in batches:
-        for key, value in plan_changes(batch, view, 1, alone=alone):
+        for key, value in plan_changes(batch, view, 1, single_node=alone):
             if value is None:
                 view.rows.pop(key, None)
             else:
@@ -57,10 +57,10 @@ def test_counters_never_part_from_the_items(alone: bool, batches: list[list[Chan
 def test_a_deleted_item_stays_until_it_may_be_forgotten(alone: bool) -> None:
     view = DictView()
     key = PREFIXES[0] + b"x"
-    deleted = Item().written(1, 1, b"v", {}).written(1, 2, None, {1: 1})
-    planned = dict(plan_changes([Update(key, deleted.encode())], view, 1, alone=alone))
-    assert planned[key] == deleted.encode() and says_only_removed(key, deleted.encode())
+    deleted = Item().with_write(1, 1, b"v", {}).with_write(1, 2, None, {1: 1})
+    planned = dict(plan_changes([Update(key, deleted.encode())], view, 1, single_node=alone))
+    assert planned[key] == deleted.encode() and is_tombstone_row(key, deleted.encode())
     (todo,) = [row for row in planned if row[0] == Table.TOMBSTONE]
     assert row_of(todo) == key
-    beside = deleted.merge(Item().written(2, 1, b"beside", {}))
-    assert not says_only_removed(key, beside.encode())
+    beside = deleted.merge(Item().with_write(2, 1, b"beside", {}))
+    assert not is_tombstone_row(key, beside.encode())

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from garage_lite.core.ids import BucketId, DataId, NodeId, VersionId
 from garage_lite.core.model.block_lists import Pending, PendingState
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
     Table,
+    VersionTimestamp,
     local_row,
     object_prefix,
     object_row,
@@ -17,13 +17,13 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.tombstones import (
     RETRY_US,
-    TURN_US,
+    STAGGER_US,
     done,
     due_before,
-    not_yet,
+    is_tombstone_row,
+    postpone_for_retry,
+    postpone_until_turn,
     row_of,
-    says_only_removed,
-    try_again,
 )
 
 BUCKET = BucketId(b"b" * 32)
@@ -43,25 +43,30 @@ def test_what_is_due_is_in_the_range() -> None:
 
 
 def test_the_first_owner_acts_at_once_and_each_next_one_later_but_once() -> None:
-    assert not_yet(todo(5), b"\x01", 0) == []
-    assert not_yet(todo(5), b"\x01", 2) == [
+    assert postpone_until_turn(todo(5), b"\x01", 0) == []
+    assert postpone_until_turn(todo(5), b"\x01", 2) == [
         done(todo(5)),
-        Update(todo(5 + 2 * TURN_US), b"\x02"),
+        Update(todo(5 + 2 * STAGGER_US), b"\x02"),
     ]
-    assert not_yet(todo(5 + 2 * TURN_US), b"\x02", 2) == []
-    assert try_again(todo(5), 100) == [done(todo(5)), Update(todo(100 + RETRY_US), b"\x02")]
+    assert postpone_until_turn(todo(5 + 2 * STAGGER_US), b"\x02", 2) == []
+    assert postpone_for_retry(todo(5), 100) == [
+        done(todo(5)),
+        Update(todo(100 + RETRY_US), b"\x02"),
+    ]
 
 
 def test_only_what_says_removed_and_nothing_else_may_be_forgotten() -> None:
-    stamp = Stamp(5, 0, VersionId(b"v" * 16))
+    stamp = VersionTimestamp(5, 0, VersionId(b"v" * 16))
     key = object_row(object_prefix(BUCKET, b"k"), stamp)
-    made = ObjectVersion(stamp, Kind.INLINE, 0, size=1, floor=Floor.ALL)
-    gone = ObjectVersion(stamp, Kind.INLINE, 0, size=1, floor=Floor.ALL, removed=True)
-    assert not says_only_removed(key, made.encode())
-    assert says_only_removed(key, gone.encode())
-    assert says_only_removed(ROW, b"")
-    assert not says_only_removed(ROW, b"page")
+    made = ObjectVersion(stamp, VersionKind.INLINE, 0, size=1, supersedes=Supersedes.ALL)
+    gone = ObjectVersion(
+        stamp, VersionKind.INLINE, 0, size=1, supersedes=Supersedes.ALL, removed=True
+    )
+    assert not is_tombstone_row(key, made.encode())
+    assert is_tombstone_row(key, gone.encode())
+    assert is_tombstone_row(ROW, b"")
+    assert not is_tombstone_row(ROW, b"page")
     writing = Pending(PendingState.WRITING, 9, NodeId(b"n" * 32), b"boot")
     pending = pending_row(BUCKET, DataId(b"d" * 16))
-    assert not says_only_removed(pending, writing.encode())
-    assert says_only_removed(pending, Pending.done(b"owner").encode())
+    assert not is_tombstone_row(pending, writing.encode())
+    assert is_tombstone_row(pending, Pending.done(b"owner").encode())

@@ -1,6 +1,7 @@
 """What is decided on a few rows of a key, against the plain definition on all of them.
 
-The model keeps every version it ever met and asks `survivors`. The rows are a replica's: pruned,
+The model keeps every version it ever met and asks `live_versions`. The rows are a replica's:
+pruned,
 and read a few at a time. Whatever the order, both must say the same.
 """
 
@@ -15,22 +16,26 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
-    Stamp,
     Table,
-    buried_row,
+    VersionTimestamp,
     counter_row,
+    deep_version_row,
     inline_row,
     object_prefix,
     object_row,
     object_row_of,
-    stamp_of,
+    timestamp_of,
 )
-from garage_lite.core.store.objects.commit import newest, row_of, with_id
+from garage_lite.core.store.objects.commit import (
+    live_version_by_id,
+    newest_live_version,
+    version_row_keys,
+)
 from garage_lite.core.table import version_history
 from garage_lite.core.table.schema import Change, Removal, Update
-from garage_lite.core.table.version_history import rows_that_decide, weighs
+from garage_lite.core.table.version_history import has_dependencies, rows_that_decide
 from tests.core.table.views import DictView
 
 BUCKET = BucketId(bytes(range(32)))
@@ -38,18 +43,18 @@ PREFIX = object_prefix(BUCKET, b"key")
 
 
 def version(number: int, **fields: object) -> ObjectVersion:
-    stamp = Stamp(number, 0, VersionId(number.to_bytes(16, "big")))
-    plain = ObjectVersion(stamp, Kind.INLINE, number, number, null=False)
+    stamp = VersionTimestamp(number, 0, VersionId(number.to_bytes(16, "big")))
+    plain = ObjectVersion(stamp, VersionKind.INLINE, number, number, null=False)
     return plain._replace(**fields)  # type: ignore[arg-type]
 
 
 def row(of: ObjectVersion) -> bytes:
-    return object_row(PREFIX, of.stamp)
+    return object_row(PREFIX, of.timestamp)
 
 
 def put(new: ObjectVersion) -> list[Change]:
     changes: list[Change] = [Update(row(new), new.encode())]
-    if new.kind is Kind.INLINE:
+    if new.kind is VersionKind.INLINE:
         changes.append(Update(inline_row(BUCKET, new.id), b"x" * new.size))
     return changes
 
@@ -62,25 +67,33 @@ def arrivals(draw: st.DrawFn) -> list[ObjectVersion]:
     made: list[ObjectVersion] = []
     for number in range(1, draw(st.integers(2, 12))):
         null = draw(st.sampled_from([False, False, True]))
-        floors = [Floor.NONE] * 4 + [Floor.NULL, Floor.NULL if null else Floor.NONE, Floor.ALL]
+        floors = [Supersedes.NONE] * 4 + [
+            Supersedes.NULL,
+            Supersedes.NULL if null else Supersedes.NONE,
+            Supersedes.ALL,
+        ]
         replaced = draw(st.sampled_from([*[None] * 6, *made[-4:]]))
         floor = draw(st.sampled_from(floors))
         made.append(
             version(
                 number,
-                kind=draw(st.sampled_from([Kind.INLINE, Kind.INLINE, Kind.DELETE_MARKER])),
+                kind=draw(
+                    st.sampled_from(
+                        [VersionKind.INLINE, VersionKind.INLINE, VersionKind.DELETE_MARKER]
+                    )
+                ),
                 size=number,
                 null=null,
                 removed=draw(st.integers(0, 3)) == 0,
-                floor=max(floor, replaced.floor if replaced else Floor.NONE),
-                replaces=replaced.stamp if replaced else None,
+                floor=max(floor, replaced.supersedes if replaced else Supersedes.NONE),
+                replaces=replaced.timestamp if replaced else None,
             )
         )
     made = [v._replace(size=0) if not v.has_data else v for v in made]
     early = [
         v._replace(
             removed=draw(st.booleans()) and v.removed,
-            floor=v.floor if v.replaces else Floor.NONE,
+            supersedes=v.supersedes if v.replaces else Supersedes.NONE,
         )
         for v in made
         if draw(st.booleans())
@@ -96,28 +109,30 @@ def counted(alive: Sequence[ObjectVersion]) -> Counters:
     )
 
 
-def check(view: DictView, ever: dict[Stamp, ObjectVersion]) -> None:
+def check(view: DictView, ever: dict[VersionTimestamp, ObjectVersion]) -> None:
     """The replica says of the key what the plain definition says of all that was ever met."""
     everything = [ever[stamp] for stamp in sorted(ever, reverse=True)]
-    alive = survivors(everything)
+    alive = live_versions(everything)
     assert Counters.decode(view.rows.get(counter_row(BUCKET), Counters().encode())) == counted(
         alive
     )
     assert set(view.of(Table.INLINE)) == {
-        inline_row(BUCKET, v.id) for v in alive if v.kind is Kind.INLINE
+        inline_row(BUCKET, v.id) for v in alive if v.kind is VersionKind.INLINE
     }
-    current = newest(rows_that_decide(view, PREFIX))
-    assert (current and current.stamp) == (alive[0].stamp if alive else None)
+    current = newest_live_version(rows_that_decide(view, PREFIX))
+    assert (current and current.timestamp) == (alive[0].timestamp if alive else None)
     for one in everything:
-        text = one.stamp.text
-        found = with_id(rows_that_decide(view, PREFIX, row_of(PREFIX, text)), text)
+        text = one.timestamp.text
+        found = live_version_by_id(
+            rows_that_decide(view, PREFIX, version_row_keys(PREFIX, text)), text
+        )
         assert (found is not None) == (one in alive and not one.null and not one.is_tombstone)
-    nulls = [v.stamp for v in alive if v.null and not v.is_tombstone]
-    null = with_id(rows_that_decide(view, PREFIX, ()), "null")
-    assert (null and null.stamp) == (nulls[0] if nulls else None)
-    stored = [ObjectVersion.decode(stamp_of(k), v) for k, v in view.of(Table.OBJECT).items()]
-    buried = {object_row_of(key) for key in view.of(Table.BURIED)}
-    assert {row(v) for v in stored[version_history.TOP :] if weighs(v)} <= buried
+    nulls = [v.timestamp for v in alive if v.null and not v.is_tombstone]
+    null = live_version_by_id(rows_that_decide(view, PREFIX, ()), "null")
+    assert (null and null.timestamp) == (nulls[0] if nulls else None)
+    stored = [ObjectVersion.decode(timestamp_of(k), v) for k, v in view.of(Table.OBJECT).items()]
+    buried = {object_row_of(key) for key in view.of(Table.DEEP_VERSION)}
+    assert {row(v) for v in stored[version_history.TOP :] if has_dependencies(v)} <= buried
 
 
 @given(arrivals(), st.integers(1, 5), st.integers(1, 3), st.data())
@@ -125,13 +140,13 @@ def test_every_order_ends_as_the_plain_definition_says(
     met: list[ObjectVersion], top: int, at_once: int, data: st.DataObject
 ) -> None:
     view = DictView()
-    ever: dict[Stamp, ObjectVersion] = {}
+    ever: dict[VersionTimestamp, ObjectVersion] = {}
     with patch.object(version_history, "TOP", top):
         for at in range(0, len(met), at_once):
             batch = met[at : at + at_once]
             view.apply([change for new in batch for change in put(new)])
             for new in batch:
-                ever[new.stamp] = new.merge(ever.get(new.stamp, new))
+                ever[new.timestamp] = new.merge(ever.get(new.timestamp, new))
             check(view, ever)
         removed = [key for key, value in view.of(Table.OBJECT).items() if gone(key, value)]
         forgotten = data.draw(st.permutations(removed))
@@ -141,7 +156,7 @@ def test_every_order_ends_as_the_plain_definition_says(
 
 
 def gone(key: bytes, value: bytes) -> bool:
-    return ObjectVersion.decode(stamp_of(key), value).removed
+    return ObjectVersion.decode(timestamp_of(key), value).removed
 
 
 MANY = 100_000
@@ -151,7 +166,7 @@ MANY = 100_000
 def many() -> DictView:
     """A key with a null version from before versioning, and 100,000 more."""
     view = DictView()
-    for new in [version(1, null=True, floor=Floor.ALL), *map(version, range(2, 8))]:
+    for new in [version(1, null=True, floor=Supersedes.ALL), *map(version, range(2, 8))]:
         view.apply(put(new))
     view.rows |= {row(v): v.encode() for v in map(version, range(8, MANY))}
     view.settle()
@@ -162,13 +177,13 @@ def many() -> DictView:
     "changes",
     [
         put(version(MANY)),
-        put(version(MANY, kind=Kind.DELETE_MARKER, size=0)),
-        put(version(MANY, null=True, floor=Floor.NULL)),
+        put(version(MANY, kind=VersionKind.DELETE_MARKER, size=0)),
+        put(version(MANY, null=True, floor=Supersedes.NULL)),
         put(version(MANY - 1, removed=True)),
         put(version(500, removed=True)),
-        put(version(1, null=True, floor=Floor.ALL, removed=True)),
-        put(version(MANY)._replace(stamp=Stamp(600, 1, VersionId(bytes(16))))),
-        put(version(1, null=True)._replace(stamp=Stamp(0, 1, VersionId(bytes(16))))),
+        put(version(1, null=True, floor=Supersedes.ALL, removed=True)),
+        put(version(MANY)._replace(timestamp=VersionTimestamp(600, 1, VersionId(bytes(16))))),
+        put(version(1, null=True)._replace(timestamp=VersionTimestamp(0, 1, VersionId(bytes(16))))),
     ],
     ids=["put", "marker", "suspended", "newest", "deep", "null", "late", "under the floor"],
 )
@@ -180,26 +195,28 @@ def test_100_000_versions_below_cost_no_reads(many: DictView, changes: list[Chan
 
 def test_100_000_versions_below_are_not_read_to_find_one(many: DictView) -> None:
     many.rows_read = 0
-    assert newest(rows_that_decide(many, PREFIX)) == version(MANY - 1)
+    assert newest_live_version(rows_that_decide(many, PREFIX)) == version(MANY - 1)
     text = version(777).version_id
-    assert with_id(rows_that_decide(many, PREFIX, row_of(PREFIX, text)), text) == version(777)
-    null = with_id(rows_that_decide(many, PREFIX, ()), "null")
-    assert null is not None and null.stamp.clock == 1
+    assert live_version_by_id(
+        rows_that_decide(many, PREFIX, version_row_keys(PREFIX, text)), text
+    ) == version(777)
+    null = live_version_by_id(rows_that_decide(many, PREFIX, ()), "null")
+    assert null is not None and null.timestamp.clock == 1
     assert many.rows_read <= 4 * version_history.TOP
 
 
 def test_a_suspended_bucket_replaces_the_null_version_under_100_000(many: DictView) -> None:
-    planned = dict(many.plan(put(version(MANY, null=True, floor=Floor.NULL))))
-    null = ObjectVersion.decode(version(1).stamp, planned[row(version(1))] or b"")
-    assert null.removed and null.floor is Floor.ALL
+    planned = dict(many.plan(put(version(MANY, null=True, floor=Supersedes.NULL))))
+    null = ObjectVersion.decode(version(1).timestamp, planned[row(version(1))] or b"")
+    assert null.removed and null.supersedes is Supersedes.ALL
     assert planned[inline_row(BUCKET, version(1).id)] is None
 
 
 def test_a_row_that_rises_to_the_top_needs_no_buried_row() -> None:
     view = DictView()
-    view.apply(put(version(1, null=True, floor=Floor.ALL)))
+    view.apply(put(version(1, null=True, floor=Supersedes.ALL)))
     for number in range(2, 8):
         view.apply(put(version(number)))
-    assert list(view.of(Table.BURIED)) == [buried_row(row(version(1)))]
+    assert list(view.of(Table.DEEP_VERSION)) == [deep_version_row(row(version(1)))]
     view.apply([Removal(row(version(number))) for number in range(3, 8)])
-    assert not view.of(Table.BURIED)
+    assert not view.of(Table.DEEP_VERSION)

@@ -48,7 +48,7 @@ class DictView:
     def plan(
         self, changes: Sequence[Change], now_ms: int = 1, *, alone: bool = True
     ) -> list[tuple[bytes, bytes | None]]:
-        return plan_changes(changes, self, now_ms, alone=alone)
+        return plan_changes(changes, self, now_ms, single_node=alone)
 
     def apply(
         self, changes: Sequence[Change], now_ms: int = 1, *, alone: bool = True

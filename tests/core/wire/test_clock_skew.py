@@ -11,7 +11,7 @@ from garage_lite.core.wire.clock_skew import (
     INSANE_US,
     SKEWED_US,
     ClockState,
-    judge,
+    assess_clock,
     nearest_median,
 )
 
@@ -40,15 +40,15 @@ HOUR, DAY = 3_600_000_000, 86_400_000_000
     ],
 )
 def test_judgements(now_us: int, skews: list[int], waited_us: int, state: ClockState) -> None:
-    found = judge(now_us, FLOOR, skews, waited_us)
+    found = assess_clock(now_us, FLOOR, skews, waited_us)
     assert found.state is state
-    assert found.may_stamp == (state in (ClockState.GOOD, ClockState.SKEWED))
+    assert found.allows_writes == (state in (ClockState.GOOD, ClockState.SKEWED))
     assert bool(found.reason) == (state is not ClockState.GOOD)
 
 
 def test_reasons_say_which_way() -> None:
-    assert "24 hours behind" in judge(FLOOR, FLOOR, [DAY, DAY], 0).reason
-    assert "15 seconds ahead of" in judge(FLOOR, FLOOR, [-15_000_000], 0).reason
+    assert "24 hours behind" in assess_clock(FLOOR, FLOOR, [DAY, DAY], 0).reason
+    assert "15 seconds ahead of" in assess_clock(FLOOR, FLOOR, [-15_000_000], 0).reason
 
 
 @given(
@@ -57,7 +57,7 @@ def test_reasons_say_which_way() -> None:
 )
 def test_a_minority_of_wrong_clocks_stops_nobody(right: list[int], data: st.DataObject) -> None:
     wrong = data.draw(st.lists(st.integers(-DAY, DAY), max_size=len(right)))
-    assert judge(FLOOR, FLOOR, right + wrong, 0).may_stamp
+    assert assess_clock(FLOOR, FLOOR, right + wrong, 0).allows_writes
 
 
 @given(st.lists(st.integers(), min_size=1))

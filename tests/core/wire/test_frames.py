@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.bindings import crypto_aead_aes256gcm_encrypt, crypto_secretbox
 
-from garage_lite.core.wire.cipher import AES, SALSA, Cipher, ciphers
+from garage_lite.core.wire.cipher import AES, SALSA, LinkCipher, ciphers
 from garage_lite.core.wire.frames import (
     BODY_BYTES_MAX,
     HEADER_BYTES,
@@ -29,7 +29,7 @@ WAYS = [None, *ciphers()]
 """Narrow frames, and wide ones by each cipher that this machine has."""
 
 
-def pair(cipher: Cipher | None = None) -> tuple[FrameSender, FrameReceiver]:
+def pair(cipher: LinkCipher | None = None) -> tuple[FrameSender, FrameReceiver]:
     sender = FrameSender(KEY, NONCE)
     if cipher is not None:
         sender.widen(cipher)
@@ -41,7 +41,7 @@ bodies = st.lists(st.binary(min_size=1, max_size=300), min_size=1, max_size=5)
 
 
 @given(ways, bodies, st.lists(st.integers(1, 90), min_size=1, max_size=20))
-def test_any_cut_of_the_stream(way: Cipher | None, sent: list[bytes], cuts: list[int]) -> None:
+def test_any_cut_of_the_stream(way: LinkCipher | None, sent: list[bytes], cuts: list[int]) -> None:
     sender, receiver = pair(way)
     stream = b"".join(sender.seal(body) for body in sent) + sender.goodbye()
     received: list[bytearray] = []
@@ -68,7 +68,7 @@ def test_byte_by_byte_and_whole() -> None:
 
 @given(ways, bodies, st.data())
 def test_any_changed_byte_is_noticed(
-    way: Cipher | None, sent: list[bytes], data: st.DataObject
+    way: LinkCipher | None, sent: list[bytes], data: st.DataObject
 ) -> None:
     sender, receiver = pair(way)
     stream = bytearray(b"".join(sender.seal(body) for body in sent) + sender.goodbye())
@@ -85,7 +85,7 @@ def test_any_changed_byte_is_noticed(
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_replayed_dropped_and_reordered_frames_are_noticed(way: Cipher | None) -> None:
+def test_replayed_dropped_and_reordered_frames_are_noticed(way: LinkCipher | None) -> None:
     sender, _ = pair(way)
     begun = sender.seal(b"begun")
     first, second = sender.seal(b"first"), sender.seal(b"second")
@@ -96,7 +96,7 @@ def test_replayed_dropped_and_reordered_frames_are_noticed(way: Cipher | None) -
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_data_after_the_goodbye_is_refused(way: Cipher | None) -> None:
+def test_data_after_the_goodbye_is_refused(way: LinkCipher | None) -> None:
     sender, receiver = pair(way)
     receiver.feed(sender.seal(b"begun"))
     with pytest.raises(WireDamaged):
@@ -108,12 +108,12 @@ def test_a_receiver_holds_one_frame_at_most() -> None:
     frame = sender.seal(b"x" * BODY_BYTES_MAX)
     for at in range(0, len(frame) - 1, 1000):
         receiver.feed(frame[at : min(at + 1000, len(frame) - 1)])
-    assert receiver.held == len(frame) - HEADER_BYTES - 1
+    assert receiver.buffered_bytes == len(frame) - HEADER_BYTES - 1
     assert len(receiver.room()) <= RECEIVE_BYTES_MAX
 
 
 @pytest.mark.parametrize("way", ciphers())
-def test_frames_become_wide_amid_the_stream(way: Cipher) -> None:
+def test_frames_become_wide_amid_the_stream(way: LinkCipher) -> None:
     sender, receiver = pair()
     assert receiver.feed(sender.seal(b"before")) == [b"before"]
     with pytest.raises(ValueError):

@@ -12,8 +12,8 @@ from garage_lite.core.wire.handshake import (
     EXPECTED_BYTES,
     Handshake,
     HandshakeFailed,
+    HandshakeStep,
     SessionKeys,
-    Step,
 )
 
 NETWORK = b"n" * 32
@@ -43,7 +43,7 @@ def test_both_know_each_other_and_share_keys() -> None:
     a, b = client(), server()
     messages = transcript(a, b)
     assert [len(m) for m in messages] == [64, 64, 112, 80]
-    assert a.step is b.step is Step.DONE
+    assert a.step is b.step is HandshakeStep.DONE
     left, right = a.keys, b.keys
     assert isinstance(left, SessionKeys) and isinstance(right, SessionKeys)
     assert (left.peer, right.peer) == (BOB.node, ALICE.node)
@@ -59,7 +59,7 @@ def test_wrong_secret_is_refused_at_the_first_message() -> None:
     b = server()
     with pytest.raises(HandshakeFailed):
         b.receive(client(network=b"x" * 32).opening)
-    assert b.step is Step.FAILED
+    assert b.step is HandshakeStep.FAILED
     with pytest.raises(HandshakeFailed):
         b.receive(client().opening)
 

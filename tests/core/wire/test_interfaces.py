@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.core.wire.address import TcpAddress, UnixAddress
-from garage_lite.core.wire.interfaces import machine_hosts, told_addresses
+from garage_lite.core.wire.interfaces import advertised_addresses, machine_hosts
 
 FIB_TRIE = """\
 Main:
@@ -41,13 +41,13 @@ def test_told_addresses() -> None:
     machine = machine_hosts(FIB_TRIE, IF_INET6)
     every, one = TcpAddress("::", 3901), TcpAddress("10.8.0.3", 3901)
     named = TcpAddress("s3.example.org", 443)
-    assert told_addresses(named, every, None, machine, "10.8.0.3") == (named,)
-    assert told_addresses(None, one, None, machine, "192.168.1.50") == (one,)
-    assert told_addresses(None, every, "10.0.0.0/8", machine, "192.168.1.50") == (one,)
-    assert told_addresses(None, every, "2001:db8::/32", machine, None) == (
+    assert advertised_addresses(named, every, None, machine, "10.8.0.3") == (named,)
+    assert advertised_addresses(None, one, None, machine, "192.168.1.50") == (one,)
+    assert advertised_addresses(None, every, "10.0.0.0/8", machine, "192.168.1.50") == (one,)
+    assert advertised_addresses(None, every, "2001:db8::/32", machine, None) == (
         TcpAddress("2001:db8::7", 3901),
     )
-    assert told_addresses(None, every, None, machine, "10.8.0.3") == (one,)
-    assert told_addresses(None, every, None, machine, "fe80::1%eth0") == ()
-    assert told_addresses(None, None, None, machine, "10.8.0.3") == ()
-    assert told_addresses(None, UnixAddress("/run/rpc.sock"), None, machine, None) == ()
+    assert advertised_addresses(None, every, None, machine, "10.8.0.3") == (one,)
+    assert advertised_addresses(None, every, None, machine, "fe80::1%eth0") == ()
+    assert advertised_addresses(None, None, None, machine, "10.8.0.3") == ()
+    assert advertised_addresses(None, UnixAddress("/run/rpc.sock"), None, machine, None) == ()

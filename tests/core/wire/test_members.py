@@ -11,13 +11,19 @@ from hypothesis import strategies as st
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NodeId
 from garage_lite.core.wire.frames import WireDamaged
-from garage_lite.core.wire.members import MEMBERS_MAX, Members, Mode, Standing, read_members
+from garage_lite.core.wire.members import (
+    MEMBERS_MAX,
+    AdmissionMode,
+    Members,
+    MemberStatus,
+    read_members,
+)
 
 A, B = NodeId(b"a" * 32), NodeId(b"b" * 32)
 
 entries = st.dictionaries(
     st.sampled_from([NodeId(bytes([n]) * 32) for n in range(5)]),
-    st.tuples(st.integers(1, 4), st.sampled_from(Standing)),
+    st.tuples(st.integers(1, 4), st.sampled_from(MemberStatus)),
 )
 members = entries.map(Members)
 
@@ -32,40 +38,40 @@ def test_merge_is_a_join(a: Members, b: Members, c: Members) -> None:
 
 @given(members)
 def test_told_and_read(a: Members) -> None:
-    assert read_members(a.told()) == a
+    assert read_members(a.to_wire()) == a
 
 
 @given(members, members)
 def test_a_removal_is_not_undone_by_who_does_not_know_of_it(a: Members, b: Members) -> None:
     known = a.merge(b)
-    removed = known.with_standing(A, Standing.REMOVED)
-    assert removed.merge(known).standing(A) is Standing.REMOVED
-    again = removed.with_standing(A, Standing.ADMITTED)
-    assert removed.merge(again).standing(A) is Standing.ADMITTED
+    removed = known.with_status(A, MemberStatus.REMOVED)
+    assert removed.merge(known).status(A) is MemberStatus.REMOVED
+    again = removed.with_status(A, MemberStatus.ADMITTED)
+    assert removed.merge(again).status(A) is MemberStatus.ADMITTED
 
 
 def test_who_is_admitted() -> None:
     nobody = Members()
-    assert nobody.admits(A, Mode.SECRET)
-    assert not nobody.admits(A, Mode.EXPLICIT)
-    assert nobody.admits(A, Mode.EXPLICIT, [A])
-    assert nobody.with_standing(A, Standing.ADMITTED).admits(A, Mode.EXPLICIT)
-    removed = nobody.with_standing(A, Standing.REMOVED)
-    assert not removed.admits(A, Mode.SECRET, [A])
-    assert removed.admits(B, Mode.SECRET)
+    assert nobody.admits(A, AdmissionMode.SECRET)
+    assert not nobody.admits(A, AdmissionMode.EXPLICIT)
+    assert nobody.admits(A, AdmissionMode.EXPLICIT, [A])
+    assert nobody.with_status(A, MemberStatus.ADMITTED).admits(A, AdmissionMode.EXPLICIT)
+    removed = nobody.with_status(A, MemberStatus.REMOVED)
+    assert not removed.admits(A, AdmissionMode.SECRET, [A])
+    assert removed.admits(B, AdmissionMode.SECRET)
 
 
 def test_an_act_that_changes_nothing_writes_no_version() -> None:
-    once = Members().with_standing(A, Standing.ADMITTED)
-    assert once.with_standing(A, Standing.ADMITTED) is once
+    once = Members().with_status(A, MemberStatus.ADMITTED)
+    assert once.with_status(A, MemberStatus.ADMITTED) is once
 
 
 def test_bounded() -> None:
-    full = Members({NodeId(n.to_bytes(32, "big")): (1, Standing.ADMITTED) for n in range(1024)})
+    full = Members({NodeId(n.to_bytes(32, "big")): (1, MemberStatus.ADMITTED) for n in range(1024)})
     assert len(full.entries) == MEMBERS_MAX
     with pytest.raises(InvalidArgument):
-        full.with_standing(A, Standing.ADMITTED)
-    assert full.merge(Members({A: (1, Standing.REMOVED)})) is full
+        full.with_status(A, MemberStatus.ADMITTED)
+    assert full.merge(Members({A: (1, MemberStatus.REMOVED)})) is full
 
 
 @pytest.mark.parametrize(

@@ -16,11 +16,11 @@ from garage_lite.core.wire.mux import (
     MESSAGE_BYTES_MAX,
     WINDOW_BYTES,
     WINDOWS,
-    Budget,
-    Event,
-    Inbox,
-    Kind,
+    ChunkKind,
+    Demultiplexer,
+    MuxEvent,
     PeerFailed,
+    ReceiveBudget,
     chunk,
     pack_error,
     pack_payload,
@@ -29,15 +29,15 @@ from garage_lite.core.wire.mux import (
     unpack_payload,
     unpack_request,
 )
-from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL, TURN_BYTES, URGENT, Outbox
+from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL, TURN_BYTES, URGENT, SendQueue
 
 
-def acceptor(limit: int = 64 << 20) -> Inbox:
+def acceptor(limit: int = 64 << 20) -> Demultiplexer:
     """The inbox of who accepted the connection: odd ids are the peer's calls."""
-    return Inbox(False, Budget(limit, limit))
+    return Demultiplexer(False, ReceiveBudget(limit, limit))
 
 
-def carry(outbox: Outbox, inbox: Inbox, most: int = BODY_BYTES_MAX) -> list[Event]:
+def carry(outbox: SendQueue, inbox: Demultiplexer, most: int = BODY_BYTES_MAX) -> list[MuxEvent]:
     events = []
     while body := outbox.next_body(most):
         assert len(body) <= most
@@ -55,20 +55,20 @@ def carry(outbox: Outbox, inbox: Inbox, most: int = BODY_BYTES_MAX) -> list[Even
     st.sampled_from([BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX]),
 )
 def test_messages_arrive_whole(sent: dict[int, tuple[int, int]], most: int) -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     for call, (priority, size) in sent.items():
         outbox.message(call, priority, bytes([call]) * size)
     events = carry(outbox, inbox, most)
     assert {e.call: e.payload for e in events} == {
         call: bytes([call]) * size for call, (_, size) in sent.items()
     }
-    assert {e.kind for e in events} == {Kind.LAST}
-    assert outbox.waiting == outbox.control_waiting == 0
-    assert not any(outbox.unsent(call) for call in sent)
+    assert {e.kind for e in events} == {ChunkKind.LAST}
+    assert outbox.queued_bytes == outbox.queued_control_bytes == 0
+    assert not any(outbox.has_unsent(call) for call in sent)
 
 
 def test_small_and_urgent_messages_overtake_big_ones() -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     outbox.message(1, BACKGROUND, bytes(200_000))
     outbox.message(3, NORMAL, bytes(200_000))
     assert inbox.feed(outbox.next_body()) == []
@@ -79,9 +79,9 @@ def test_small_and_urgent_messages_overtake_big_ones() -> None:
     assert [e.call for e in carry(outbox, inbox)] == [3, 1]
 
 
-@pytest.mark.parametrize("kind", [Kind.OPEN, Kind.NARROW])
-def test_a_stream_stays_within_its_window(kind: Kind) -> None:
-    outbox, inbox = Outbox(), acceptor()
+@pytest.mark.parametrize("kind", [ChunkKind.OPEN, ChunkKind.NARROW])
+def test_a_stream_stays_within_its_window(kind: ChunkKind) -> None:
+    outbox, inbox = SendQueue(), acceptor()
     window = WINDOWS[kind]
     outbox.message(1, NORMAL, b"head", window)
     assert outbox.credit(1) == window
@@ -95,24 +95,24 @@ def test_a_stream_stays_within_its_window(kind: Kind) -> None:
     inbox.grant(1, 10)
     outbox.data(1, bytes(10))
     outbox.end(1)
-    assert [e.kind for e in carry(outbox, inbox)] == [Kind.DATA, Kind.END]
-    assert not outbox.unsent(1)
+    assert [e.kind for e in carry(outbox, inbox)] == [ChunkKind.DATA, ChunkKind.END]
+    assert not outbox.has_unsent(1)
 
 
-@pytest.mark.parametrize("kind", [Kind.OPEN, Kind.NARROW])
-def test_a_stream_beyond_its_window_costs_the_connection(kind: Kind) -> None:
+@pytest.mark.parametrize("kind", [ChunkKind.OPEN, ChunkKind.NARROW])
+def test_a_stream_beyond_its_window_costs_the_connection(kind: ChunkKind) -> None:
     inbox, window = acceptor(), WINDOWS[kind]
     inbox.feed(chunk(1, kind))
     for _ in range(window // CHUNK_BYTES_MAX):
-        inbox.feed(chunk(1, Kind.DATA, bytes(CHUNK_BYTES_MAX)))
-    inbox.feed(chunk(1, Kind.DATA, bytes(window % CHUNK_BYTES_MAX)))
+        inbox.feed(chunk(1, ChunkKind.DATA, bytes(CHUNK_BYTES_MAX)))
+    inbox.feed(chunk(1, ChunkKind.DATA, bytes(window % CHUNK_BYTES_MAX)))
     with pytest.raises(WireDamaged):
-        inbox.feed(chunk(1, Kind.DATA, b"x"))
+        inbox.feed(chunk(1, ChunkKind.DATA, b"x"))
 
 
 def test_long_messages_of_a_level_share_a_frame_and_blocks_do_not() -> None:
     for priority, heard in ((NORMAL, {1, 3, 5}), (BULK, {1})):
-        outbox = Outbox()
+        outbox = SendQueue()
         for call in (1, 3, 5):
             outbox.message(call, priority, bytes(100_000))
         body = outbox.next_body()
@@ -125,7 +125,7 @@ def test_long_messages_of_a_level_share_a_frame_and_blocks_do_not() -> None:
 
 
 def test_a_long_piece_fills_the_frame_that_a_short_one_began() -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     outbox.message(1, URGENT, b"ping")
     outbox.message(3, BULK, bytes(100_000))
     outbox.message(5, BULK, bytes(100_000))
@@ -133,12 +133,12 @@ def test_a_long_piece_fills_the_frame_that_a_short_one_began() -> None:
     assert len(first) == BODY_BYTES_MAX
     assert [event.call for event in inbox.feed(first)] == [1]
     assert [event.call for event in carry(outbox, inbox)] == [3, 5]
-    assert outbox.waiting == 0
+    assert outbox.queued_bytes == 0
 
 
 @pytest.mark.parametrize("size", [CHUNK_BYTES_MAX - 1, CHUNK_BYTES_MAX, CHUNK_BYTES_MAX + 1])
 def test_a_wide_frame_ends_with_a_chunk_too_long_to_tell_its_length(size: int) -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     for call in (1, 3):
         outbox.message(call, BULK, bytes(size))
     first = outbox.next_body(WIDE_BODY_BYTES_MAX)
@@ -148,7 +148,7 @@ def test_a_wide_frame_ends_with_a_chunk_too_long_to_tell_its_length(size: int) -
 
 
 def test_a_block_takes_four_wide_frames() -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     outbox.message(1, BULK, b"", WINDOW_BYTES)
     outbox.data(1, bytes(1 << 20))
     outbox.end(1)
@@ -161,42 +161,44 @@ def test_a_block_takes_four_wide_frames() -> None:
 
 def test_what_waits_of_a_stream_keeps_no_frame_that_is_mostly_something_else() -> None:
     inbox = acceptor()
-    inbox.feed(chunk(1, Kind.OPEN))
-    (whole,) = inbox.feed(chunk(1, Kind.DATA, bytes(1000)))
+    inbox.feed(chunk(1, ChunkKind.OPEN))
+    (whole,) = inbox.feed(chunk(1, ChunkKind.DATA, bytes(1000)))
     assert isinstance(whole.payload, memoryview)
-    splinter, *_ = inbox.feed(chunk(1, Kind.DATA, b"x") + chunk(3, Kind.LAST, bytes(1000)))
+    splinter, *_ = inbox.feed(
+        chunk(1, ChunkKind.DATA, b"x") + chunk(3, ChunkKind.LAST, bytes(1000))
+    )
     assert isinstance(splinter.payload, bytes)
 
 
 def test_cancelling() -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     outbox.message(1, NORMAL, b"never sent")
     outbox.cancel(1)
     assert outbox.next_body() == b""
     outbox.message(3, NORMAL, bytes(300_000))
     inbox.feed(outbox.next_body())
     outbox.cancel(3)
-    assert carry(outbox, inbox) == [Event(3, Kind.CANCEL)]
-    assert outbox.waiting == 0
+    assert carry(outbox, inbox) == [MuxEvent(3, ChunkKind.CANCEL)]
+    assert outbox.queued_bytes == 0
 
 
 def test_short_messages_keep_their_turn_among_long_ones_and_beside_cancelled_ones() -> None:
-    outbox, inbox = Outbox(), acceptor()
+    outbox, inbox = SendQueue(), acceptor()
     for call, size in ((1, 0), (3, TURN_BYTES + 1), (5, TURN_BYTES), (7, 0), (9, 10), (11, 10)):
         outbox.message(call, NORMAL, bytes(size))
-        assert outbox.unsent(call)
+        assert outbox.has_unsent(call)
     outbox.cancel(7)
     outbox.cancel(9)
-    assert outbox.waiting == 2 * TURN_BYTES + 11
+    assert outbox.queued_bytes == 2 * TURN_BYTES + 11
     assert [event.call for event in carry(outbox, inbox)] == [1, 5, 11, 3]
     assert outbox.is_empty
-    assert outbox.waiting == 0
+    assert outbox.queued_bytes == 0
     outbox.cancel(11)
-    assert carry(outbox, inbox) == [Event(11, Kind.CANCEL)]
+    assert carry(outbox, inbox) == [MuxEvent(11, ChunkKind.CANCEL)]
 
 
 def test_an_error_replaces_the_answer() -> None:
-    outbox, caller = Outbox(), Inbox(True, Budget(1 << 20, 0))
+    outbox, caller = SendQueue(), Demultiplexer(True, ReceiveBudget(1 << 20, 0))
     caller.expect(1)
     outbox.message(1, NORMAL, bytes(300_000))
     caller.feed(outbox.next_body())
@@ -207,12 +209,20 @@ def test_an_error_replaces_the_answer() -> None:
 
 
 def test_late_chunks_are_dropped() -> None:
-    caller = Inbox(True, Budget(1 << 20, 0))
+    caller = Demultiplexer(True, ReceiveBudget(1 << 20, 0))
     caller.expect(1)
     caller.close(1)
-    late = (Kind.PART, Kind.LAST, Kind.OPEN, Kind.DATA, Kind.END, Kind.CREDIT, Kind.ERROR)
+    late = (
+        ChunkKind.PART,
+        ChunkKind.LAST,
+        ChunkKind.OPEN,
+        ChunkKind.DATA,
+        ChunkKind.END,
+        ChunkKind.CREDIT,
+        ChunkKind.ERROR,
+    )
     assert caller.feed(b"".join(chunk(1, kind, b"late") for kind in late)) == []
-    peer_gone = (Kind.DATA, Kind.END, Kind.CANCEL, Kind.ERROR)
+    peer_gone = (ChunkKind.DATA, ChunkKind.END, ChunkKind.CANCEL, ChunkKind.ERROR)
     assert caller.feed(b"".join(chunk(2, kind) for kind in peer_gone)) == []
 
 
@@ -220,16 +230,16 @@ def test_late_chunks_are_dropped() -> None:
     "body",
     [
         b"\x00",
-        chunk(1, Kind.PART)[:-1],
-        chunk(0, Kind.PART),
-        chunk(1, Kind.LAST, b"abc")[:-1],
+        chunk(1, ChunkKind.PART)[:-1],
+        chunk(0, ChunkKind.PART),
+        chunk(1, ChunkKind.LAST, b"abc")[:-1],
         bytes.fromhex("00000001000000"),
         bytes.fromhex("000000010a0000"),
-        chunk(1, Kind.PART) + chunk(1, Kind.DATA),
-        chunk(1, Kind.LAST) + chunk(1, Kind.LAST),
-        chunk(1, Kind.OPEN) + chunk(1, Kind.PART),
-        chunk(1, Kind.OPEN) + chunk(1, Kind.END) + chunk(1, Kind.DATA),
-        chunk(1, Kind.PART) + chunk(1, Kind.CREDIT, b"123"),
+        chunk(1, ChunkKind.PART) + chunk(1, ChunkKind.DATA),
+        chunk(1, ChunkKind.LAST) + chunk(1, ChunkKind.LAST),
+        chunk(1, ChunkKind.OPEN) + chunk(1, ChunkKind.PART),
+        chunk(1, ChunkKind.OPEN) + chunk(1, ChunkKind.END) + chunk(1, ChunkKind.DATA),
+        chunk(1, ChunkKind.PART) + chunk(1, ChunkKind.CREDIT, b"123"),
     ],
 )
 def test_broken_rules_cost_the_connection(body: bytes) -> None:
@@ -240,58 +250,58 @@ def test_broken_rules_cost_the_connection(body: bytes) -> None:
 def test_a_chunk_and_a_message_have_their_bounds() -> None:
     with pytest.raises(WireDamaged):
         length = CHUNK_BYTES_MAX + 1
-        acceptor().feed(CHUNK.pack(1, Kind.PART, length) + bytes(length))
+        acceptor().feed(CHUNK.pack(1, ChunkKind.PART, length) + bytes(length))
     with pytest.raises(WireDamaged):
-        acceptor().feed(CHUNK.pack(1, Kind.PART, 65_535) + bytes(1000))
+        acceptor().feed(CHUNK.pack(1, ChunkKind.PART, 65_535) + bytes(1000))
     inbox = acceptor()
-    part = chunk(1, Kind.PART, bytes(CHUNK_BYTES_MAX))
+    part = chunk(1, ChunkKind.PART, bytes(CHUNK_BYTES_MAX))
     for _ in range(MESSAGE_BYTES_MAX // CHUNK_BYTES_MAX):
         inbox.feed(part)
     with pytest.raises(WireDamaged):
         inbox.feed(part)
     with pytest.raises(ValueError):
-        Outbox().message(1, NORMAL, bytes(MESSAGE_BYTES_MAX + 1))
+        SendQueue().message(1, NORMAL, bytes(MESSAGE_BYTES_MAX + 1))
 
 
 def test_too_many_calls_are_refused_one_by_one_then_all() -> None:
     inbox = acceptor()
     calls = [2 * n + 1 for n in range(3 * CALLS_MAX)]
     for call in calls[:CALLS_MAX]:
-        assert inbox.feed(chunk(call, Kind.LAST))[0].kind is Kind.LAST
+        assert inbox.feed(chunk(call, ChunkKind.LAST))[0].kind is ChunkKind.LAST
     for call in calls[CALLS_MAX : 2 * CALLS_MAX]:
-        assert inbox.feed(chunk(call, Kind.PART)) == [Event(call, Kind.PART)]
+        assert inbox.feed(chunk(call, ChunkKind.PART)) == [MuxEvent(call, ChunkKind.PART)]
     with pytest.raises(WireDamaged):
-        inbox.feed(chunk(calls[-1], Kind.LAST))
+        inbox.feed(chunk(calls[-1], ChunkKind.LAST))
     inbox.close(1)
-    assert inbox.feed(chunk(calls[CALLS_MAX], Kind.LAST)) == []
-    assert inbox.feed(chunk(calls[-2], Kind.LAST))[0].kind in (Kind.LAST, Kind.PART)
+    assert inbox.feed(chunk(calls[CALLS_MAX], ChunkKind.LAST)) == []
+    assert inbox.feed(chunk(calls[-2], ChunkKind.LAST))[0].kind in (ChunkKind.LAST, ChunkKind.PART)
 
 
-@pytest.mark.parametrize("kind", [Kind.CANCEL, Kind.ERROR])
-def test_the_end_of_a_refused_call_means_nothing(kind: Kind) -> None:
+@pytest.mark.parametrize("kind", [ChunkKind.CANCEL, ChunkKind.ERROR])
+def test_the_end_of_a_refused_call_means_nothing(kind: ChunkKind) -> None:
     inbox = acceptor(limit=3)
-    assert inbox.feed(chunk(1, Kind.PART, b"long")) == [Event(1, Kind.PART)]
+    assert inbox.feed(chunk(1, ChunkKind.PART, b"long")) == [MuxEvent(1, ChunkKind.PART)]
     assert inbox.feed(chunk(1, kind)) == []
-    assert inbox.feed(chunk(1, Kind.LAST, b"new")) == [Event(1, Kind.LAST, b"new")]
+    assert inbox.feed(chunk(1, ChunkKind.LAST, b"new")) == [MuxEvent(1, ChunkKind.LAST, b"new")]
 
 
 def test_the_budget_is_shared_and_given_back() -> None:
-    budget = Budget(3 * CHUNK_BYTES_MAX, 2 * WINDOW_BYTES)
-    one, two = Inbox(False, budget), Inbox(False, budget)
+    budget = ReceiveBudget(3 * CHUNK_BYTES_MAX, 2 * WINDOW_BYTES)
+    one, two = Demultiplexer(False, budget), Demultiplexer(False, budget)
     part = bytes(CHUNK_BYTES_MAX)
-    one.feed(chunk(1, Kind.PART, part) + chunk(1, Kind.PART, part))
-    two.feed(chunk(1, Kind.PART, part))
-    assert two.feed(chunk(1, Kind.PART, part)) == [Event(1, Kind.PART)]
-    assert two.feed(chunk(1, Kind.LAST, b"rest")) == []  # of the refused one
-    assert one.feed(chunk(1, Kind.LAST)) == [Event(1, Kind.LAST, part + part)]
-    assert two.feed(chunk(3, Kind.LAST, part)) == [Event(3, Kind.LAST, part)]
-    opened = [one.feed(chunk(call, Kind.OPEN)) for call in (3, 5, 7)]
-    assert [events[0].kind for events in opened] == [Kind.OPEN, Kind.OPEN, Kind.PART]
+    one.feed(chunk(1, ChunkKind.PART, part) + chunk(1, ChunkKind.PART, part))
+    two.feed(chunk(1, ChunkKind.PART, part))
+    assert two.feed(chunk(1, ChunkKind.PART, part)) == [MuxEvent(1, ChunkKind.PART)]
+    assert two.feed(chunk(1, ChunkKind.LAST, b"rest")) == []  # of the refused one
+    assert one.feed(chunk(1, ChunkKind.LAST)) == [MuxEvent(1, ChunkKind.LAST, part + part)]
+    assert two.feed(chunk(3, ChunkKind.LAST, part)) == [MuxEvent(3, ChunkKind.LAST, part)]
+    opened = [one.feed(chunk(call, ChunkKind.OPEN)) for call in (3, 5, 7)]
+    assert [events[0].kind for events in opened] == [ChunkKind.OPEN, ChunkKind.OPEN, ChunkKind.PART]
     one.close_all()
     two.close_all()
-    assert not budget.take(3 * CHUNK_BYTES_MAX + 1, 0)
-    assert not budget.take(0, 2 * WINDOW_BYTES + 1)
-    assert budget.take(3 * CHUNK_BYTES_MAX, 2 * WINDOW_BYTES)
+    assert not budget.try_acquire(3 * CHUNK_BYTES_MAX + 1, 0)
+    assert not budget.try_acquire(0, 2 * WINDOW_BYTES + 1)
+    assert budget.try_acquire(3 * CHUNK_BYTES_MAX, 2 * WINDOW_BYTES)
 
 
 @given(st.lists(st.binary(max_size=60), max_size=8))
@@ -306,13 +316,13 @@ def test_garbage_is_refused_or_means_nothing(garbage: list[bytes]) -> None:
 
 @given(
     st.lists(
-        st.tuples(st.integers(1, 4), st.sampled_from(list(Kind)), st.binary(max_size=5)),
+        st.tuples(st.integers(1, 4), st.sampled_from(list(ChunkKind)), st.binary(max_size=5)),
         max_size=30,
     )
 )
-def test_any_run_of_chunks_keeps_the_books(chunks: list[tuple[int, Kind, bytes]]) -> None:
-    budget = Budget(1000, 2 * WINDOW_BYTES)
-    inbox = Inbox(False, budget)
+def test_any_run_of_chunks_keeps_the_books(chunks: list[tuple[int, ChunkKind, bytes]]) -> None:
+    budget = ReceiveBudget(1000, 2 * WINDOW_BYTES)
+    inbox = Demultiplexer(False, budget)
     inbox.expect(2)
     try:
         for call, kind, payload in chunks:
@@ -320,8 +330,8 @@ def test_any_run_of_chunks_keeps_the_books(chunks: list[tuple[int, Kind, bytes]]
     except WireDamaged:
         pass
     inbox.close_all()
-    assert budget.take(1000, 2 * WINDOW_BYTES)
-    assert inbox._theirs == 0
+    assert budget.try_acquire(1000, 2 * WINDOW_BYTES)
+    assert inbox._peer_calls == 0
 
 
 def test_requests_and_answers_in_bytes() -> None:

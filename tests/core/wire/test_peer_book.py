@@ -17,10 +17,10 @@ from garage_lite.core.wire.peer_book import (
     FORGET_MS,
     PEERS_MAX,
     YIELD_MS,
-    LinkName,
+    AddressSource,
+    LinkId,
     PeerBook,
-    Source,
-    preferred,
+    preferred_link,
     read_gossip,
 )
 
@@ -42,27 +42,27 @@ def book() -> PeerBook:
 
 
 def test_news_is_dialled_at_once_or_after_the_other_had_its_chance(book: PeerBook) -> None:
-    assert book.learn(HIGH, place(1), Source.GOSSIPED, NOW)
-    assert book.learn(LOW, place(2), Source.GOSSIPED, NOW)
+    assert book.learn(HIGH, place(1), AddressSource.GOSSIPED, NOW)
+    assert book.learn(LOW, place(2), AddressSource.GOSSIPED, NOW)
     assert book.due(NOW) == [HIGH]
     assert book.due(NOW + YIELD_MS) == [HIGH, LOW]
     assert book.next_due_ms() == NOW
 
 
 def test_who_is_configured_is_dialled_at_once(book: PeerBook) -> None:
-    book.learn(LOW, place(2), Source.CONFIGURED, NOW)
+    book.learn(LOW, place(2), AddressSource.CONFIGURED, NOW)
     assert book.due(NOW) == [LOW]
 
 
 def test_nobody_dials_itself(book: PeerBook) -> None:
-    assert not book.learn(ME, place(1), Source.CONFIGURED, NOW)
+    assert not book.learn(ME, place(1), AddressSource.CONFIGURED, NOW)
     assert not book.nodes
 
 
 @given(fractions=st.lists(st.floats(0, 1), min_size=1, max_size=40))
 def test_pauses_grow_up_to_a_bound(fractions: list[float]) -> None:
     book, now = PeerBook(ME), NOW
-    book.learn(HIGH, place(1), Source.CONFIGURED, now)
+    book.learn(HIGH, place(1), AddressSource.CONFIGURED, now)
     longest = 0
     for fraction in fractions:
         assert book.due(now) == [HIGH]
@@ -77,7 +77,7 @@ def test_pauses_grow_up_to_a_bound(fractions: list[float]) -> None:
 
 
 def test_a_link_ends_the_dialling_and_its_loss_begins_it_again(book: PeerBook) -> None:
-    book.learn(HIGH, place(1), Source.CONFIGURED, NOW)
+    book.learn(HIGH, place(1), AddressSource.CONFIGURED, NOW)
     for _ in range(10):
         book.failed(HIGH, [place(1)], NOW, 1.0)
     book.linked(HIGH, [place(1)], NOW)
@@ -91,7 +91,7 @@ def test_a_link_ends_the_dialling_and_its_loss_begins_it_again(book: PeerBook) -
 def test_all_were_tried_once_each_is_linked_or_was_dialled_in_vain(book: PeerBook) -> None:
     assert book.has_tried_all(), "it knows nobody"
     for node in (HIGH, LOW):
-        book.learn(node, place(1), Source.TOLD, 0)
+        book.learn(node, place(1), AddressSource.FIRST_HAND, 0)
     book.linked(HIGH, [place(1)], 10)
     book.dialing(LOW)
     assert not book.has_tried_all()
@@ -101,7 +101,7 @@ def test_all_were_tried_once_each_is_linked_or_was_dialled_in_vain(book: PeerBoo
 
 def test_what_works_is_tried_first(book: PeerBook) -> None:
     for number in (1, 2, 3):
-        book.learn(HIGH, place(number), Source.GOSSIPED, NOW, age_ms=number)
+        book.learn(HIGH, place(number), AddressSource.GOSSIPED, NOW, age_ms=number)
     assert book.addresses(HIGH) == [place(1), place(2), place(3)]
     book.failed(HIGH, [place(1)], NOW, 0)
     assert book.addresses(HIGH) == [place(2), place(3), place(1)]
@@ -110,29 +110,29 @@ def test_what_works_is_tried_first(book: PeerBook) -> None:
 
 
 def test_the_freshest_addresses_are_kept(book: PeerBook) -> None:
-    book.learn(HIGH, place(99), Source.CONFIGURED, NOW, age_ms=10**6)
+    book.learn(HIGH, place(99), AddressSource.CONFIGURED, NOW, age_ms=10**6)
     for number in range(ADDRESSES_MAX + 5):
-        assert book.learn(HIGH, place(number), Source.GOSSIPED, NOW + number)
+        assert book.learn(HIGH, place(number), AddressSource.GOSSIPED, NOW + number)
     assert set(book.addresses(HIGH)) == {place(99)} | {
         place(number) for number in range(5, ADDRESSES_MAX + 5)
     }
-    assert not book.learn(HIGH, place(100), Source.GOSSIPED, NOW), "staler than all"
+    assert not book.learn(HIGH, place(100), AddressSource.GOSSIPED, NOW), "staler than all"
 
 
 def test_strangers_do_not_crowd_out_who_is_linked_or_configured(book: PeerBook) -> None:
-    book.learn(LOW, place(1), Source.CONFIGURED, NOW)
+    book.learn(LOW, place(1), AddressSource.CONFIGURED, NOW)
     book.linked(HIGH, [], NOW)
     for number in range(2 * PEERS_MAX):
         node = NodeId(b"\x07" + number.to_bytes(31, "big"))
-        book.learn(node, place(2), Source.GOSSIPED, NOW)
+        book.learn(node, place(2), AddressSource.GOSSIPED, NOW)
     assert len(book.nodes) == PEERS_MAX
     assert LOW in book.nodes
     assert HIGH in book.nodes
 
 
 def test_gossip_tells_of_who_was_seen_and_how_long_ago(book: PeerBook) -> None:
-    book.learn(LOW, place(1), Source.CONFIGURED, NOW)
-    book.learn(HIGH, place(2), Source.CONFIGURED, NOW)
+    book.learn(LOW, place(1), AddressSource.CONFIGURED, NOW)
+    book.learn(HIGH, place(2), AddressSource.CONFIGURED, NOW)
     book.linked(HIGH, [place(2)], NOW)
     assert book.gossip(NOW + 500) == [[HIGH, 0, [[str(place(2)), 0]]]]
     book.lost(HIGH, NOW + 700, 0)
@@ -141,7 +141,7 @@ def test_gossip_tells_of_who_was_seen_and_how_long_ago(book: PeerBook) -> None:
 
 
 def test_gossip_travels_and_then_is_no_news(book: PeerBook) -> None:
-    book.learn(HIGH, place(2), Source.CONFIGURED, NOW)
+    book.learn(HIGH, place(2), AddressSource.CONFIGURED, NOW)
     book.linked(HIGH, [place(2)], NOW)
     other = PeerBook(LOW)
     assert other.merge(book.gossip(NOW), 77, everybody)
@@ -157,12 +157,12 @@ def test_gossip_about_who_may_not_be_known_is_dropped(book: PeerBook) -> None:
 
 
 def test_the_lost_are_forgotten_everywhere(book: PeerBook) -> None:
-    book.learn(HIGH, place(1), Source.GOSSIPED, NOW)
+    book.learn(HIGH, place(1), AddressSource.GOSSIPED, NOW)
     book.linked(HIGH, [place(1)], NOW)
     book.lost(HIGH, NOW, 0)
-    assert book.forget_the_lost(NOW + FORGET_MS, ()) == []
-    assert book.forget_the_lost(NOW + FORGET_MS + 1, (HIGH,)) == []
-    assert book.forget_the_lost(NOW + FORGET_MS + 1, ()) == [HIGH]
+    assert book.expire(NOW + FORGET_MS, ()) == []
+    assert book.expire(NOW + FORGET_MS + 1, (HIGH,)) == []
+    assert book.expire(NOW + FORGET_MS + 1, ()) == [HIGH]
     stale = [[HIGH, FORGET_MS + 1, [[str(place(1)), 0]]]]
     assert not book.merge(stale, NOW, everybody)
 
@@ -196,7 +196,7 @@ def test_books_converge_whatever_the_order(one: Any, two: Any, three: Any) -> No
         back.merge(there.gossip(NOW), NOW, everybody)
 
     def kept(book: PeerBook) -> dict[NodeId, list[int]]:
-        return {n: sorted(p.good_ms for p in k.places.values()) for n, k in book.nodes.items()}
+        return {n: sorted(p.good_ms for p in k.addresses.values()) for n, k in book.nodes.items()}
 
     assert kept(there) == kept(back)
     news = there.merge(back.gossip(NOW), NOW, everybody)
@@ -208,7 +208,7 @@ def test_books_converge_whatever_the_order(one: Any, two: Any, three: Any) -> No
 def test_a_node_holds_no_more_than_its_bounds(told: Any) -> None:
     book = PeerBook(ME)
     book.merge(as_told(told), NOW, everybody)
-    assert all(len(known.places) <= ADDRESSES_MAX for known in book.nodes.values())
+    assert all(len(known.addresses) <= ADDRESSES_MAX for known in book.nodes.values())
 
 
 @pytest.mark.parametrize(
@@ -237,17 +237,17 @@ def test_wrong_gossip_is_refused_and_changes_nothing(told: Any, book: PeerBook) 
     assert not book.nodes
 
 
-names = st.builds(LinkName, st.booleans(), st.sampled_from([LOW, HIGH]), st.integers(1, 5))
+names = st.builds(LinkId, st.booleans(), st.sampled_from([LOW, HIGH]), st.integers(1, 5))
 
 
 @given(st.lists(names, min_size=1, max_size=6, unique=True), st.randoms())
-def test_both_ends_prefer_the_same_link(links: list[LinkName], random: Any) -> None:
+def test_both_ends_prefer_the_same_link(links: list[LinkId], random: Any) -> None:
     shuffled = list(links)
     random.shuffle(shuffled)
-    assert preferred(links) == preferred(shuffled)
+    assert preferred_link(links) == preferred_link(shuffled)
 
 
 def test_which_link_is_preferred() -> None:
-    old, new = LinkName(False, LOW, 1), LinkName(False, LOW, 2)
-    assert preferred([old, new, LinkName(False, HIGH, 9)]) == new
-    assert preferred([LinkName(True, LOW, 9), LinkName(False, HIGH, 1)]).relayed is False
+    old, new = LinkId(False, LOW, 1), LinkId(False, LOW, 2)
+    assert preferred_link([old, new, LinkId(False, HIGH, 9)]) == new
+    assert preferred_link([LinkId(True, LOW, 9), LinkId(False, HIGH, 1)]).relayed is False

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.peer_book import PEERS_MAX, PeerBook, Source
+from garage_lite.core.wire.peer_book import PEERS_MAX, AddressSource, PeerBook
 
 STEP_MS = 100
 SECONDS_MAX = 300
@@ -65,7 +65,7 @@ class Network:
             found = [where] if where is not None else []
             self.books[one].linked(two, found, self.now_ms)
             for address in found:
-                self.books[one].learn(two, address, Source.TOLD, self.now_ms)
+                self.books[one].learn(two, address, AddressSource.FIRST_HAND, self.now_ms)
         self.books[node].reached(other, self.at[other] or place(0))
 
     def run(self) -> float:
@@ -88,7 +88,7 @@ def introduced(network: Network, hub: int) -> None:
     for node in network.ids:
         address = network.at[node]
         if address is not None:
-            book.learn(node, address, Source.TOLD, network.now_ms)
+            book.learn(node, address, AddressSource.FIRST_HAND, network.now_ms)
 
 
 @settings(max_examples=30)

@@ -14,12 +14,16 @@ import pytest_asyncio
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.lifecycle import DAY_MS, Calendar, LifecycleRule, completed
+from garage_lite.core.model.lifecycle import DAY_MS, Calendar, LifecycleRule, build_document
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.workers import lifecycle_scan
 from garage_lite.core.workers.lifecycle import LifecycleWorker
-from garage_lite.core.workers.lifecycle_scan import Store, expire_current, remove_noncurrent
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.lifecycle_scan import (
+    LifecycleServices,
+    expire_current,
+    remove_noncurrent,
+)
+from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.web.world import S3World
 
 DAY_S = DAY_MS // 1000
@@ -42,16 +46,16 @@ class Expiring(S3World):
         return self
 
     def restart(self, objects: Objects | None = None) -> None:
-        store = Store(self.tables, objects or self.objects, self.uploads)
+        store = LifecycleServices(self.tables, objects or self.objects, self.uploads)
         self.worker = LifecycleWorker(store, self.names, NodeState(self.tables), Calendar())
-        self.worker.trust(lambda: self.clock.now_us() + self.days * DAY_MS * 1000)
+        self.worker.set_wall_clock(lambda: self.clock.now_us() + self.days * DAY_MS * 1000)
 
     @property
     def settings(self) -> Bucket:
         return self.names.resolve("bucket")
 
     async def rules(self, *rules: LifecycleRule) -> None:
-        await self.buckets.configure(self.settings.id, {"lifecycle": completed(rules)})
+        await self.buckets.configure(self.settings.id, {"lifecycle": build_document(rules)})
 
     async def switch(self, state: Versioning) -> None:
         await self.buckets.set_versioning(self.settings.id, state)
@@ -69,7 +73,7 @@ class Expiring(S3World):
 
     async def run(self) -> None:
         for _ in range(1000):
-            if (await self.worker.work()).state is State.IDLE:
+            if (await self.worker.work()).state is WorkerState.IDLE:
                 return
         raise AssertionError("it does not end")
 
@@ -289,7 +293,7 @@ async def test_many_versions_are_judged_in_steps(
     w.worker._clock._seen = None
     for _ in range(1000):
         try:
-            if (await w.worker.work()).state is State.IDLE:
+            if (await w.worker.work()).state is WorkerState.IDLE:
                 break
         except QuorumNotReached:
             continue
@@ -305,7 +309,7 @@ async def test_a_run_goes_on_after_a_restart(w: Expiring, monkeypatch: pytest.Mo
     for number in range(3):
         await w.call("PUT", f"/bucket{number}")
         bucket = w.names.resolve(f"bucket{number}")
-        await w.buckets.configure(bucket.id, {"lifecycle": completed([rule(days=1)])})
+        await w.buckets.configure(bucket.id, {"lifecycle": build_document([rule(days=1)])})
         for key in "ab":
             await w.call("PUT", f"/bucket{number}/{key}", body=b"x")
     w.days = 2
@@ -316,21 +320,21 @@ async def test_a_run_goes_on_after_a_restart(w: Expiring, monkeypatch: pytest.Mo
         for _ in range(2):
             step = await w.worker.work()
         seen.append(w.worker.progress().progress)
-        if step is not None and step.state is State.IDLE:
+        if step is not None and step.state is WorkerState.IDLE:
             break
     else:
         raise AssertionError("it begins again and again")
     assert lines(w.worker)[0] == "Objects expired: 6"
     assert "0.00%" in seen
     w.restart()
-    assert (await w.worker.work()).state is State.IDLE, "once a day"
+    assert (await w.worker.work()).state is WorkerState.IDLE, "once a day"
 
 
 async def test_nothing_happens_by_a_clock_that_is_not_trusted(w: Expiring) -> None:
     await w.rules(rule(days=1))
     await w.fill("k")
     await w.run()
-    w.worker.trust(lambda: None)
+    w.worker.set_wall_clock(lambda: None)
     w.days = 5
     await w.run()
     assert await w.listed() == ["k"]

@@ -12,12 +12,12 @@ import pytest
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.lifecycle import Calendar, completed
+from garage_lite.core.model.lifecycle import Calendar, build_document
 from garage_lite.core.model.rowkeys import Table, in_bucket, object_prefix
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.lifecycle import LifecycleWorker
-from garage_lite.core.workers.lifecycle_scan import Store
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.lifecycle_scan import LifecycleServices
+from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.node import Node
 from tests.core.cluster.block.block_cluster import BlockCluster, block_cluster
 from tests.core.store.world import Bytes
@@ -44,7 +44,7 @@ async def make_bucket(node: Node, versioning: Versioning) -> BucketId:
     made = await node.buckets.create(global_alias=NAME)
     if versioning is not Versioning.OFF:
         await node.buckets.set_versioning(made, versioning)
-    rules = completed([{"enabled": True, "days": 1, "noncurrent_days": 1}])
+    rules = build_document([{"enabled": True, "days": 1, "noncurrent_days": 1}])
     await node.buckets.configure(made, {"lifecycle": rules})
     return made
 
@@ -56,10 +56,10 @@ async def put(node: Node, key: bytes, content: bytes) -> None:
 
 async def one_run(node: Node) -> str:
     """Let a worker of its own go through a day; what it says of it."""
-    store = Store(node.tables, node.objects, node.uploads)
+    store = LifecycleServices(node.tables, node.objects, node.uploads)
     worker = LifecycleWorker(store, node.directory, Memory(), Calendar(DAY_S * 1000))
     for _ in range(1000):
-        if (await worker.work()).state is State.IDLE:
+        if (await worker.work()).state is WorkerState.IDLE:
             return worker.progress().freeform[0]
     raise AssertionError("it does not end")
 
@@ -111,11 +111,11 @@ def test_what_the_node_has_not_heard_of_stays(versioning: Versioning) -> None:
             await w.cluster.nodes[0].run(partial(put, key=b"k", content=b"old"))
             await asyncio.sleep(2 * DAY_S)
             row = in_bucket(Table.OBJECT, bucket)
-            (leader,) = (n for n in range(3) if w.node(n).tables.leads(row))
+            (leader,) = (n for n in range(3) if w.node(n).tables.is_first_replica(row))
             with cut_off(w, leader):
                 await asyncio.sleep(10)
                 await w.cluster.nodes[leader - 1].run(partial(put, key=b"k", content=b"new"))
-            await w.cluster.until(lambda: w.node(leader).tables.leads(row))
+            await w.cluster.until(lambda: w.node(leader).tables.is_first_replica(row))
             own = w.node(leader).tables.durable().with_prefix(object_prefix(bucket, b"k"))
             assert len(own) == 1, "it knows the old version alone"
             said = await w.cluster.nodes[leader].run(one_run)

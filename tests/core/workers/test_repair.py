@@ -22,15 +22,15 @@ from garage_lite.core.model.block_lists import (
     encode_part_list,
 )
 from garage_lite.core.model.buckets import Alias, Bucket, Permission
-from garage_lite.core.model.objects import Kind
-from garage_lite.core.model.rowkeys import Stamp, Table, everywhere_row
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.store.catalog.alias_check import alias_faults
+from garage_lite.core.model.objects import VersionKind
+from garage_lite.core.model.rowkeys import Table, VersionTimestamp, catalog_row
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.store.catalog.alias_check import find_alias_inconsistencies
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
 from garage_lite.core.workers.runtime import repair
-from garage_lite.core.workers.runtime.repair import SETTLE_US, Repair, RepairWorker
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.runtime.repair import RECHECK_AFTER_US, Repair, RepairWorker
+from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table import repair as table_repair
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.core.workers.table.repair import (
@@ -65,9 +65,9 @@ async def world(tmp_path: Path) -> AsyncIterator[TablesOnDisk]:
 
 async def finish(worker: RepairWorker, world: TablesOnDisk) -> int:
     """Run to its end, resting as it says; how much it mended."""
-    while (step := await worker.work()).state is not State.DONE:
+    while (step := await worker.work()).state is not WorkerState.DONE:
         world.clock.us += step.rest_us
-    return worker.mended
+    return worker.fixed
 
 
 async def repaired(world: TablesOnDisk, wanted: Repair) -> int:
@@ -86,8 +86,10 @@ def pending(number: int, state: PendingState = PendingState.WRITING) -> Update:
 
 
 def part(upload: int, number: int, of: int) -> Update:
-    key = rowkeys.part_row(BUCKET, ident(upload), number, Stamp(number, 0, ident(90 + number)))
-    return Update(key, Part(data(of), 10, b"e" * 16, 0).encode())
+    key = rowkeys.part_row(
+        BUCKET, ident(upload), number, VersionTimestamp(number, 0, ident(90 + number))
+    )
+    return Update(key, UploadPart(data(of), 10, b"e" * 16, 0).encode())
 
 
 def upload_row(number: int, state: UploadState = UploadState.OPEN) -> Update:
@@ -119,12 +121,16 @@ async def write(world: TablesOnDisk, *changes: Change) -> None:
 async def test_data_that_nothing_stands_on_goes(world: TablesOnDisk) -> None:
     for number in (1, 2, 3, 4, 5):
         await write(world, *data_rows(data(number), [block(number), block(0)]))
-    await write(world, object_row(1, Kind.BLOCKS, 1), pending(2), upload_row(20), part(20, 1, 3))
+    await write(
+        world, object_row(1, VersionKind.BLOCKS, 1), pending(2), upload_row(20), part(20, 1, 3)
+    )
     await write(
         world,
         part_list(30, 4),
-        object_row(2, Kind.MULTIPART, 30)._replace(
-            key=rowkeys.object_row(rowkeys.object_prefix(BUCKET, b"other"), Stamp(2, 0, ident(30)))
+        object_row(2, VersionKind.MULTIPART, 30)._replace(
+            key=rowkeys.object_row(
+                rowkeys.object_prefix(BUCKET, b"other"), VersionTimestamp(2, 0, ident(30))
+            )
         ),
     )
     assert await repaired(world, VersionRepair(world.tables)) == 1
@@ -145,7 +151,7 @@ async def test_what_is_finished_while_it_is_suspected_stays(world: TablesOnDisk)
     while not worker.progress().freeform:
         await worker.work()
     assert list(worker.progress().freeform) == ["1 wait to be looked at again"]
-    await write(world, object_row(1, Kind.BLOCKS, 1))
+    await write(world, object_row(1, VersionKind.BLOCKS, 1))
     assert await finish(worker, world) == 0
     assert await data_left(world) == {data(1)}
     assert worker.progress().progress == "1 (0)"
@@ -156,7 +162,7 @@ async def test_nothing_is_judged_before_it_has_settled(world: TablesOnDisk) -> N
     worker = RepairWorker(VersionRepair(world.tables), world.tables)
     begun = world.clock.us
     assert await finish(worker, world) == 1
-    assert world.clock.us - begun >= SETTLE_US
+    assert world.clock.us - begun >= RECHECK_AFTER_US
 
 
 async def test_many_ids_are_walked_in_slices(
@@ -166,9 +172,9 @@ async def test_many_ids_are_walked_in_slices(
     monkeypatch.setattr(repair, "SUSPECTS_MAX", 2)
     for number in range(10):
         await write(world, *data_rows(data(number), [block(number)]))
-    await write(world, object_row(1, Kind.BLOCKS, 4))
+    await write(world, object_row(1, VersionKind.BLOCKS, 4))
     wanted = VersionRepair(world.tables)
-    assert await repaired(world, wanted) == 9 and wanted.looked_at == 10
+    assert await repaired(world, wanted) == 9 and wanted.scanned == 10
     assert await data_left(world) == {data(4)}
 
 
@@ -188,7 +194,7 @@ async def test_parts_of_a_version_stay_when_their_rows_go(world: TablesOnDisk) -
     """The upload's row was forgotten; what became of it is an object."""
     await write(world, *data_rows(data(1), [block(1)]), *data_rows(data(2), [block(2)]))
     await write(world, part(30, 1, 1), part(30, 2, 2), part_list(30, 1))
-    await write(world, object_row(2, Kind.MULTIPART, 30))
+    await write(world, object_row(2, VersionKind.MULTIPART, 30))
     assert await repaired(world, UploadRepair(world.tables)) == 1
     assert await data_left(world) == {data(1)}, "the part that was not named goes"
     assert not await world.rows(Table.PART)
@@ -220,22 +226,22 @@ async def test_references_are_looked_at_in_batches(
     await write(world, reference(50, 1))
     wanted = BlockRefRepair(world.tables)
     assert await repaired(world, wanted) == 1
-    assert wanted.looked_at >= 10
+    assert wanted.scanned >= 10
 
 
 # --- aliases
 
 
 def bucket_row(bucket: Bucket) -> Update:
-    return Update(everywhere_row(Table.BUCKET, bucket.id), bucket.encode())
+    return Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
 
 
 def alias_row(name: str, target: BucketId | None) -> Update:
-    return Update(everywhere_row(Table.ALIAS, name.encode()), Alias(Lww(1, target)).encode())
+    return Update(catalog_row(Table.ALIAS, name.encode()), Alias(Lww(1, target)).encode())
 
 
 def key_row(key: AccessKey) -> Update:
-    return Update(everywhere_row(Table.KEY, key.id.encode()), key.encode())
+    return Update(catalog_row(Table.KEY, key.id.encode()), key.encode())
 
 
 def names(*entries: str) -> LwwMap[bool]:
@@ -275,12 +281,12 @@ SOUND = (bucket_row(HOME), alias_row("home", BUCKET), key_row(KEY))
 )
 async def test_names_agree_again(world: TablesOnDisk, wrong: Update) -> None:
     await write(world, *SOUND)
-    assert not alias_faults(world.tables.durable(), 5)
+    assert not find_alias_inconsistencies(world.tables.durable(), 5)
     await write(world, wrong)
-    found = alias_faults(world.tables.durable(), 5)
+    found = find_alias_inconsistencies(world.tables.durable(), 5)
     assert found
     assert await repaired(world, AliasRepair(world.tables)) == len(found)
-    assert not alias_faults(world.tables.durable(), 5)
+    assert not find_alias_inconsistencies(world.tables.durable(), 5)
     durable = world.tables.durable()
     home = Bucket.decode(BUCKET, durable.get(SOUND[0].key) or b"")
     assert home.aliases.get("home") and not home.deleted
@@ -289,7 +295,7 @@ async def test_names_agree_again(world: TablesOnDisk, wrong: Update) -> None:
 async def test_names_of_a_deleted_bucket_are_given_up(world: TablesOnDisk) -> None:
     await write(world, *SOUND, bucket_row(replace(HOME, deleted=True)))
     assert await repaired(world, AliasRepair(world.tables)) == 2
-    alias = world.tables.durable().get(everywhere_row(Table.ALIAS, b"home"))
+    alias = world.tables.durable().get(catalog_row(Table.ALIAS, b"home"))
     assert alias is not None and Alias.decode(alias).target.value is None
 
 
@@ -305,7 +311,7 @@ def test_blocks_are_counted() -> None:
         await node.refer(lost, 2)
         orphan = await node.orphan(noise(3, 40))
         worker = BlockCountRepair(node.store, node.queue)
-        while (await worker.work()).state is not State.DONE:
+        while (await worker.work()).state is not WorkerState.DONE:
             pass
         assert worker.queued == 2
         assert node.store.entry(sound) is None
@@ -321,10 +327,10 @@ def test_the_resync_queue_is_cleared() -> None:
     async def scenario() -> None:
         node = await Node.open()
         for number in range(600):
-            await node.store.look_again(named(noise(number, 8)))
+            await node.store.queue_resync(named(noise(number, 8)))
         assert node.entries() == 1200
         worker = ClearResyncQueue(node.store)
-        while (await worker.work()).state is not State.DONE:
+        while (await worker.work()).state is not WorkerState.DONE:
             pass
         assert node.entries() == 0 and worker.cleared == 1200
         await node.close()

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.workers.runtime.repair import RepairWorker, reads_meet_writes
-from garage_lite.core.workers.runtime.runner import State, WorkerStatus
+from garage_lite.core.workers.runtime.repair import RepairWorker, quorums_intersect
+from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
 from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
@@ -30,8 +30,8 @@ ROWS = rows_of(BLOCK, 100, 1)
 
 def version_row() -> Update:
     """The object that stands on the data of ROWS."""
-    stamp = Stamp(1, 0, VersionId(data_id(1)))
-    version = ObjectVersion(stamp, Kind.BLOCKS, 0, 100, floor=Floor.ALL)
+    stamp = VersionTimestamp(1, 0, VersionId(data_id(1)))
+    version = ObjectVersion(stamp, VersionKind.BLOCKS, 0, 100, supersedes=Supersedes.ALL)
     return Update(object_row(object_prefix(BUCKET, b"film"), stamp), version.encode())
 
 
@@ -51,7 +51,7 @@ async def ended(node: Node) -> WorkerStatus:
     async with asyncio.timeout(3000):
         while (  # noqa: ASYNC110 - its end is no event
             status := node.background.runner.status()[-1]
-        ).state is not State.DONE:
+        ).state is not WorkerState.DONE:
             await asyncio.sleep(20)
     return status
 
@@ -60,11 +60,11 @@ async def repair(w: BlockCluster, number: int, kind: type[VersionRepair | BlockR
     """Run a repair on one node to its end; how much it mended."""
 
     async def work(node: Node) -> int:
-        assert reads_meet_writes(node.layout.lookup)
+        assert quorums_intersect(node.layout.lookup)
         worker = RepairWorker(kind(node.tables), node.tables)
         node.background.runner.add(worker)
         assert (await ended(node)).errors == 0
-        return worker.mended
+        return worker.fixed
 
     return await w.cluster.nodes[number].run(work)
 
@@ -135,9 +135,9 @@ def test_without_a_quorum_nothing_is_taken_away() -> None:
             w.cluster.isolate([2])
             await asyncio.sleep(900)
             assert w.node(2).background.runner.status()[-1].errors > 2
-            assert worker.mended == 0 and is_live(w, 2, ROWS[1].key)
+            assert worker.fixed == 0 and is_live(w, 2, ROWS[1].key)
             await w.cluster.mend()
             await ended(w.node(2))
-            assert worker.mended == 1
+            assert worker.fixed == 1
 
     run(scenario())

@@ -14,11 +14,11 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.core.workers.snapshots import (
-    KEPT,
-    NAMED_BY_TIME,
+    PRUNED_NAME_PATTERN,
+    SNAPSHOTS_KEPT,
     SnapshotWorker,
-    lengthened,
     snapshot_name,
+    with_jitter,
 )
 from garage_lite.system import SystemEntropy
 from tests.core.store.world import TestClock
@@ -57,7 +57,7 @@ def test_names_are_in_order_of_time() -> None:
 
 
 def test_an_interval_grows_by_up_to_a_fifth() -> None:
-    assert [lengthened(1000, chance) for chance in (0, 255)] == [1000, 1200]
+    assert [with_jitter(1000, chance) for chance in (0, 255)] == [1000, 1200]
 
 
 async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> None:
@@ -73,7 +73,7 @@ async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> No
         assert await worker.work() == IDLE, "not twice"
         taken.append(names(snapshots)[-1])
         assert len(set(taken)) == number + 1
-        assert names(snapshots) == taken[-KEPT:]
+        assert names(snapshots) == taken[-SNAPSHOTS_KEPT:]
         clock.us += HOUR_US
         assert await worker.work() == IDLE
         assert names(snapshots)[-1] == taken[-1], "an interval and a fifth"
@@ -106,7 +106,7 @@ async def test_a_snapshot_on_another_disk_is_a_whole_copy(tmp_path: Path) -> Non
         await store.commit([(KEY + b"2", VALUE)])
         path = await store.snapshot("one")
         assert path == str(disk / "snapshots" / "one")
-        assert store.status().segments == 1
+        assert store.status().sstables == 1
         await store.close()
         restore_snapshot(LocalFiles(), path, str(tmp_path / "restored"), b"r" * 16)
         restored = await opened(tmp_path / "restored", disk / "none")
@@ -143,7 +143,7 @@ async def test_one_that_was_given_another_name_is_kept_beside_the_last_two(tmp_p
     taken = [snapshot_name(number) for number in range(3)]
     for name in taken:
         await store.snapshot(name)
-        await store.prune_snapshots(KEPT, NAMED_BY_TIME)
+        await store.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
     assert names(snapshots) == [*taken[1:], "before-update", "old"]
     await store.close()
 

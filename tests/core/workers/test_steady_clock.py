@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from garage_lite.core.workers.lifecycle import LEAP_US, SteadyClock
+from garage_lite.core.workers.lifecycle import CLOCK_JUMP_US, SteadyClock
 
 HOUR_US = 3_600_000_000
 HOLD_US = 24 * HOUR_US
@@ -25,15 +25,15 @@ def test_time_that_goes_on_evenly_is_told() -> None:
     times = Times()
     assert times.clock.now_us() == times.wall
     assert times.pass_by(100 * HOUR_US, 100 * HOUR_US) == times.wall
-    assert times.pass_by(LEAP_US, 0) == times.wall, "a correction"
+    assert times.pass_by(CLOCK_JUMP_US, 0) == times.wall, "a correction"
     assert times.pass_by(-100 * HOUR_US, 0) == times.wall, "the past deletes nothing"
 
 
 def test_a_leap_ahead_is_followed_by_silence() -> None:
     times = Times()
     times.clock.now_us()
-    assert times.pass_by(LEAP_US + 1, 0) is None
-    assert times.clock.is_silent
+    assert times.pass_by(CLOCK_JUMP_US + 1, 0) is None
+    assert times.clock.is_paused
     assert times.pass_by(HOLD_US - 1, HOLD_US - 1) is None
     assert times.pass_by(1, 1) == times.wall
 

@@ -17,13 +17,13 @@ from garage_lite.core.errors import (
     OperationAborted,
     Unavailable,
 )
-from garage_lite.core.model.buckets import Bucket, Closing
+from garage_lite.core.model.buckets import Bucket, DeletionPhase
 from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.store.catalog import bucket_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update
-from garage_lite.core.store.copy import CopyRequest, Source
+from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.store.multipart.service import CreateRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
@@ -49,11 +49,11 @@ async def put_if(node: Node, bucket: Bucket) -> None:
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
-    await node.copies.copy_object(CopyRequest(Source(BUCKET.id, b"source"), bucket, KEY))
+    await node.copies.copy_object(CopyRequest(CopySource(BUCKET.id, b"source"), bucket, KEY))
 
 
 async def begin_upload(node: Node, bucket: Bucket) -> None:
-    await node.uploads.create(CreateRequest(bucket, KEY, "GK"))
+    await node.uploads.create(CreateUploadRequest(bucket, KEY, "GK"))
 
 
 async def insert(node: Node, bucket: Bucket) -> None:
@@ -124,12 +124,12 @@ def test_what_is_refused_meanwhile_may_be_tried_again(verb: Verb) -> None:
         source = PutRequest(BUCKET, b"source", Bytes(bytes(SMALL)))
         await at(cluster, 1, lambda node: node.objects.put(source))
         bucket = await made(cluster, "bucket")
-        begun = bucket.closed(_attempt(cluster), Closing.BEGUN)
+        begun = bucket.with_deletion_phase(_attempt(cluster), DeletionPhase.STARTED)
         await at(cluster, 0, lambda node: node.tables.write([bucket_update(begun)]))
         await asyncio.sleep(2)
         refused = await ended(do(cluster, verb, bucket))
         assert isinstance(refused, Unavailable)
-        await asyncio.sleep(bucket_deletion.GIVEN_UP_US / 1_000_000)
+        await asyncio.sleep(bucket_deletion.ABANDONED_AFTER_US / 1_000_000)
         assert await ended(do(cluster, verb, bucket)) is not None
         await at(cluster, 2, lambda node: verb(node, bucket))
         assert await holds_anything(cluster, bucket)
@@ -149,7 +149,7 @@ def test_a_bucket_that_is_not_empty_is_open_after_the_attempt() -> None:
                 await at(
                     cluster,
                     number,
-                    lambda node: bucket_deletion.close(node.tables, bucket.id, found),
+                    lambda node: bucket_deletion.close_for_deletion(node.tables, bucket.id, found),
                 )
             await at(cluster, number, lambda node: put_small(node, bucket))
 
@@ -161,12 +161,12 @@ def test_of_a_bucket_that_goes_nothing_comes_back() -> None:
 
     async def test(cluster: Cluster) -> None:
         bucket = await made(cluster, "bucket")
-        going = bucket.closed(_attempt(cluster), Closing.GOING)
+        going = bucket.with_deletion_phase(_attempt(cluster), DeletionPhase.COMMITTED)
         await at(cluster, 0, lambda node: node.tables.write([bucket_update(going)]))
         await asyncio.sleep(2)
         with pytest.raises(BucketClosing):
             await at(cluster, 1, lambda node: put_small(node, bucket))
-        await asyncio.sleep(bucket_deletion.GIVEN_UP_US / 1_000_000)
+        await asyncio.sleep(bucket_deletion.ABANDONED_AFTER_US / 1_000_000)
         for number in (1, 2):
             with pytest.raises(NoSuchBucket):
                 await at(cluster, number, lambda node: put_small(node, bucket))
@@ -206,7 +206,7 @@ def test_nobody_finishes_a_conditional_write_in_a_bucket_that_is_gone() -> None:
 
 
 async def left_behind(node: Node) -> set[bytes]:
-    return node.tables.registers.left_behind()
+    return node.tables.registers.undecided_registers()
 
 
 def test_who_gives_up_and_who_deletes_exclude_each_other() -> None:
@@ -214,12 +214,18 @@ def test_who_gives_up_and_who_deletes_exclude_each_other() -> None:
         bucket = await made(cluster, "bucket")
 
         async def slow(bucket_id: object, told: object) -> None:
-            await asyncio.sleep(2 * bucket_deletion.GIVEN_UP_US / 1_000_000)
+            await asyncio.sleep(2 * bucket_deletion.ABANDONED_AFTER_US / 1_000_000)
 
         deleting = asyncio.create_task(
-            ended(at(cluster, 0, lambda node: bucket_deletion.close(node.tables, bucket.id, slow)))
+            ended(
+                at(
+                    cluster,
+                    0,
+                    lambda node: bucket_deletion.close_for_deletion(node.tables, bucket.id, slow),
+                )
+            )
         )
-        await asyncio.sleep(1.2 * bucket_deletion.GIVEN_UP_US / 1_000_000)
+        await asyncio.sleep(1.2 * bucket_deletion.ABANDONED_AFTER_US / 1_000_000)
         with pytest.raises(BucketClosing):
             await at(cluster, 1, lambda node: put_small(node, bucket))
         await at(cluster, 1, lambda node: put_small(node, bucket))

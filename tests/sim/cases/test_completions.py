@@ -11,8 +11,8 @@ import pytest
 from garage_lite.core.errors import GarageLiteError, NoSuchUpload, Unavailable
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.store.multipart.complete import CompleteRequest, CompleteResult, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_conditional import ABSENT, BUCKET, ROUND_TRIP, at, get, run_on
@@ -25,19 +25,21 @@ MOMENTS = [ROUND_TRIP * part for part in (0.25, 0.75, 1.25, 1.5, 1.75, 2.25)]
 
 
 async def begun(cluster: Cluster) -> VersionId:
-    request = CreateRequest(BUCKET, KEY, "GK")
+    request = CreateUploadRequest(BUCKET, KEY, "GK")
     upload, _ = await at(cluster, 0, lambda node: node.uploads.create(request))
     return upload
 
 
-async def part(cluster: Cluster, by: int, upload: VersionId, number: int, body: bytes) -> PartClaim:
+async def part(
+    cluster: Cluster, by: int, upload: VersionId, number: int, body: bytes
+) -> CompletedPart:
     request = PartRequest(BUCKET, KEY, upload, number, Bytes(body))
     stored = await at(cluster, by, lambda node: node.uploads.put_part(request))
-    return PartClaim(number, stored.etag_text)
+    return CompletedPart(number, stored.etag_text)
 
 
 async def complete(
-    cluster: Cluster, by: int, upload: VersionId, *claims: PartClaim, absent: bool = False
+    cluster: Cluster, by: int, upload: VersionId, *claims: CompletedPart, absent: bool = False
 ) -> CompleteResult | GarageLiteError:
     request = CompleteRequest(BUCKET, KEY, upload, claims, guard=ABSENT if absent else None)
     try:

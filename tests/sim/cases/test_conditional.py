@@ -21,10 +21,10 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Alias, Bucket, Versioning
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, everywhere_row
-from garage_lite.core.store.copy import CopyRequest, Source
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.copy import CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
@@ -51,7 +51,7 @@ def run_on(test: Callable[[Cluster], Coroutine[Any, Any, None]], *, seed: int = 
         cluster = Cluster(loop, seed, weather=weather, block_bytes=1 << 20)
         await cluster.start()
         rows = [
-            Update(everywhere_row(Table.BUCKET, bucket.id), bucket.encode())
+            Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
             for bucket in (BUCKET, VERSIONED)
         ]
         await cluster.nodes[0].run(lambda node: node.tables.write(rows))
@@ -123,7 +123,7 @@ def test_nothing_is_put_where_replicas_know_that_the_bucket_is_gone(
     """The request began before."""
 
     async def test(cluster: Cluster) -> None:
-        row = everywhere_row(Table.BUCKET, BUCKET.id)
+        row = catalog_row(Table.BUCKET, BUCKET.id)
         gone = Update(row, replace(BUCKET, deleted=True).encode())
         await at(cluster, 1, lambda node: node.tables.write([gone]))
         with pytest.raises(NoSuchBucket):
@@ -224,18 +224,18 @@ def test_conditional_deletes_complete_and_copy() -> None:
         with pytest.raises(NoSuchKey):
             await get(cluster, 2)
 
-        create = CreateRequest(BUCKET, b"key", "GK1")
+        create = CreateUploadRequest(BUCKET, b"key", "GK1")
         upload, _ = await at(cluster, 0, lambda node: node.uploads.create(create))
         part = PartRequest(BUCKET, b"key", upload, 1, Bytes(b"part" * 5000))
         stored = await at(cluster, 1, lambda node: node.uploads.put_part(part))
-        claims = [PartClaim(1, stored.etag_text)]
+        claims = [CompletedPart(1, stored.etag_text)]
         complete = CompleteRequest(BUCKET, b"key", upload, claims, guard=ABSENT)
         done = await at(cluster, 2, lambda node: node.uploads.complete(complete))
         assert await get(cluster, 0) == b"part" * 5000
         again = await at(cluster, 1, lambda node: node.uploads.complete(complete))
         assert again == done
 
-        copy = CopyRequest(Source(BUCKET.id, b"key"), BUCKET, b"key", (), guard=ABSENT)
+        copy = CopyRequest(CopySource(BUCKET.id, b"key"), BUCKET, b"key", (), guard=ABSENT)
         with pytest.raises(GarageLiteError) as refused:
             await at(cluster, 1, lambda node: node.copies.copy_object(copy))
         assert isinstance(refused.value, PreconditionFailed)
@@ -256,7 +256,7 @@ def test_of_many_creations_of_one_bucket_name_one_succeeds() -> None:
         assert sum(isinstance(one, BucketAlreadyExists) for one in results) == 11
         for number in range(3):
             row = await at(
-                cluster, number, lambda n: n.tables.get(everywhere_row(Table.ALIAS, b"mine"))
+                cluster, number, lambda n: n.tables.get(catalog_row(Table.ALIAS, b"mine"))
             )
             assert row is not None
             assert Alias.decode(row).target.value == won[0]

@@ -13,7 +13,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.block.resync import ResyncQueue
-from garage_lite.core.workers.registry import Background
+from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_WORKER_COUNT
 from tests.sim.cases.test_conditional import at, run_on
 from tests.sim.cases.test_long_links import put_many, within
@@ -42,7 +42,7 @@ async def missed(cluster: Cluster, count: int, size: int) -> ResyncQueue:
 def test_small_blocks_are_fetched_side_by_side() -> None:
     async def test(cluster: Cluster) -> None:
         queue = await missed(cluster, 200, 4000)
-        await within(25, cluster, lambda _: cluster.until(lambda: queue.looks.count() >= 200))
+        await within(25, cluster, lambda _: cluster.until(lambda: queue.durations.count() >= 200))
         assert len(block_paths(cluster.nodes[2])) == 200
 
     run_on(test)
@@ -100,7 +100,7 @@ def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> N
         await new.start()
         rows = cluster.network.hold(lambda node, called, _: called == HASHES)
         await cluster.change_layout(0, [0, 1, 3])
-        await cluster.until(lambda: queue_of(old).looks.count() >= 10, 600)
+        await cluster.until(lambda: queue_of(old).durations.count() >= 10, 600)
         assert (len(block_paths(old)), len(block_paths(new))) == (10, 0)
         rows.let_go()
         await cluster.until(lambda: not block_paths(old), 900)
@@ -122,7 +122,7 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
         hurt.files.open(marker, OpenMode.CREATE).close()
         if interrupted:
             with pytest.MonkeyPatch.context() as patching:
-                patching.setattr(Background, "start", lambda self: None)
+                patching.setattr(Workers, "start", lambda self: None)
                 await hurt.start()
                 await hurt.stop()
         await hurt.start()
@@ -131,7 +131,7 @@ def test_a_new_data_disk_is_filled_once(interrupted: bool) -> None:
         await hurt.stop()
         await hurt.start()
         await asyncio.sleep(30)
-        assert not queue_of(hurt).looks.count()
+        assert not queue_of(hurt).durations.count()
 
     run_on(test)
 

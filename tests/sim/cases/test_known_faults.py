@@ -12,7 +12,7 @@ import pytest
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS
 from garage_lite.core.cluster.table.paxos_registers import DECIDE_SECONDS
 from garage_lite.core.errors import GarageLiteError, NoSuchKey, QuorumNotReached
-from garage_lite.core.store.copy import CopyRequest, Source
+from garage_lite.core.store.copy import CopyRequest, CopySource
 from tests.sim.cases.test_conditional import ABSENT, BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 
@@ -49,11 +49,11 @@ def test_i38_what_comes_last_wins_over_a_clock_that_is_ahead(last: str, size: st
                 assert await seen(cluster) == [b"2" * SIZES[size]] * 3
             case "copy":
                 headers = (("content-type", "text/changed"),)
-                copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, KEY, headers)
+                copy = CopyRequest(CopySource(BUCKET.id, KEY), BUCKET, KEY, headers)
                 await at(cluster, 1, lambda node: node.copies.copy_object(copy))
                 for number in range(3):
                     copied = await at(cluster, number, lambda n: n.objects.head(BUCKET.id, KEY))
-                    assert copied.stamp > first.stamp and copied.meta.headers == headers
+                    assert copied.timestamp > first.timestamp and copied.meta.headers == headers
                 assert await seen(cluster) == [b"1" * SIZES[size]] * 3
             case _:
                 await at(cluster, 1, lambda node: node.objects.delete(BUCKET, KEY))

@@ -15,15 +15,21 @@ from garage_lite.core.cluster.table.service import FIRST, WRITE
 from garage_lite.core.crdt import Lww
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, Table, inline_row, object_prefix, object_row
-from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import (
+    Table,
+    VersionTimestamp,
+    inline_row,
+    object_prefix,
+    object_row,
+)
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
-from garage_lite.core.workers.lifecycle_scan import BucketWalk, Store
-from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
+from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_completions import KEY, begun, complete, part
@@ -71,7 +77,7 @@ def test_a_page_of_objects_that_a_node_has_missed(monkeypatch: pytest.MonkeyPatc
         assert len(page.entries) == 400
         await within(3, cluster, mended)
 
-    monkeypatch.setattr(SyncWorker, "_plan", lambda self: None)
+    monkeypatch.setattr(AntiEntropyWorker, "_plan", lambda self: None)
     run_on(test)
 
 
@@ -99,7 +105,7 @@ def test_a_copy_of_many_parts() -> None:
         parts = (part(cluster, 0, upload, *one) for one in enumerate(bodies, 1))
         await complete(cluster, 0, upload, *await asyncio.gather(*parts))
         await asyncio.sleep(2)
-        copy = CopyRequest(Source(BUCKET.id, KEY), BUCKET, b"copy")
+        copy = CopyRequest(CopySource(BUCKET.id, KEY), BUCKET, b"copy")
         await within(6, cluster, lambda node: node.copies.copy_object(copy))
         assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
 
@@ -109,7 +115,7 @@ def test_a_copy_of_many_parts() -> None:
 def test_a_copied_part_does_not_cross_the_lines_again() -> None:
     async def test(cluster: Cluster) -> None:
         await at(cluster, 2, lambda node: put_many(node, 1, 20 << 20))
-        request = CopyPartRequest(Source(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
+        request = CopyPartRequest(CopySource(BUCKET.id, b"0"), BUCKET, KEY, await begun(cluster), 1)
         source = await at(cluster, 2, lambda node: node.copies.source_of_part(request))
         cluster.network.weather.bytes_per_second = 1e6
         await within(3, cluster, lambda node: node.copies.copy_part(request, source))
@@ -121,7 +127,9 @@ def test_old_versions_of_many_keys_expire_side_by_side() -> None:
     async def expire(node: Node) -> int:
         rules = {"rules": [{"id": "old", "enabled": True, "noncurrent_days": 1}]}
         bucket = replace(VERSIONED, lifecycle=Lww(1, rules))
-        walk = BucketWalk(Store(node.tables, node.objects, node.uploads), bucket, Calendar())
+        walk = LifecycleScan(
+            LifecycleServices(node.tables, node.objects, node.uploads), bucket, Calendar()
+        )
         return (await walk.step(None, node.tables.now_ms() + 3 * DAY_MS)).expired
 
     async def test(cluster: Cluster) -> None:
@@ -170,8 +178,10 @@ def test_a_slow_answer_that_makes_the_quorum_saves_a_write_from_being_done_again
 
     async def test(cluster: Cluster) -> None:
         async def ahead(node: Node) -> None:
-            stamp = Stamp(node.tables.stamp() + 20_000_000, 0, VersionId(bytes(16)))
-            marker = ObjectVersion(stamp, Kind.DELETE_MARKER, 0, floor=Floor.ALL)
+            stamp = VersionTimestamp(
+                node.tables.next_timestamp() + 20_000_000, 0, VersionId(bytes(16))
+            )
+            marker = ObjectVersion(stamp, VersionKind.DELETE_MARKER, 0, supersedes=Supersedes.ALL)
             row = object_row(object_prefix(BUCKET.id, KEY), stamp)
             await node.tables.rows.write([Update(row, marker.encode())])
 

@@ -10,7 +10,7 @@ from garage_lite.core.cluster.block.read_leases import LEASE_SECONDS
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
@@ -50,7 +50,7 @@ async def begun() -> Cluster:
     assert isinstance(loop, SimLoop)
     cluster = Cluster(loop, 11, nodes=4, copies=3, block_bytes=BLOCK)
     await cluster.start()
-    row = Update(everywhere_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
+    row = Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
     await cluster.nodes[0].run(lambda node: node.tables.write([row]))
     await cluster.nodes[0].run(lambda node: put(node, CONTENT))
     await asyncio.sleep(2)

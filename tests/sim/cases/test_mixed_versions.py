@@ -16,7 +16,7 @@ from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
 from garage_lite.core.cluster.table.service import READ, WRITE
 from garage_lite.core.cluster.table.settings_lease import RENEW
 from garage_lite.core.errors import GarageLiteError, PreconditionFailed
-from garage_lite.core.model.rowkeys import object_prefix, object_row, stamp_of
+from garage_lite.core.model.rowkeys import object_prefix, object_row, timestamp_of
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.anti_entropy import ROUND_SECONDS
@@ -41,8 +41,8 @@ def test_a_row_of_a_newer_format_is_refused_and_nothing_is_lost() -> None:
     async def test(cluster: Cluster) -> None:
         version = await put(cluster, 0, b"old", None)
         prefix = object_prefix(BUCKET.id, KEY)
-        key = object_row(prefix, version.stamp)
-        above = object_row(prefix, stamp_of(key)._replace(clock=version.stamp.clock + 1))
+        key = object_row(prefix, version.timestamp)
+        above = object_row(prefix, timestamp_of(key)._replace(clock=version.timestamp.clock + 1))
 
         async def write(node: Node) -> None:
             await node.tables.write([Update(above, of_a_newer_format(version.encode()))])

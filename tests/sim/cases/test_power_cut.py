@@ -18,20 +18,20 @@ from dataclasses import dataclass, field
 import pytest
 
 from garage_lite.config import Config, from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.resync import entry_key
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, block_refs_prefix
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.core.store.copy import CopyRequest, Source
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.copy import CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects import put_batch
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.rebalance import walk
-from garage_lite.node import Node, World, running_node
+from garage_lite.node import Node, Platform, running_node
 from tests.core.store.world import Bytes
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
@@ -55,7 +55,7 @@ def config() -> Config:
         "rpc_bind_addr": "127.0.0.1:3901",
         "s3_api": {"s3_region": "garage"},
     }
-    return from_table(table, None, Flags())
+    return from_table(table, None, GlobalFlags())
 
 
 @dataclass
@@ -103,12 +103,12 @@ class Client:
     async def _complete(self, key: bytes) -> None:
         content = self._content() or b"parts are not empty"
         uploads = self._node.uploads
-        upload_id, _ = await uploads.create(CreateRequest(self._bucket, key, "GK"))
+        upload_id, _ = await uploads.create(CreateUploadRequest(self._bucket, key, "GK"))
         part = await uploads.put_part(PartRequest(self._bucket, key, upload_id, 1, Bytes(content)))
         if self._random.random() < 0.2:
             return await uploads.abort(self._bucket.id, key, upload_id)
         async with self._keys[key].becoming(content):
-            claim = PartClaim(1, part.etag_text)
+            claim = CompletedPart(1, part.etag_text)
             await uploads.complete(CompleteRequest(self._bucket, key, upload_id, [claim]))
 
     async def _copy(self, key: bytes) -> None:
@@ -116,7 +116,7 @@ class Client:
         content = self._keys[source].acked
         if content is not None:
             async with self._keys[key].becoming(content):
-                request = CopyRequest(Source(self._bucket.id, source), self._bucket, key)
+                request = CopyRequest(CopySource(self._bucket.id, source), self._bucket, key)
                 await self._node.copies.copy_object(request)
 
     async def _delete(self, key: bytes) -> None:
@@ -160,7 +160,7 @@ async def check_nothing_left_over(node: Node) -> None:
 async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> SimFiles:
     """Check what the last cut left, work on, and cut the power; the disk after it."""
     chance = random.Random(seed)
-    world = World(files, SimClock(seed % 7 * 1_000_000_000), SimEntropy(seed))
+    world = Platform(files, SimClock(seed % 7 * 1_000_000_000), SimEntropy(seed))
     key = load_or_create_node_key(files, "/node/meta", world.entropy)
     async with running_node(config(), key, world, LOG_FILE_BYTES) as node:
         await node.layout.use_single_node(10**9)
@@ -203,4 +203,4 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(
     for cut in range(CUTS):
         files = run(one_run(files, keys, seed * 1000 + cut), seed * 1000 + cut)
         found = treat(files.crash(random.Random(0), 1.0))
-        assert found.sound, found.told
+        assert found.sound, found.reported

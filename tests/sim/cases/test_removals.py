@@ -81,7 +81,9 @@ def test_a_version_goes_where_the_condition_holds_and_is_seen_to_be_gone_at_once
         )
         await asyncio.sleep(5)
         for node in cluster.nodes:
-            assert node.running is not None and not node.running.tables.registers.left_behind()
+            assert (
+                node.running is not None and not node.running.tables.registers.undecided_registers()
+            )
 
     run_on(test)
 

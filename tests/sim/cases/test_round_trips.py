@@ -12,18 +12,18 @@ import pytest
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
     Table,
-    everywhere_row,
+    VersionTimestamp,
+    catalog_row,
     object_prefix,
     object_row,
 )
-from garage_lite.core.model.uploads import Part
-from garage_lite.core.store.copy import CopyRequest, Source
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.model.uploads import UploadPart
+from garage_lite.core.store.copy import CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
@@ -50,7 +50,7 @@ class Far:
 
     async def start(self) -> None:
         await self.cluster.start()
-        row = Update(everywhere_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
+        row = Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
         await self.cluster.nodes[0].run(lambda node: node.tables.write([row]))
         await asyncio.sleep(2)
 
@@ -84,7 +84,7 @@ async def get(node: Node, key: bytes) -> bytes:
     return b"".join([piece async for piece in stream])
 
 
-async def put_part(node: Node, request: PartRequest) -> Part:
+async def put_part(node: Node, request: PartRequest) -> UploadPart:
     return await node.uploads.put_part(request)
 
 
@@ -106,22 +106,22 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
     await cost("put 100 KB", lambda node: put(node, b"middle", 100_000))
     assert len(await cost("get 100 KB", lambda node: get(node, b"middle"), by=1)) == 100_000
     await cost("head", lambda node: node.objects.head(BUCKET.id, b"small"))
-    copy = CopyRequest(Source(BUCKET.id, b"small"), BUCKET, b"copied")
+    copy = CopyRequest(CopySource(BUCKET.id, b"small"), BUCKET, b"copied")
     await cost("copy 1 KB", lambda node: node.copies.copy_object(copy))
     page = await cost("list", lambda node: node.listing.objects(BUCKET.id))
     assert [entry.key for entry in page.entries] == [b"copied", b"middle", b"small"]
 
-    copy = CopyRequest(Source(BUCKET.id, b"middle"), BUCKET, b"copied")
+    copy = CopyRequest(CopySource(BUCKET.id, b"middle"), BUCKET, b"copied")
     await cost("copy 100 KB", lambda node: node.copies.copy_object(copy))
 
-    create = CreateRequest(BUCKET, b"parts", "GK1")
+    create = CreateUploadRequest(BUCKET, b"parts", "GK1")
     upload, _ = await cost("create", lambda node: node.uploads.create(create))
     part = PartRequest(BUCKET, b"parts", upload, 1, Bytes(bytes(50_000)))
     stored = await cost("part", lambda node: node.uploads.put_part(part))
     for name in ("part of another's", "and its next"):
         more = PartRequest(BUCKET, b"parts", upload, 2, Bytes(bytes(50_000)))
         await cost(name, partial(put_part, request=more), by=1)
-    complete = CompleteRequest(BUCKET, b"parts", upload, [PartClaim(1, stored.etag_text)])
+    complete = CompleteRequest(BUCKET, b"parts", upload, [CompletedPart(1, stored.etag_text)])
     await cost("complete", lambda node: node.uploads.complete(complete))
     assert len(await cost("get parts", lambda node: get(node, b"parts"), by=2)) == 50_000
 
@@ -158,8 +158,10 @@ async def list_folders(far: Far) -> None:
 async def write_folder(node: Node, folder: int) -> None:
     rows = []
     for number in range(50):
-        stamp = Stamp(node.tables.stamp(), 0, VersionId(number.to_bytes(16, "big")))
-        version = ObjectVersion(stamp, Kind.BLOCKS, 0, floor=Floor.ALL)
+        stamp = VersionTimestamp(
+            node.tables.next_timestamp(), 0, VersionId(number.to_bytes(16, "big"))
+        )
+        version = ObjectVersion(stamp, VersionKind.BLOCKS, 0, supersedes=Supersedes.ALL)
         key = object_prefix(BUCKET.id, b"folder%03d/%04d" % (folder, number))
         rows.append(Update(object_row(key, stamp), version.encode()))
     await node.tables.write(rows, new=False)
@@ -201,13 +203,13 @@ async def from_afar(loop: SimLoop) -> dict[str, float]:
     other = (holder + 1) % 3
     for key, size in ((b"small", 1000), (b"middle", 50_000)):
         await far.cluster.nodes[holder].run(partial(put, key=key, size=size))
-    create = CreateRequest(BUCKET, b"parts", "GK1")
+    create = CreateUploadRequest(BUCKET, b"parts", "GK1")
     upload, _ = await far.cluster.nodes[holder].run(lambda node: node.uploads.create(create))
     claims = []
     for number in (1, 2):
         part = PartRequest(BUCKET, b"parts", upload, number, Bytes(b"y" * 6_000_000))
         stored = await far.cluster.nodes[holder].run(partial(put_part, request=part))
-        claims.append(PartClaim(number, stored.etag_text))
+        claims.append(CompletedPart(number, stored.etag_text))
     complete = CompleteRequest(BUCKET, b"parts", upload, claims)
     await far.cluster.nodes[holder].run(lambda node: node.uploads.complete(complete))
     for key in (b"small", b"middle", b"parts"):
@@ -233,13 +235,13 @@ async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
     content = b"y" * (5 << 20)
 
     async def store(node: Node) -> None:
-        upload, _ = await node.uploads.create(CreateRequest(BUCKET, b"parts", "GK1"))
+        upload, _ = await node.uploads.create(CreateUploadRequest(BUCKET, b"parts", "GK1"))
         claims = []
         for number in range(1, 13):
             part = PartRequest(BUCKET, b"parts", upload, number, Bytes(content, 1 << 20))
-            claims.append(PartClaim(number, (await put_part(node, part)).etag_text))
+            claims.append(CompletedPart(number, (await put_part(node, part)).etag_text))
         await node.uploads.complete(CompleteRequest(BUCKET, b"parts", upload, claims))
-        await node.copies.copy_object(CopyRequest(Source(BUCKET.id, b"parts"), BUCKET, b"run"))
+        await node.copies.copy_object(CopyRequest(CopySource(BUCKET.id, b"parts"), BUCKET, b"run"))
 
     await far.cluster.nodes[holder].run(store)
     other = next(n.number for n in far.cluster.nodes if n.number != holder and not block_paths(n))

@@ -39,7 +39,7 @@ class Scene:
 
     async def may_read(self, number: int) -> bool:
         async def ask(node: Node) -> bool:
-            await node.directory.fresh()
+            await node.directory.ensure_fresh()
             bucket = node.directory.bucket_by_id(self.bucket)
             return Permission.READ in bucket.permissions_of(self.key)
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from garage_lite.core.errors import NoSuchKey
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
-from garage_lite.core.model.tags import REGISTER, Tag, document, of_registers
+from garage_lite.core.model.tags import ATTRIBUTE, Tag, document, from_attributes
 from garage_lite.core.store.objects import attributes
 from garage_lite.core.store.objects.commit import find
 from garage_lite.core.table.schema import View
@@ -26,13 +26,13 @@ PREFIX = object_prefix(BUCKET.id, KEY)
 async def tag(cluster: Cluster, by: int, value: str) -> None:
     tags = document([Tag("tag", value)])
     await at(
-        cluster, by, lambda node: node.objects.set_register(BUCKET.id, KEY, None, REGISTER, tags)
+        cluster, by, lambda node: node.objects.set_attribute(BUCKET.id, KEY, None, ATTRIBUTE, tags)
     )
 
 
 async def tag_of(cluster: Cluster, by: int) -> str:
     version = await at(cluster, by, lambda node: node.objects.head(BUCKET.id, KEY))
-    return "".join(one.value for one in of_registers(version.registers))
+    return "".join(one.value for one in from_attributes(version.attributes))
 
 
 def view(cluster: Cluster, number: int) -> View:
@@ -69,7 +69,7 @@ def test_who_missed_the_object_has_it_whole_after_its_tags(
         cluster.isolate([0])
         known.append(made)
         await tag(cluster, 1, "set")  # its quorum is the nodes 1 and 2
-        if made.kind is Kind.INLINE:
+        if made.kind is VersionKind.INLINE:
             assert view(cluster, 2).get(inline_row(BUCKET.id, made.id)) == b"x" * size
         cluster.network.heal()
         cluster.isolate([1])

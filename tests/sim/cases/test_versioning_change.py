@@ -15,12 +15,12 @@ from garage_lite.core.errors import OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
-from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, survivors
+from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
-from garage_lite.core.store.copy import CopyRequest, Source
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
-from garage_lite.core.store.objects.commit import decoded
+from garage_lite.core.store.copy import CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
@@ -52,14 +52,14 @@ async def put_if(node: Node, bucket: Bucket) -> None:
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
-    await node.copies.copy_object(CopyRequest(Source(bucket.id, b"other"), bucket, KEY))
+    await node.copies.copy_object(CopyRequest(CopySource(bucket.id, b"other"), bucket, KEY))
 
 
 async def complete(node: Node, bucket: Bucket) -> None:
-    upload, _ = await node.uploads.create(CreateRequest(bucket, KEY, "GK1"))
+    upload, _ = await node.uploads.create(CreateUploadRequest(bucket, KEY, "GK1"))
     request = PartRequest(bucket, KEY, upload, 1, Bytes(bytes(50_000)))
     part = await node.uploads.put_part(request)
-    claims = [PartClaim(1, part.etag_text)]
+    claims = [CompletedPart(1, part.etag_text)]
     await node.uploads.complete(CompleteRequest(bucket, KEY, upload, claims))
 
 
@@ -105,7 +105,7 @@ class Scene:
     async def versions(self, number: int) -> list[ObjectVersion]:
         prefix = object_prefix(self.before.id, KEY)
         rows = await self.at(number, lambda node: node.tables.versions(prefix, ()))
-        return survivors(decoded(rows))
+        return live_versions(decode_versions(rows))
 
     async def read(self, number: int, version_id: str) -> bytes:
         async def work(node: Node) -> bytes:
@@ -162,7 +162,10 @@ def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> 
         assert (newest.null, oldest.null) == (False, True)
         await asyncio.sleep(AGES)
         for number in range(3):
-            assert [v.stamp for v in await scene.versions(number)] == [newest.stamp, oldest.stamp]
+            assert [v.timestamp for v in await scene.versions(number)] == [
+                newest.timestamp,
+                oldest.timestamp,
+            ]
             assert await scene.read(number, NULL_VERSION_ID) == bytes(50_001)
 
     play(act)

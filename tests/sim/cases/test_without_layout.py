@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.cluster.layout.gossip import ENDPOINT
-from garage_lite.core.cluster.table.service import Flags
+from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.ids import DataId, VersionId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row, pending_row
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row, pending_row
 from garage_lite.core.table.schema import Update
 from tests.sim.cases.test_conditional import BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
@@ -21,7 +21,7 @@ CONTENT = bytes(range(250)) * 40
 
 
 def row_of(version: ObjectVersion) -> Update:
-    return Update(object_row(object_prefix(BUCKET.id, b"key"), version.stamp), version.encode())
+    return Update(object_row(object_prefix(BUCKET.id, b"key"), version.timestamp), version.encode())
 
 
 def data_of(version: ObjectVersion, state: PendingState) -> Update:
@@ -36,15 +36,15 @@ def test_it_decides_nothing_by_what_it_alone_was_sent(sent: str) -> None:
         rows = [data_of(stored, PendingState.FENCED)]
         await cluster.nodes[2].stop()
         if "overwrite" in sent:
-            stamp = Stamp(stored.stamp.clock + 1, 0, VersionId(bytes(16)))
-            failed = stored._replace(stamp=stamp, sure=False)
+            stamp = VersionTimestamp(stored.timestamp.clock + 1, 0, VersionId(bytes(16)))
+            failed = stored._replace(timestamp=stamp, quorum_confirmed=False)
             given_up = [data_of(failed, PendingState.REMOVED)]
             await at(cluster, 0, lambda node: node.tables.write(given_up))
             rows = [row_of(stored), row_of(failed)]
         cluster.empty(2)
         layout = cluster.network.hold(lambda _, called, __: called == ENDPOINT or "sync/" in called)
         await cluster.nodes[2].start()
-        await at(cluster, 2, lambda node: node.tables.rows.write(rows, (), Flags.MERGE))
+        await at(cluster, 2, lambda node: node.tables.rows.write(rows, (), WriteFlags.MERGE))
         await asyncio.sleep(60)
         running = cluster.nodes[2].running
         assert running is not None and not running.layout.ready

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.block.pacing import BLOCKS_MAX
+from garage_lite.core.block.pacing import BATCH_BLOCKS_MAX
 from garage_lite.core.cluster.block import pipelined_commit
-from garage_lite.core.cluster.block.fetcher import TIDYING_MAX
+from garage_lite.core.cluster.block.fetcher import CLEANUP_TASKS_MAX
 from garage_lite.core.cluster.block.flow_control import WAITING_MAX, WINDOWS_BYTES_MAX
-from garage_lite.core.cluster.block.sender import TOLD_MAX
+from garage_lite.core.cluster.block.sender import BACKGROUND_CALLS_MAX
 from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.limits import (
     COMMIT_QUEUE_BYTES_MAX,
@@ -27,7 +27,7 @@ from garage_lite.core.wire.frames import BODY_BYTES_MAX
 from garage_lite.core.wire.mux import CALLS_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES
 from garage_lite.core.workers.block.resync import AHEAD_BLOCKS
 from garage_lite.core.workers.runtime.variables import RESYNC_WORKERS_MAX
-from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.sim.harness.cluster import Cluster, SimNode
 
@@ -57,10 +57,12 @@ def levels(node: SimNode) -> Iterator[Level]:
 def _of_sessions(sessions: Sequence[Any]) -> Iterator[Level]:
     for session in sessions:
         outbox, inbox = session._outbox, session._inbox
-        yield Level("bytes to be sent", outbox.waiting, SEND_BYTES_MAX + MESSAGE_BYTES_MAX)
-        yield Level("bytes of control", outbox.control_waiting, CONTROL_BYTES_MAX + BODY_BYTES_MAX)
+        yield Level("bytes to be sent", outbox.queued_bytes, SEND_BYTES_MAX + MESSAGE_BYTES_MAX)
+        yield Level(
+            "bytes of control", outbox.queued_control_bytes, CONTROL_BYTES_MAX + BODY_BYTES_MAX
+        )
         yield Level("own calls", session._own_calls, CALLS_MAX)
-        yield Level("calls of a peer", inbox._theirs, 2 * CALLS_MAX)
+        yield Level("calls of a peer", inbox._peer_calls, 2 * CALLS_MAX)
         for call in session._calls.values():
             if call.stream is not None:
                 held = sum(map(len, call.stream._pieces))
@@ -77,8 +79,8 @@ def _of_tables(node: Node, nodes: int) -> Iterator[Level]:
     yield Level("bytes waiting for the log", metadata._waiting_bytes, most)
     changes = len(tables.settings._feed._changes)
     yield Level("changes of settings remembered", changes, SETTINGS_FEED_ROWS_MAX)
-    for worker in _workers(node, SyncWorker):
-        yield Level("places to sync", worker.places_left, 2 * PARTITIONS * (nodes + 1))
+    for worker in _workers(node, AntiEntropyWorker):
+        yield Level("places to sync", worker.shards_left, 2 * PARTITIONS * (nodes + 1))
 
 
 def _of_blocks(node: Node) -> Iterator[Level]:
@@ -88,17 +90,21 @@ def _of_blocks(node: Node) -> Iterator[Level]:
     stragglers = sender.stragglers
     if len(stragglers._blocks) > 1:
         yield Level("bytes of stragglers", stragglers.held, stragglers.total)
-    yield Level("nodes being told of references", len(sender._telling), TOLD_MAX)
-    yield Level("blocks being tidied", len(blocks.fetcher._tidying), TIDYING_MAX)
-    for flight in sender._flights.values():
+    yield Level("nodes being told of references", len(sender._background), BACKGROUND_CALLS_MAX)
+    yield Level("blocks being tidied", len(blocks.fetcher._cleanup_tasks), CLEANUP_TASKS_MAX)
+    for flight in sender._windows.values():
         yield Level("windows of blocks under way", flight.windows_bytes, WINDOWS_BYTES_MAX)
-    yield Level("offers waiting for blocks", blocks.offers._waiting, pipelined_commit.WAITING_MAX)
+    yield Level(
+        "offers waiting for blocks", blocks.pipelined_commit._waiting, pipelined_commit.WAITING_MAX
+    )
     service = sender._service
     for permits in (service.incoming, service.outgoing, service.background):
         yield Level("bytes of blocks beyond the permits", -permits.free, 0)
         yield Level("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
     resync = node.background.resync
-    yield Level("blocks resynced at once", len(resync._busy), BLOCKS_MAX + RESYNC_WORKERS_MAX - 1)
+    yield Level(
+        "blocks resynced at once", len(resync._busy), BATCH_BLOCKS_MAX + RESYNC_WORKERS_MAX - 1
+    )
     yield Level("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
     yield Level("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
 

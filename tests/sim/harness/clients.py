@@ -25,10 +25,16 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import REGISTER, Tag, document, made_with, of_registers
-from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.model.tags import (
+    ATTRIBUTE,
+    Tag,
+    document,
+    from_attributes,
+    initial_attributes,
+)
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.node import Node
@@ -179,7 +185,10 @@ class Client:
 
         async def copy(node: Node) -> int:
             request = CopyRequest(
-                Source(self.bucket.id, source.encode()), self.bucket, target.encode(), headers=()
+                CopySource(self.bucket.id, source.encode()),
+                self.bucket,
+                target.encode(),
+                headers=(),
             )
             version, _ = await node.copies.copy_object(request)
             return self._value_with(version)
@@ -200,15 +209,15 @@ class Client:
         async def parts(node: Node) -> tuple[int, CompleteRequest]:
             storage, key = node.storage, target.encode()
             storage.options = replace(storage.options, part_bytes_min=1)
-            upload, _ = await node.uploads.create(CreateRequest(self.bucket, key, "GK"))
-            named = Source(self.bucket.id, source.encode())
+            upload, _ = await node.uploads.create(CreateUploadRequest(self.bucket, key, "GK"))
+            named = CopySource(self.bucket.id, source.encode())
             whole = CopyPartRequest(named, self.bucket, key, upload, 1)
             version = await node.copies.source_of_part(whole)
             cut, claims = self.random.randrange(1, version.size), []
             for number, first, last in ((1, 0, cut - 1), (2, cut, version.size - 1)):
                 request = replace(whole, number=number, first=first, last=last)
                 part = await node.copies.copy_part(request, version)
-                claims.append(PartClaim(number, part.etag_text))
+                claims.append(CompletedPart(number, part.etag_text))
             return self._value_with(version), CompleteRequest(self.bucket, key, upload, claims)
 
         at = self._somewhere()
@@ -225,8 +234,8 @@ class Client:
 
         async def put(node: Node) -> None:
             body = Bytes(content_of(value), 1000)
-            registers = made_with([Tag("value", str(value))])
-            request = PutRequest(self.bucket, key.encode(), body, registers=registers)
+            registers = initial_attributes([Tag("value", str(value))])
+            request = PutRequest(self.bucket, key.encode(), body, attributes=registers)
             await node.objects.put(request)
 
         await self._with_tags(Kind.PUT, key, value, put)
@@ -250,7 +259,7 @@ class Client:
 
         async def tag(node: Node) -> None:
             tags = None if value is None else document([Tag("value", str(value))])
-            await node.objects.set_register(self.bucket.id, key.encode(), None, REGISTER, tags)
+            await node.objects.set_attribute(self.bucket.id, key.encode(), None, ATTRIBUTE, tags)
 
         kind = Kind.DELETE if value is None else Kind.PUT
         await self._write(kind, tags_of(key), value, tag)
@@ -264,7 +273,7 @@ class Client:
                 version = await node.objects.head(self.bucket.id, key.encode())
             except NoSuchKey:
                 return None, None
-            tag = next(iter(of_registers(version.registers)), None)
+            tag = next(iter(from_attributes(version.attributes)), None)
             return self._value_with(version), None if tag is None else int(tag.value)
 
         content.found, tags.found = await self._run(content, read, at) or (None, None)
@@ -276,7 +285,7 @@ class Client:
         """An upload with its one part; None when that did not work."""
 
         async def begin(node: Node) -> tuple[VersionId, str]:
-            request = CreateRequest(self.bucket, key.encode(), "GK")
+            request = CreateUploadRequest(self.bucket, key.encode(), "GK")
             upload, _ = await node.uploads.create(request)
             body = Bytes(content_of(value), 1000)
             part = await node.uploads.put_part(
@@ -288,7 +297,7 @@ class Client:
 
     async def complete(self, key: str, upload: VersionId, etag: str, value: int) -> Operation:
         async def complete(node: Node) -> None:
-            claims = [PartClaim(1, etag)]
+            claims = [CompletedPart(1, etag)]
             await node.uploads.complete(CompleteRequest(self.bucket, key.encode(), upload, claims))
 
         return await self._write(Kind.PUT, key, value, complete)
@@ -335,7 +344,7 @@ class Client:
         """The keys that this client's node would now let read the bucket."""
 
         async def usable(node: Node) -> list[str]:
-            await node.directory.fresh()
+            await node.directory.ensure_fresh()
             bucket = node.directory.bucket_by_id(self.bucket.id)
             keys = [key.id for key in node.directory.access_keys()]
             return [key for key in keys if Permission.READ in bucket.permissions_of(key)]

@@ -19,13 +19,13 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Any, Final, TypeVar
 
 from garage_lite.config import Config, from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.node import Node, World, running_node
+from garage_lite.node import Node, Platform, running_node
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimClock, SimEntropy, SimLoop
@@ -53,7 +53,7 @@ def config_for(copies: int, block_bytes: int) -> Config:
         "rpc_bind_addr": "127.0.0.1:3901",
         "s3_api": {"s3_region": "garage"},
     }
-    return from_table(table, None, Flags())
+    return from_table(table, None, GlobalFlags())
 
 
 @functools.cache
@@ -66,7 +66,7 @@ def layout_of(numbers: tuple[int, ...], copies: int) -> LayoutHistory:
     """Version 1 with these nodes, each in a zone of its own."""
     history = LayoutHistory.fresh(Parameters(copies))
     for number in numbers:
-        history = history.with_role(key_of(number).node, Role(f"zone{number}", CAPACITY), 10)
+        history = history.with_role(key_of(number).node, NodeRole(f"zone{number}", CAPACITY), 10)
     return history.applied(1, 20)
 
 
@@ -132,7 +132,7 @@ class SimNode:
             return made[0]
 
         entropy = SimEntropy(hash((self._cluster.seed, self.number, self.boots)))
-        world = World(self.files, self.clock, entropy, None, peers)
+        world = Platform(self.files, self.clock, entropy, None, peers)
         config = config_for(self._cluster.copies, self._cluster.block_bytes)
         async with running_node(config, self.key, world, LOG_FILE_BYTES) as node:
             ready.set_result((node, made[0]))
@@ -244,8 +244,8 @@ class Cluster:
 
         async def edit(node: Node) -> None:
             history = node.layout.history
-            wanted: dict[NodeId, Role | None] = dict.fromkeys(history.current.roles)
-            wanted |= {key_of(n).node: Role(f"zone{n}", CAPACITY) for n in sorted(chosen)}
+            wanted: dict[NodeId, NodeRole | None] = dict.fromkeys(history.current.roles)
+            wanted |= {key_of(n).node: NodeRole(f"zone{n}", CAPACITY) for n in sorted(chosen)}
             await node.layout.stage(wanted)
             await node.layout.apply(history.current.number + 1)
 

@@ -12,16 +12,16 @@ from garage_lite.core.block.resync import entry_key
 from garage_lite.core.ids import PARTITIONS, VERSION_ID_BYTES, BlockHash, DataId, NodeId
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import ObjectVersion, below_floor
+from garage_lite.core.model.objects import ObjectVersion, prunable_versions
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
+    TIMESTAMP_BYTES,
     Table,
     block_refs_prefix,
     checked_ref,
     counter_row,
     due_us_of,
     pending_row,
-    stamp_of,
+    timestamp_of,
 )
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node
@@ -195,8 +195,11 @@ def left_over(rows: Mapping[bytes, bytes], now_ms: int) -> list[str]:
     wrong: list[str] = []
     used: set[bytes] = set()
     for prefix, versions in _by_name(rows).items():
-        wrong += [f"below a floor: {prefix.hex()} {gone.stamp}" for gone in below_floor(versions)]
-        used |= {version.id for version in versions if not version.void}
+        wrong += [
+            f"below a floor: {prefix.hex()} {gone.timestamp}"
+            for gone in prunable_versions(versions)
+        ]
+        used |= {version.id for version in versions if not version.aborted}
     parts = b"".join(
         value for key, value in rows.items() if key[0] in (Table.PART, Table.PART_LIST)
     )
@@ -231,5 +234,5 @@ def _by_name(rows: Mapping[bytes, bytes]) -> dict[bytes, list[ObjectVersion]]:
     found: dict[bytes, list[ObjectVersion]] = defaultdict(list)
     for key in sorted(rows):
         if key[0] == Table.OBJECT:
-            found[key[:-STAMP_BYTES]].append(ObjectVersion.decode(stamp_of(key), rows[key]))
+            found[key[:-TIMESTAMP_BYTES]].append(ObjectVersion.decode(timestamp_of(key), rows[key]))
     return found

@@ -25,15 +25,15 @@ from typing import Any, Final, cast
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
-from garage_lite.core.net.rpc.session import CALL_SECONDS, Handler, Reply, Request, Session
+from garage_lite.core.net.rpc.session import CALL_SECONDS, Handler, RpcReply, RpcRequest, Session
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
-from garage_lite.core.wire.mux import WINDOW_BYTES, Budget
+from garage_lite.core.wire.mux import WINDOW_BYTES, ReceiveBudget
 from garage_lite.core.wire.send_queue import NORMAL
 from tests.sim.harness.loop import Process, SimLoop
 
-Stops = Callable[[NodeId, str, Request], bool]
+Stops = Callable[[NodeId, str, RpcRequest], bool]
 """(whom it is for, endpoint, call): whether a hold concerns it."""
 
 WRITE_BUFFER_BYTES: Final = 256 * 1024
@@ -192,7 +192,7 @@ class SimPeers:
         self.node = node
         self.links: dict[NodeId, SimLink] = {}
         self.handlers = _Shaken(network, node, endpoints.handlers)
-        self.budget = Budget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
+        self.budget = ReceiveBudget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
         self.calls = 0
         """How many were made."""
 
@@ -206,7 +206,7 @@ class SimPeers:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         link = self.links.get(node)
         if link is None or link.session is None:
             raise NotConnected(f"node {node.hex()[:16]} is not connected")
@@ -410,7 +410,7 @@ class SimNetwork:
         if not weather.slow_call and not weather.lost_call:
             return handler
 
-        async def handle(request: Request) -> Any:
+        async def handle(request: RpcRequest) -> Any:
             fate = random.random()
             if fate < weather.lost_call:
                 if random.random() < 0.5:
@@ -428,11 +428,11 @@ class SimNetwork:
     def _repeated(self, handler: Handler) -> Handler:
         weather, random = self.weather, self.loop.random
 
-        async def later(request: Request) -> Any:
+        async def later(request: RpcRequest) -> Any:
             await asyncio.sleep(random.uniform(0, weather.slow_seconds))
             return await handler(request)
 
-        async def handle(request: Request) -> Any:
+        async def handle(request: RpcRequest) -> Any:
             if request.stream is not None or random.random() >= weather.repeated_call:
                 return await handler(request)
             works = [handler(request), later(request)]
@@ -447,13 +447,13 @@ class SimNetwork:
         if not self.holds:
             return handler
 
-        async def handle(request: Request) -> Any:
+        async def handle(request: RpcRequest) -> Any:
             for hold in self.holds:
                 if hold.closed and hold.stops(node, endpoint, request):
                     return await self._to_its_end(after(hold, request))
             return await handler(request)
 
-        async def after(hold: Hold, request: Request) -> Any:
+        async def after(hold: Hold, request: RpcRequest) -> Any:
             await hold.wait()
             return await handler(request)
 

@@ -11,7 +11,7 @@ import pytest
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
-from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, Reply, Request
+from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, RpcReply, RpcRequest
 from garage_lite.core.wire.mux import PeerFailed
 from tests.sim.harness.loop import Process, SimLoop, run
 from tests.sim.harness.network import SimNetwork, SimPeers, Weather
@@ -36,17 +36,17 @@ class Net:
         process = Process(node.hex()[:2])
         endpoints = Endpoints()
 
-        async def echo(request: Request) -> Any:
+        async def echo(request: RpcRequest) -> Any:
             self.asked[node].append(request.payload)
             return request.payload
 
-        async def refuse(request: Request) -> Any:
+        async def refuse(request: RpcRequest) -> Any:
             raise NoSuchKey("not here")
 
-        async def double(request: Request) -> Reply:
+        async def double(request: RpcRequest) -> RpcReply:
             assert request.stream is not None
             received = b"".join([piece async for piece in request.stream])
-            return Reply(len(received), pieces(received, 1000))
+            return RpcReply(len(received), pieces(received, 1000))
 
         for name, handler in (("echo", echo), ("refuse", refuse), ("double", double)):
             endpoints.serve(name, handler)

@@ -7,14 +7,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from garage_lite.core.cluster.block.coordinator import Blocks
-from garage_lite.core.cluster.block.pipelined_commit import Offers
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
+from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.recovery import Recovering
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import QuorumRows
-from garage_lite.core.cluster.table.service import Flags, Question, RowService
+from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.layout.history import LayoutHistory
@@ -23,13 +23,13 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import BlockRef, Pending
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, stamp_of
+from garage_lite.core.model.rowkeys import Table, timestamp_of
 from garage_lite.core.model.uploads import Upload
 from garage_lite.core.quorum import Consistency, Quorums, quorums
-from garage_lite.core.sync.digest import Digest, compare
+from garage_lite.core.sync.digest import ShardDigest, compare
 from garage_lite.core.table import preconditions
-from garage_lite.core.table.preconditions import Rule
-from garage_lite.core.table.read_merge import Answer
+from garage_lite.core.table.preconditions import PreconditionKind
+from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
 from tests.sim.mutants.paxos import BALLOTS
@@ -68,12 +68,13 @@ def _newest_only(original: Any) -> Any:
 def _not_asked(original: Any) -> Any:
     """A replica leaves out what it believes to be deleted; the coordinator can't join it."""
 
-    async def read(self: RowService, question: Question, *arguments: Any) -> Answer:
-        answer: Answer = await original(self, question, *arguments)
+    async def read(self: RowService, question: ReadOp, *arguments: Any) -> ReadResponse:
+        answer: ReadResponse = await original(self, question, *arguments)
         rows = {
             key: value
             for key, value in answer.rows.items()
-            if key[0] != Table.OBJECT or not ObjectVersion.decode(stamp_of(key), value).is_tombstone
+            if key[0] != Table.OBJECT
+            or not ObjectVersion.decode(timestamp_of(key), value).is_tombstone
         }
         return answer._replace(rows=rows)
 
@@ -113,7 +114,7 @@ QUORUMS: Final = (
     Mutant(
         "ranges are not cut where an answer ends",
         ("answers end apart", *MANY),
-        named("garage_lite.core.cluster.table.quorum_io._RANGES", ()),
+        named("garage_lite.core.cluster.table.quorum_io._RANGE_OPS", ()),
     ),
     Mutant("no read repair", ("registers",), setting(QuorumRows, "_repair", _unrepaired)),
     Mutant("replicas hide tombstones", MANY, around(RowService, "read", _not_asked)),
@@ -166,7 +167,7 @@ def _earlier(kind: type[Upload] | type[Pending]) -> Patch:
 
 def _unfenced(patching: MP) -> None:
     """Replicas take what a fence stands against. It looks at the same rows as the checks of a
-    writer, STILL_WRITING and UPLOAD_OPEN, so that each of them alone keeps a writer off."""
+    writer, NOT_ABORTED and UPLOAD_OPEN, so that each of them alone keeps a writer off."""
     for module in ("table.apply", "cluster.table.service", "cluster.table.paxos_acceptor"):
         patching.setattr(f"garage_lite.core.{module}.fence_against", _no_fence)
 
@@ -176,23 +177,26 @@ def _all_sure(plan: Any, versions: Any) -> Any:
     return versions
 
 
-async def _settled_here(tables: Tables, key: bytes) -> None:
+async def _settled_here(tables: TableCoordinator, key: bytes) -> None:
     """Whatever other replicas know."""
     cause = tables.durable().get(key)
     if cause is None:
         return
     sure = [
-        Update(row, ObjectVersion.decode(stamp_of(row), value)._replace(sure=True).encode())
-        for row, value in tables.durable().with_prefix(cause[: -rowkeys.STAMP_BYTES])
+        Update(
+            row,
+            ObjectVersion.decode(timestamp_of(row), value)._replace(quorum_confirmed=True).encode(),
+        )
+        for row, value in tables.durable().with_prefix(cause[: -rowkeys.TIMESTAMP_BYTES])
         if row < cause
     ]
-    await tables.rows.write(sure, (), Flags.MERGE)
+    await tables.rows.write(sure, (), WriteFlags.MERGE)
 
 
-def _without(rule: Rule) -> Patch:
+def _without(rule: PreconditionKind) -> Patch:
     def wrap(original: Any) -> Any:
-        def check(one: preconditions.Check, row: bytes | None, alone: bool) -> None:
-            if one.rule is not rule:
+        def check(one: preconditions.Precondition, row: bytes | None, alone: bool) -> None:
+            if one.kind is not rule:
                 original(one, row, alone)
 
         return check
@@ -204,26 +208,30 @@ ROWS: Final = (
     Mutant(
         "what is below a floor stays",
         ("sets at rest", "deduplicated at rest"),
-        named("garage_lite.core.table.apply.below_floor", _keep_all),
+        named("garage_lite.core.table.apply.prunable_versions", _keep_all),
     ),
     Mutant(
         "what was given up is taken",
         ("a commit comes late", "writers die"),
-        both(_unfenced, _without(Rule.STILL_WRITING)),
+        both(_unfenced, _without(PreconditionKind.NOT_ABORTED)),
     ),
     Mutant(
         "what was aborted is completed",
         ("an abort overtakes", "uploads"),
-        both(_unfenced, _without(Rule.UPLOAD_OPEN)),
+        both(_unfenced, _without(PreconditionKind.UPLOAD_OPEN)),
     ),
-    Mutant("no check: not_done", ("a commit is missed", *ENDED), _without(Rule.NOT_DONE)),
     Mutant(
-        "no check: not_completed", ("an abort comes late", *ENDED), _without(Rule.NOT_COMPLETED)
+        "no check: not_done", ("a commit is missed", *ENDED), _without(PreconditionKind.NOT_DONE)
+    ),
+    Mutant(
+        "no check: not_completed",
+        ("an abort comes late", *ENDED),
+        _without(PreconditionKind.NOT_COMPLETED),
     ),
     Mutant(
         "a replica removes what is older at once",
         ("overwrites are given up",),
-        named("garage_lite.core.table.apply._for_sure", _all_sure),
+        named("garage_lite.core.table.apply._confirmed_only", _all_sure),
     ),
     Mutant(
         "a replica settles removals by itself",
@@ -316,7 +324,7 @@ LAYOUTS: Final = (
 # --- keeping replicas the same, and what was lost
 
 
-def _all_alike(self: Digest, other: Digest) -> list[int]:
+def _all_alike(self: ShardDigest, other: ShardDigest) -> list[int]:
     return []
 
 
@@ -327,11 +335,11 @@ def _nothing_to_push(original: Any) -> Any:
     return compare
 
 
-def _never(self: Recovering, *_: object) -> bool:
+def _never(self: RecoveryTracker, *_: object) -> bool:
     return False
 
 
-def _always(self: Recovering, *_: object) -> bool:
+def _always(self: RecoveryTracker, *_: object) -> bool:
     return True
 
 
@@ -339,7 +347,7 @@ KEEPING: Final = (
     Mutant(
         "digests never differ",
         ("sets at rest", "deduplicated at rest"),
-        setting(Digest, "differing", _all_alike),
+        setting(ShardDigest, "differing", _all_alike),
     ),
     Mutant(
         "nothing is pulled or pushed",
@@ -349,17 +357,17 @@ KEEPING: Final = (
     Mutant(
         "an emptied node answers as if it knew",
         LOST,
-        setting(Recovering, "may_answer", _always),
+        setting(RecoveryTracker, "can_serve", _always),
     ),
     Mutant(
         "an emptied node knows what is newest",
         ("the newest is forgotten", *LOST),
         both(  # a recovering node can't confirm the bucket's state either
-            setting(Recovering, "knows_newest", _always),
-            named("garage_lite.core.cluster.table.service._KEPT_IN_MIND", ()),
+            setting(RecoveryTracker, "knows_newest", _always),
+            named("garage_lite.core.cluster.table.service._NEED_COMPLETE_ROWS", ()),
         ),
     ),
-    Mutant("no node is ever recovering", LOST, setting(Recovering, "is_recovering", _never)),
+    Mutant("no node is ever recovering", LOST, setting(RecoveryTracker, "is_recovering", _never)),
     Mutant(
         "settings are changed without telling",
         ("revocations",),
@@ -377,7 +385,7 @@ KEEPING: Final = (
 
 
 def _unreferred(original: Any) -> Any:
-    async def refer(self: Blocks, blocks: Any, rows: Any) -> list[Any]:
+    async def refer(self: BlockCoordinator, blocks: Any, rows: Any) -> list[Any]:
         """No file is missed."""
         await original(self, blocks, rows)
         return []
@@ -393,12 +401,12 @@ BLOCKS: Final = (
     Mutant(
         "an offer is taken before its blocks",
         ("blocks come late",),
-        setting(Offers, "_until_held", nothing),
+        setting(PipelinedCommit, "_wait_until_durable", nothing),
     ),
     Mutant(
         "references that come by sync bring no block",
         ("deduplicated", "uploads"),
-        setting(RowService, "_looks_for_blocks", _looks_for_none),
+        setting(RowService, "_resync_entries", _looks_for_none),
     ),
     Mutant(
         "blocks go at once",
@@ -411,7 +419,7 @@ BLOCKS: Final = (
     Mutant(
         "missing blocks are not put again",
         ("a copy needs blocks", "deduplicated", "copies"),
-        around(Blocks, "refer", _unreferred),
+        around(BlockCoordinator, "add_references", _unreferred),
     ),
     Mutant(
         "tombstones are forgotten at once",

@@ -13,18 +13,26 @@ from dataclasses import replace
 from typing import Any, Final
 
 from garage_lite.core.cluster.table import paxos_registers
-from garage_lite.core.cluster.table.coordinator import Tables
-from garage_lite.core.cluster.table.paxos_acceptor import BallotService
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_proposer import voters
-from garage_lite.core.cluster.table.service import Flags
+from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.errors import CallerError
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, object_row
-from garage_lite.core.paxos import NOTHING, Accept, Accepted, Acceptor, Ballot, Proposal, Verdict
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
+from garage_lite.core.paxos import (
+    NOTHING,
+    Accept,
+    Accepted,
+    Acceptor,
+    Ballot,
+    PaxosResult,
+    Proposal,
+)
 from garage_lite.core.store.objects import commit
 from garage_lite.core.table import cas
-from garage_lite.core.table.cas import VERSIONS
+from garage_lite.core.table.cas import VERSION_RULES
 from garage_lite.core.table.schema import Update
 from tests.sim.mutants.patches import around, both, named, pass_over, setting
 from tests.sim.mutants.runner import Mutant
@@ -60,10 +68,10 @@ def _none_undecided(slots: Any, rows: Any, merge: Any) -> tuple[None, None]:
     return None, None
 
 
-def _by_the_clock(versions: Any, id_: Any) -> Stamp:
+def _by_the_clock(versions: Any, id_: Any) -> VersionTimestamp:
     """The successor's clock is that of nothing it was decided on."""
-    newest = max(versions, default=Stamp(0, 0, id_))
-    return Stamp(max(0, newest.clock - 10_000_000), newest.successor + 1, id_)
+    newest = max(versions, default=VersionTimestamp(0, 0, id_))
+    return VersionTimestamp(max(0, newest.clock - 10_000_000), newest.successor + 1, id_)
 
 
 def _one_answers(lookup: Lookup, register: bytes) -> Any:
@@ -71,7 +79,7 @@ def _one_answers(lookup: Lookup, register: bytes) -> Any:
 
 
 def _unchecked(prefix: bytes, version: Any, check: Any, *others: Any) -> Any:
-    return cas.conditional(prefix, version, pass_over, *others)
+    return cas.conditional_write(prefix, version, pass_over, *others)
 
 
 def _newest_votes(lookup: Lookup, register: bytes) -> Any:
@@ -81,11 +89,13 @@ def _newest_votes(lookup: Lookup, register: bytes) -> Any:
 def _shown(original: Any) -> Any:
     """What a replica accepts is among its rows at once, chosen or not."""
 
-    async def accept(self: BallotService, register: bytes, request: Accept, *others: Any) -> Any:
+    async def accept(
+        self: PaxosAcceptorService, register: bytes, request: Accept, *others: Any
+    ) -> Any:
         refused = await original(self, register, request, *others)
         if refused is None:
             rows = [Update(*row) for row in request.proposal.rows]
-            await self._rows.write(rows, (), Flags.MERGE)
+            await self._rows.write(rows, (), WriteFlags.MERGE)
         return refused
 
     return accept
@@ -104,7 +114,7 @@ def _judging(change: Any) -> Any:
     return wrap
 
 
-def _refusing_at_once(verdict: Verdict[Any]) -> Verdict[Any]:
+def _refusing_at_once(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
     refused = isinstance(verdict.result, CallerError)
     return replace(verdict, proposal=NOTHING, confirms=()) if refused else verdict
 
@@ -127,7 +137,7 @@ def _never_voiding(original: Any) -> Any:
 
 
 async def _hastily(
-    tables: Tables,
+    tables: TableCoordinator,
     prefix: bytes,
     late: ObjectVersion,
     riders: Any,
@@ -135,8 +145,8 @@ async def _hastily(
     checks: Sequence[Any] = (),
 ) -> ObjectVersion:
     """A late write is written again above what was met, without a ballot."""
-    stamp = Stamp(tables.stamp(clock), 0, late.id)
-    placed = late._replace(stamp=stamp, replaces=late.stamp)
+    stamp = VersionTimestamp(tables.next_timestamp(clock), 0, late.id)
+    placed = late._replace(timestamp=stamp, replaces=late.timestamp)
     row = Update(object_row(prefix, stamp), placed.encode())
     await tables.write([row, *(Update(*rider) for rider in riders)], checks=checks, new=False)
     return placed
@@ -158,7 +168,7 @@ BALLOTS: Final = (
     Mutant(
         "what is undecided is passed over",
         DECIDED,
-        named("garage_lite.core.paxos.decided", _none_undecided),
+        named("garage_lite.core.paxos.classify_slots", _none_undecided),
     ),
     Mutant(
         "successors go by another clock",
@@ -168,7 +178,7 @@ BALLOTS: Final = (
     Mutant(
         "conditions are not looked at",
         DECIDED,
-        named("garage_lite.core.store.objects.commit.conditional", _unchecked),
+        named("garage_lite.core.store.objects.commit.conditional_write", _unchecked),
     ),
     Mutant(
         "readers pass over what is undecided",
@@ -180,31 +190,33 @@ BALLOTS: Final = (
         ("races across layouts",),
         named(f"{PROPOSER}.voters", _newest_votes),
     ),
-    Mutant("what is accepted shows at once", DECIDED, around(BallotService, "accept", _shown)),
+    Mutant(
+        "what is accepted shows at once", DECIDED, around(PaxosAcceptorService, "accept", _shown)
+    ),
     Mutant(
         "a decision settles nothing",
         LATE,
-        named("garage_lite.core.table.cas._settled", lambda *_: ((), ())),
+        named("garage_lite.core.table.cas._finalized_by_decision", lambda *_: ((), ())),
     ),
     Mutant(
         "a refusal settles nothing",
         LATE,
-        around(commit, "conditional", _judging(_refusing_at_once)),
+        around(commit, "conditional_write", _judging(_refusing_at_once)),
     ),
     Mutant(
         "a refused proposal is not voided",
         ("a creator is refused later",),
         both(  # what settles the version that a refusal rests on voids, too
-            around(commit, "conditional", _judging(_refusing_at_once)),
-            around(paxos_registers, "deciding", _never_voiding),
+            around(commit, "conditional_write", _judging(_refusing_at_once)),
+            around(paxos_registers, "decide_steps", _never_voiding),
         ),
     ),
     Mutant(
         "a late write is written again without a ballot",
         LATE,
-        named("garage_lite.core.store.objects.commit.finished", _hastily),
+        named("garage_lite.core.store.objects.commit.finish_late_write", _hastily),
     ),
-    Mutant("notes are not kept", OVERTAKEN, setting(Acceptor, "_noting", _forgetful)),
+    Mutant("notes are not kept", OVERTAKEN, setting(Acceptor, "_with_notes", _forgetful)),
     Mutant(
         "readers do not see what is undecided",
         DECIDED,
@@ -213,6 +225,6 @@ BALLOTS: Final = (
     Mutant(
         "an accept does not carry what it was decided on",
         ("a refusal rests on one", *DECIDED),
-        named(f"{PROPOSER}.VERSIONS", VERSIONS._replace(carried=_carries_nothing)),
+        named(f"{PROPOSER}.VERSION_RULES", VERSION_RULES._replace(carried=_carries_nothing)),
     ),
 )

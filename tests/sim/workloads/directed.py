@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.layout.gossip import ENDPOINT as LAYOUT
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
-from garage_lite.core.cluster.table.service import FIRST, WRITE, Flags
+from garage_lite.core.cluster.table.service import FIRST, WRITE, WriteFlags
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId, partition_of
 from garage_lite.core.model.rowkeys import Table, object_prefix
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from tests.sim.harness.clients import SIZES, Client
 from tests.sim.harness.network import Hold
 from tests.sim.harness.simulation import Run
@@ -43,7 +43,7 @@ def holding(
     `table`: writes of its rows alone."""
     receivers, senders = set(run.cluster.ids(to)), set(run.cluster.ids(by))
 
-    def stops(node: NodeId, called: str, request: Request) -> bool:
+    def stops(node: NodeId, called: str, request: RpcRequest) -> bool:
         if node not in receivers or not called.startswith(endpoint):
             return False
         if senders and request.peer not in senders:
@@ -269,7 +269,9 @@ async def rows_come_late(run: Run) -> None:
     late = (
         holding(run, SYNC, sides),
         run.cluster.network.hold(
-            lambda node, called, request: called == WRITE and bool(request.payload[2] & Flags.MERGE)
+            lambda node, called, request: (
+                called == WRITE and bool(request.payload[2] & WriteFlags.MERGE)
+            )
         ),
     )
     await change(run, (3, 4, 5))

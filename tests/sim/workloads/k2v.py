@@ -11,10 +11,10 @@ import math
 from dataclasses import dataclass, field
 from typing import Final
 
-from garage_lite.core.model.k2v import Context, Item, Marker, is_newer
-from garage_lite.core.store.k2v.polls import Seen
-from garage_lite.core.store.k2v.ranges import Range, Room
-from garage_lite.core.store.k2v.service import Insert, Kind
+from garage_lite.core.model.k2v import Context, Item, SeenMarker, is_newer
+from garage_lite.core.store.k2v.polls import RangePollResult
+from garage_lite.core.store.k2v.ranges import K2vRange, ResponseReservation
+from garage_lite.core.store.k2v.service import Insert, ItemFilter
 from garage_lite.node import Node
 from tests.sim.harness.clients import Client
 from tests.sim.harness.cluster import SimNode
@@ -66,7 +66,7 @@ class K2vClient(Client):
         super().__init__(name, run.cluster, run.bucket, run.journal)
         self.book = book
         self.known: dict[Name, tuple[Values, Context]] = {}
-        self.marker: Marker | None = None
+        self.marker: SeenMarker | None = None
         self.view: dict[bytes, Item] = {}
         """What polls of the first partition key have told it."""
 
@@ -102,9 +102,9 @@ class K2vClient(Client):
         backwards = self.random.random() < 0.3
 
         async def page(node: Node) -> dict[bytes, Item]:
-            wanted = Range(reverse=backwards)
-            bucket, kind = self.bucket.id, Kind(tombstones=True)
-            found = await node.k2v.items(bucket, partition_key, wanted, kind, Room())
+            wanted = K2vRange(reverse=backwards)
+            bucket, kind = self.bucket.id, ItemFilter(tombstones=True)
+            found = await node.k2v.items(bucket, partition_key, wanted, kind, ResponseReservation())
             return dict(found.entries)
 
         items = await self._run(operation, page)
@@ -138,9 +138,9 @@ class K2vClient(Client):
         marker = self.marker
         operation = self._aside("follow")
 
-        async def poll(node: Node) -> Seen | None:
+        async def poll(node: Node) -> RangePollResult | None:
             bucket = self.bucket.id
-            return await node.k2v.poll_range(bucket, PARTITION_KEYS[0], Range(), marker, seconds)
+            return await node.k2v.poll_range(bucket, PARTITION_KEYS[0], K2vRange(), marker, seconds)
 
         seen = await self._run(operation, poll, at)
         if seen is not None:

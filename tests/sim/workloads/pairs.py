@@ -16,7 +16,7 @@ import pytest
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.lsm.merge import live_rows
-from garage_lite.core.workers.table.anti_entropy import SyncWorker
+from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from tests.sim.harness.clients import Client
 from tests.sim.harness.simulation import Run
 
@@ -127,7 +127,7 @@ def small_and_late() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr("garage_lite.core.disk.lsm.store.live_rows", one_by_one)
         patching.setattr("garage_lite.core.cluster.table.coordinator._PAGE_ROWS", PAGE_ROWS)
-        patching.setattr(SyncWorker, "_plan", lambda self: None)
+        patching.setattr(AntiEntropyWorker, "_plan", lambda self: None)
         yield
 
 

@@ -62,7 +62,7 @@ class Founder(Client):
         operation = self._begin(Kind.GET, name)
 
         async def find(node: Node) -> int | None:
-            await node.directory.fresh()
+            await node.directory.ensure_fresh()
             try:
                 return int.from_bytes((await node.directory.find(name)).id)
             except NoSuchBucket:

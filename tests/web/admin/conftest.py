@@ -20,20 +20,20 @@ from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.access_keys import Keys
-from garage_lite.core.store.admin_tokens import Tokens
+from garage_lite.core.store.access_keys import AccessKeys
+from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
-from garage_lite.core.store.objects.memory_budget import Budget
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.store.password_hash import SlowHash
-from garage_lite.core.workers.registry import Background
+from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.workers.registry import Workers
 from garage_lite.system import SystemEntropy
 from garage_lite.web.admin.operations import call
-from garage_lite.web.admin.protocol.auth import Access
-from garage_lite.web.admin.protocol.context import AdminContext, NodeFacts, Space
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
+from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.blocks_on_disk import lone_blocks
 from tests.core.layout.build import GB, node
@@ -82,11 +82,11 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     block_files = await BlockFiles.open(files, directories, state, entropy, BlockOptions())
     leases = BlockLeases()
     blocks = lone_blocks(disk.replica, tables, block_files, HERE, leases)
-    storage = Storage(tables, blocks, Budget(16 * MIB), HERE, b"b" * 16)
-    directory = await Directory.load(tables)
+    storage = Storage(tables, blocks, MemoryBudget(16 * MIB), HERE, b"b" * 16)
+    directory = await CatalogCache.load(tables)
     layout = ClusterLayout(disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT)
     sync = lone_sync(disk, HERE)
-    background = Background(
+    background = Workers(
         blocks.store,
         blocks,
         sync,
@@ -100,14 +100,14 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     context = AdminContext(
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
-        directory=directory,
+        catalog=directory,
         buckets=Buckets(tables),
-        keys=Keys(tables, directory),
+        keys=AccessKeys(tables, directory),
         uploads=Uploads(storage),
         storage=storage,
         layout=layout,
         metadata=disk.store,
-        metadata_space=lambda: Space(7 * GB, 10 * GB),
+        metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         blocks=blocks.store,
         workers=background.runner,
         variables=background.variables,
@@ -118,12 +118,14 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         is_recovering=background.is_recovering,
         is_catching_up=background.is_catching_up,
         cluster=Cluster(HERE, Endpoints(), NoPeers()),
-        access=Access(
-            Tokens(tables, directory, SlowHash(storage.budget)), disk.clock, admin_token=TOKEN
+        access=TokenAuthorizer(
+            AdminTokens(tables, directory, PasswordHasher(storage.budget)),
+            disk.clock,
+            admin_token=TOKEN,
         ),
     )
     yield Lone(context, disk, Objects(storage))
     await background.stop()
-    await storage.settle()
+    await storage.wait_for_cleanups()
     await block_files.close()
     await disk.close()

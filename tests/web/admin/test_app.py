@@ -17,7 +17,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.web.admin import service as admin_service
-from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.service import HttpPort, serve_admin
 from tests.core.layout.build import GB
 from tests.web.admin.conftest import HERE, TOKEN, Lone
@@ -130,7 +130,7 @@ async def test_one_token_of_several_does_not_open(port: Port) -> None:
 
 
 async def test_without_a_token_configured_nobody_enters(lone: Lone) -> None:
-    access = Access(lone.context.access.tokens, lone.disk.clock)
+    access = TokenAuthorizer(lone.context.access.tokens, lone.disk.clock)
     server = await serve_admin(replace(lone.context, access=access), "127.0.0.1:0")
     async with aiohttp.ClientSession() as client:
         port = Port(lone, server, client)
@@ -253,7 +253,7 @@ async def test_a_bug_of_ours_is_told_without_details(
     def broken() -> Any:
         raise RuntimeError("inside")
 
-    monkeypatch.setattr(port.lone.context.directory, "buckets", broken)
+    monkeypatch.setattr(port.lone.context.catalog, "buckets", broken)
     status, code, message = await port.refused("GET", "/v2/ListBuckets")
     assert (status, code) == (500, "InternalError") and "inside" not in message
     assert "RuntimeError: inside" in caplog.text

@@ -9,7 +9,7 @@ from garage_lite.cli.remote import maintenance
 from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
-from garage_lite.core.net.rpc.session import JSON_API, Request, operations_handler
+from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.operations import bound_operations, call
 from tests.core.cluster.direct_peers import Neighbourhood
@@ -34,7 +34,7 @@ class Street:
         self.asked: list[Any] = []
         self.answer: Any = {"success": {PEER.hex(): "well"}, "error": {}}
 
-    async def _answer(self, request: Request) -> Any:
+    async def _answer(self, request: RpcRequest) -> Any:
         self.asked.append(request.payload)
         if isinstance(self.answer, Exception):
             raise self.answer

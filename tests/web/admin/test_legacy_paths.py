@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from garage_lite.web.admin.legacy_paths import _PATHS, old_path
+from garage_lite.web.admin.legacy_paths import _PATHS, find_legacy_path
 from garage_lite.web.admin.operations import OPERATIONS
-from garage_lite.web.admin.service import called
+from garage_lite.web.admin.service import metric_label
 from tests.web.admin.test_app import Port, port
 
 __all__ = ["port"]
@@ -40,7 +40,7 @@ async def test_what_is_gone_says_so(
 
 def test_fields_of_the_query_choose_the_operation() -> None:
     def named(method: str, path: str, *query: str) -> str | None:
-        found = old_path(1, method, path, query)
+        found = find_legacy_path(1, method, path, query)
         return None if found is None else found.operation
 
     assert named("GET", "key") == "ListKeys"
@@ -101,4 +101,4 @@ async def test_version_0_shows_secrets(port: Port) -> None:
     ],
 )
 def test_requests_are_counted_by_garages_names(method: str, target: str, name: str) -> None:
-    assert called(make_mocked_request(method, target)) == name
+    assert metric_label(make_mocked_request(method, target)) == name

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from garage_lite.web.admin.manual import PATH, address, manual_page, pages
+from garage_lite.web.admin.manual import PATH, manual_page, pages, resolve_link
 
 
 def followed(start: str) -> dict[str, str]:
@@ -39,9 +39,9 @@ def test_only_pages_are_served(name: str) -> None:
 
 
 def test_where_links_lead() -> None:
-    assert address("applications/restic", "../limits.md#memory") == "/manual/limits#memory"
-    assert address("limits", "index.md") == "/manual/"
-    assert address("limits", "https://example.org/") == "https://example.org/"
-    assert address("limits", "#memory") == "#memory"
+    assert resolve_link("applications/restic", "../limits.md#memory") == "/manual/limits#memory"
+    assert resolve_link("limits", "index.md") == "/manual/"
+    assert resolve_link("limits", "https://example.org/") == "https://example.org/"
+    assert resolve_link("limits", "#memory") == "#memory"
     for nowhere in ("../../../LICENSE", "gone.md", "javascript:alert(1)", "//evil.example/x.md"):
-        assert address("limits", nowhere) is None
+        assert resolve_link("limits", nowhere) is None

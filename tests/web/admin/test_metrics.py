@@ -14,11 +14,11 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from prometheus_client.parser import text_string_to_metric_families
 
-from garage_lite.core.metrics import Requests
+from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.web.admin.metrics import Measured, metrics_text
+from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from tests.core.layout.build import node
 from tests.process import REGION, NodeProcess, free_ports
 from tests.web.admin.conftest import HERE, Lone
@@ -148,11 +148,11 @@ def test_real_traffic_moves_the_series_by_as_much(running: Node) -> None:
 
 
 async def test_what_goes_on_between_nodes_has_garages_labels(lone: Lone) -> None:
-    measured = Measured(3, None)
+    measured = MetricSources(3, None)
     for name in ("api_s3", "api_k2v", "api_admin", "web"):
         names = ("host", "method") if name == "web" else ("api_endpoint",)
-        measured.doors[name] = Requests(*names)
-        measured.doors[name].ended(names, 500, 1)
+        measured.listeners[name] = RequestMetrics(*names)
+        measured.listeners[name].record(names, 500, 1)
     there, counts = node(2), lone.context.cluster.counts
 
     async def failing(error: Exception) -> None:
@@ -164,8 +164,8 @@ async def test_what_goes_on_between_nodes_has_garages_labels(lone: Lone) -> None
     tables = lone.context.storage.tables.rows.counts
     for counter in (tables.sent, tables.received):
         counter_rows = [(bytes((Table.OBJECT, 0)), b"")]
-        tables.travelled(counter, there, counter_rows)
-    lone.context.storage.blocks.offload.sent.add((there.hex()[:16],))
+        tables.record_transfer(counter, there, counter_rows)
+    lone.context.storage.blocks.handoff.sent.add((there.hex()[:16],))
     scraped = Scraped(metrics_text(lone.context, measured))
     check_names(scraped)
     ends = {"from": HERE.hex()[:16], "to": there.hex()[:16], "rpc_endpoint": "rows/read"}
@@ -178,7 +178,7 @@ async def test_what_goes_on_between_nodes_has_garages_labels(lone: Lone) -> None
 
 
 async def test_a_node_that_has_nothing_yet_shows_zeros(lone: Lone) -> None:
-    scraped = Scraped(metrics_text(lone.context, Measured(3, None)))
+    scraped = Scraped(metrics_text(lone.context, MetricSources(3, None)))
     assert scraped.value("garage_replication_factor") == 3
     assert scraped.value("block_compression_level") == scraped.value("cluster_available") == 0
     assert scraped.value("table_size", table_name="object") == 0

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from blake3 import blake3
 
-from garage_lite.web.admin.openapi import DESCRIBED, PATHS, document
+from garage_lite.web.admin.openapi import OPERATION_DOCS, PATHS, document
 from garage_lite.web.admin.operations import OPERATIONS, BodyForm
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.layout.build import GB
@@ -61,7 +61,7 @@ def objects(schema: Any) -> Iterator[dict[str, Any]]:
 
 
 def test_every_operation_is_described_and_garages_are_there() -> None:
-    assert set(DESCRIBED) == set(OPERATIONS) >= GARAGE
+    assert set(OPERATION_DOCS) == set(OPERATIONS) >= GARAGE
     special = {"/health", "/check", "/metrics"}
     assert set(document()["paths"]) == special | {f"/v2/{name}" for name in OPERATIONS}
     for name, wanted in OPERATIONS.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from garage_lite.core.metrics import SETS_MAX, Counter, Histogram, Requests
+from garage_lite.core.metrics import SETS_MAX, Counter, Histogram, RequestMetrics
 from garage_lite.web.admin.prometheus import Exposition
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -47,9 +47,9 @@ def test_a_histogram_is_cumulative_and_in_seconds() -> None:
 
 
 def test_a_door_has_three_series_and_what_is_too_much_is_marked() -> None:
-    requests = Requests("host")
+    requests = RequestMetrics("host")
     for number in range(SETS_MAX + 2):
-        requests.ended((f"{number}",), 404, 10)
+        requests.record((f"{number}",), 404, 10)
     page = Exposition()
     page.requests("web", "requests", requests)
     found = read(page)

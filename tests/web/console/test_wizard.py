@@ -6,16 +6,21 @@ import pytest
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import DataDirError
-from garage_lite.web.console.auth.local_network import is_near
-from garage_lite.web.console.state.machine import Place
-from garage_lite.web.console.state.wizard_state import PAGES, Event, Progress, State
+from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.state.machine import DataLocation
+from garage_lite.web.console.state.wizard_state import (
+    PAGES,
+    WizardEvent,
+    WizardProgress,
+    WizardState,
+)
 from garage_lite.web.console.wizard.bucket import PURPOSES
-from garage_lite.web.console.wizard.durability_text import copies_in_words
+from garage_lite.web.console.wizard.durability_text import describe_durability
 from garage_lite.web.console.wizard.snippets import (
     EXAMPLE_HOST,
     EXAMPLE_KEY,
     EXAMPLE_SECRET,
-    Access,
+    BucketAccess,
     snippets,
 )
 from garage_lite.web.console.wizard.storage import capacity_of
@@ -27,24 +32,24 @@ GB = 10**9
 
 async def test_it_goes_on_where_it_was() -> None:
     files = SimFiles()
-    progress = Progress(files, WHERE)
+    progress = WizardProgress(files, WHERE)
     assert progress.page() == "/setup"
     with pytest.raises(KeyError):
-        await progress.take(Event.FINISHED)
-    await progress.take(Event.CLAIMED)
-    assert Progress(files, WHERE).page() == "/setup/storage"
-    await progress.keep(path="/disk", capacity="5")
-    assert Progress(files, WHERE).page() == "/setup/cluster"
-    await progress.keep(cluster="new")
-    again = Progress(files, WHERE)
+        await progress.advance(WizardEvent.FINISHED)
+    await progress.advance(WizardEvent.CLAIMED)
+    assert WizardProgress(files, WHERE).page() == "/setup/storage"
+    await progress.save_drafts(path="/disk", capacity="5")
+    assert WizardProgress(files, WHERE).page() == "/setup/cluster"
+    await progress.save_drafts(cluster="new")
+    again = WizardProgress(files, WHERE)
     assert again.page() == "/setup/place"
     assert [page for page in PAGES if again.may_show(page)] == ["storage", "cluster", "place"]
-    await again.take(Event.LAID_OUT)
+    await again.advance(WizardEvent.LAID_OUT)
     assert [page for page in PAGES if again.may_show(page)] == ["bucket"]
-    await again.keep(bucket="files")
+    await again.save_drafts(bucket="files")
     assert again.page() == "/setup/connect"
-    await again.take(Event.FINISHED)
-    assert Progress(files, WHERE).state is State.DONE and again.page() == "/"
+    await again.advance(WizardEvent.FINISHED)
+    assert WizardProgress(files, WHERE).state is WizardState.DONE and again.page() == "/"
 
 
 def test_a_damaged_state_is_told() -> None:
@@ -52,7 +57,7 @@ def test_a_damaged_state_is_told() -> None:
     files.make_directory(WHERE)
     replace_whole(files, WHERE, "setup.json", b'{"state": "lost", "drafts": {}}')
     with pytest.raises(DataDirError, match=r"setup\.json can't be read"):
-        Progress(files, WHERE)
+        WizardProgress(files, WHERE)
 
 
 @pytest.mark.parametrize(
@@ -65,8 +70,8 @@ def test_a_damaged_state_is_told() -> None:
     ],
 )  # fmt: skip
 def test_who_is_a_neighbour(address: str | None, near: bool) -> None:
-    assert is_near(address, ["Host", "Cookie"]) is near
-    assert not is_near(address, ["Host", "X-Forwarded-For"])
+    assert is_local_client(address, ["Host", "Cookie"]) is near
+    assert not is_local_client(address, ["Host", "X-Forwarded-For"])
 
 
 @pytest.mark.parametrize(
@@ -81,18 +86,18 @@ def test_who_is_a_neighbour(address: str | None, near: bool) -> None:
     ],
 )
 def test_what_a_layout_survives(copies: int, zones: int, words: str) -> None:
-    assert copies_in_words(copies, zones).key == words
+    assert describe_durability(copies, zones).key == words
 
 
 def test_some_space_is_left_for_the_system() -> None:
-    assert capacity_of(Place("/d", 100 * GB, 200 * GB), 80) == 80 * GB
-    assert capacity_of(Place("/d", 20 * GB, 200 * GB), 95) == 15 * GB
-    assert capacity_of(Place("/d", 6 * GB, 200 * GB), 80) == 2.4 * GB
+    assert capacity_of(DataLocation("/d", 100 * GB, 200 * GB), 80) == 80 * GB
+    assert capacity_of(DataLocation("/d", 20 * GB, 200 * GB), 95) == 15 * GB
+    assert capacity_of(DataLocation("/d", 6 * GB, 200 * GB), 80) == 2.4 * GB
 
 
 @pytest.mark.parametrize("bucket", ["files", PURPOSES["mastodon"], "region-garage"])
 def test_snippets_hold_this_node_and_nothing_of_the_examples(bucket: str) -> None:
-    access = Access("box.local", 4000, "home", bucket, "GKmine", "my-secret")
+    access = BucketAccess("box.local", 4000, "home", bucket, "GKmine", "my-secret")
     found = {each.name: each.text for each in snippets(access)}
     assert set(found) == {
         "aws", "rclone", "restic", "nextcloud", "mastodon", "synapse", "peertube", "cyberduck",

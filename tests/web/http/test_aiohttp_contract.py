@@ -1,4 +1,4 @@
-"""What fast_path.py relies on inside aiohttp 3.14, pinned: when this fails after an upgrade, read
+"""What connection.py relies on inside aiohttp 3.14, pinned: when this fails after an upgrade, read
 that file again before touching the version."""
 
 from __future__ import annotations

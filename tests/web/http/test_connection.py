@@ -25,8 +25,8 @@ from garage_lite.web.http import connection as http_connection
 from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.middleware import Endpoint
-from garage_lite.web.http.request import Answered, Exchange
-from garage_lite.web.http.response import Reply, send
+from garage_lite.web.http.request import HttpExchange, SentResponse
+from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.service import serve_s3
 from tests.sigv4 import UNSIGNED
 from tests.web.world import S3World, Wire, request_bytes
@@ -213,9 +213,9 @@ class Gate:
         self.entered = 0
         self.cancelled = 0
         self.payloads: list[Any] = []
-        real: Callable[[Endpoint, Exchange], Awaitable[Answered]] = Endpoint.serve
+        real: Callable[[Endpoint, HttpExchange], Awaitable[SentResponse]] = Endpoint.serve
 
-        async def serve(endpoint: Endpoint, exchange: Exchange) -> Answered:
+        async def serve(endpoint: Endpoint, exchange: HttpExchange) -> SentResponse:
             self.entered += 1
             self.payloads.append(exchange.payload)
             endpoint.in_flight += 1
@@ -279,7 +279,7 @@ async def test_nothing_more_is_written_to_who_has_gone() -> None:
     transport = Leaving()
     connection = BaseProtocol(asyncio.get_running_loop())
     connection.transport = transport
-    reply = Reply(stream=chunks(), length=100)
+    reply = HttpResponse(stream=chunks(), length=100)
     with pytest.raises(ConnectionError):
         await send(connection, reply, keep_alive=True, common="", with_body=True)
     assert transport.writes == 2, "the head, and the chunk after which it was noticed"

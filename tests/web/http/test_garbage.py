@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.store.objects.memory_budget import Hold
+from garage_lite.core.store.objects.memory_budget import Reservation
 from garage_lite.web.s3.protocol.request import S3Request
 from tests.web.world import S3World
 
@@ -31,7 +31,7 @@ async def test_no_request_waits_for_the_collector(
     tmp_path: Path, method: str, path: str, size: int, headers: dict[str, str], status: int
 ) -> None:
     def left() -> int:
-        return sum(type(one) in (S3Request, Hold) for one in gc.get_objects())
+        return sum(type(one) in (S3Request, Reservation) for one in gc.get_objects())
 
     async with S3World(tmp_path) as w:
         await w.call("PUT", "/bucket")

@@ -146,7 +146,7 @@ async def test_handshakes_have_places_too(w: S3World, connect: Connect, tmp_path
     assert await silent[0].ended()
     for wire in silent:
         wire.close()
-    await until(lambda: not door._web_server._present)
+    await until(lambda: not door._web_server._transports)
     await door.stop(1)
 
 

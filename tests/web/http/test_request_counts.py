@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.metrics import Requests
+from garage_lite.core.metrics import RequestMetrics
 from garage_lite.web.site.service import SiteService, serve_sites
 from tests.web.k2v.world import BUCKET, K2vWorld
 from tests.web.site.world import ROOT, SiteWorld
 from tests.web.world import S3World, request_bytes
 
 
-def counted(counts: Requests) -> dict[tuple[str, ...], int]:
+def counted(counts: RequestMetrics) -> dict[tuple[str, ...], int]:
     return {labels: sum(buckets) for labels, buckets, _ in counts.durations.series()}
 
 
-def failed(counts: Requests) -> dict[tuple[str, ...], int]:
+def failed(counts: RequestMetrics) -> dict[tuple[str, ...], int]:
     return dict(counts.errors.series())
 
 

@@ -16,8 +16,8 @@ from botocore.config import Config
 
 from garage_lite.core.errors import ConfigError
 from garage_lite.web.http import tls
-from garage_lite.web.http.server import Door
-from garage_lite.web.http.tls import Certificate, keep_fresh
+from garage_lite.web.http.server import HttpListener
+from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
 from tests.web.world import S3World
@@ -53,7 +53,7 @@ def opened(pair: Pair) -> Certificate:
     return Certificate(str(pair[0]), str(pair[1]))
 
 
-async def served(w: S3World, certificate: Certificate) -> Door:
+async def served(w: S3World, certificate: Certificate) -> HttpListener:
     return await serve_s3(w.context, ["127.0.0.1:0"], certificate=certificate)
 
 
@@ -167,12 +167,12 @@ async def test_the_files_are_looked_at_now_and_then_and_when_told(
 
     monkeypatch.setattr(Certificate, "refresh", refresh)
     certificate, wake = opened(pair), asyncio.Event()
-    task = asyncio.create_task(keep_fresh([certificate], wake))
+    task = asyncio.create_task(watch_certificates([certificate], wake))
     put(made["second"], pair)
     wake.set()
     async with asyncio.timeout(10):
         assert await read.get()
-        monkeypatch.setattr(tls, "LOOK_SECONDS", 0.01)
+        monkeypatch.setattr(tls, "RELOAD_CHECK_SECONDS", 0.01)
         wake.set()
         assert not await read.get()
         put(made["first"], pair)

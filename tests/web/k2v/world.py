@@ -24,13 +24,13 @@ from botocore.credentials import Credentials
 from yarl import URL
 
 from garage_lite.config import from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.node import Node, World, running_node
+from garage_lite.node import Node, Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
@@ -72,8 +72,8 @@ class K2vWorld:
         self.key: AccessKey
 
     async def __aenter__(self) -> Self:
-        config = from_table(settings(self._directory), None, Flags())
-        world = World(LocalFiles(), SystemClock(), SystemEntropy())
+        config = from_table(settings(self._directory), None, GlobalFlags())
+        world = Platform(LocalFiles(), SystemClock(), SystemEntropy())
         world.files.make_directory(config.metadata_dir)
         key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
         enter = self._stack.enter_async_context

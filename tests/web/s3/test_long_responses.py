@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from garage_lite.core.errors import QuorumNotReached
-from garage_lite.core.model.uploads import Part
+from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.copy import Copies
 from garage_lite.web.s3.protocol import responses
 from tests.core.store.world import pattern
@@ -28,7 +28,7 @@ async def test_the_client_waits_and_learns_the_outcome(
 ) -> None:
     copy_part = Copies.copy_part
 
-    async def slowly(*arguments: Any) -> Part:
+    async def slowly(*arguments: Any) -> UploadPart:
         await asyncio.sleep(PATIENCE_SECONDS + 0.5)
         if fails:
             raise QuorumNotReached

@@ -9,8 +9,8 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.errors import QuorumNotReached
-from garage_lite.core.model.rowkeys import Table, everywhere_row
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.catalog.cache import CatalogCache
 from tests.web.world import S3World
 
 
@@ -25,7 +25,7 @@ class Elsewhere:
         self._unknown: list[bytes] = []
 
     def unlearn(self, table: Table, own: bytes) -> None:
-        key = everywhere_row(table, own)
+        key = catalog_row(table, own)
         self._unknown.append(key)
         self._world.names.refresh(key, None)
 
@@ -54,9 +54,9 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
 @pytest.fixture
 def elsewhere(w: S3World, monkeypatch: pytest.MonkeyPatch) -> Elsewhere:
     found = Elsewhere(w)
-    monkeypatch.setattr(Directory, "fresh", lambda _: found.fresh())
-    monkeypatch.setattr(Directory, "look", lambda _: found.look())
-    monkeypatch.setattr(Directory, "is_fresh", property(lambda _: not found.lapsed))
+    monkeypatch.setattr(CatalogCache, "ensure_fresh", lambda _: found.fresh())
+    monkeypatch.setattr(CatalogCache, "fetch_latest", lambda _: found.look())
+    monkeypatch.setattr(CatalogCache, "is_fresh", property(lambda _: not found.lapsed))
     return found
 
 

@@ -25,7 +25,9 @@ async def eat(w: S3World) -> None:
     await w.cascade()
     w.clock.offset_s += BLOCK_DELETE_DELAY_MS // 1000 + 1
     blocks = w.blocks
-    queue = ResyncQueue(blocks.store, blocks.fetcher.fetch, blocks.offload.offer, blocks.costs.of)
+    queue = ResyncQueue(
+        blocks.store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
+    )
     while await queue.step():
         pass
     # Clients sign with the real time.

@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from garage_lite.core.errors import QuorumNotReached, StorageFailed
 from garage_lite.core.model.website import RedirectTo, RoutingRule
-from garage_lite.web.http.server import open_door
+from garage_lite.web.http.server import open_listener
 from garage_lite.web.site.service import SiteService, serve_sites
 from tests.web.s3.handlers.test_sse_c import KEY
 from tests.web.site.world import ROOT, SiteWorld
@@ -334,7 +334,7 @@ async def test_a_target_with_the_same_host(w: SiteWorld) -> None:
 
 async def test_a_node_without_a_layout(w: SiteWorld) -> None:
     service = SiteService(replace(w.sites, has_layout=lambda: False))
-    door = await open_door(service, ["127.0.0.1:0"], clock=w.clock, entropy=w.sites.entropy)
+    door = await open_listener(service, ["127.0.0.1:0"], clock=w.clock, entropy=w.sites.entropy)
     w.site_port = door.ports[0]
     assert (await w.visit("/")).status == 503
     await door.stop(1)

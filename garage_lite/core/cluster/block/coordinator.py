@@ -17,14 +17,14 @@ from typing import Any, Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.fetcher import BlockCosts, BlockFetcher
-from garage_lite.core.cluster.block.handoff import BlockOffload
+from garage_lite.core.cluster.block.handoff import BlockHandoff
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.cluster.block.pipelined_commit import Offers
+from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
 from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender
-from garage_lite.core.cluster.block.service import BlockService, Reference
+from garage_lite.core.cluster.block.service import BlockService, ReferenceRow
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, QuorumNotReached, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -40,7 +40,7 @@ U = TypeVar("U")
 _CLOSE_SECONDS: Final = 5.0
 
 
-class Blocks:
+class BlockCoordinator:
     """The cluster's blocks, as object operations use them."""
 
     def __init__(self, store: BlockStore, cluster: Cluster, layout: ClusterLayout) -> None:
@@ -54,8 +54,8 @@ class Blocks:
         self.sender = BlockSender(cluster, layout, self.service, self.throttle)
         self.fetcher = BlockFetcher(cluster, layout, store, self.throttle)
         self.costs = BlockCosts(cluster, store, self.fetcher.sources)
-        self.offload = BlockOffload(cluster, layout, store, self.sender)
-        self.offers = Offers(store, cluster, layout, self.service.kept)
+        self.handoff = BlockHandoff(cluster, layout, store, self.sender)
+        self.pipelined_commit = PipelinedCommit(store, cluster, layout, self.service.block_stored)
         self.leases = ReadLeases(store.leases, cluster, layout)
 
     async def put(
@@ -72,27 +72,27 @@ class Blocks:
         DiskFull or StorageFailed. After an error, the rows may exist without the block, or the
         block without the rows.
         """
-        if self.store.tables.alone:
+        if self.store.tables.single_node:
             async with self.store.locks.hold(block):
                 await self.store.tables.write(rows)
                 await self.store.files.put(block, parts, compress=compress, verify=False)
             return
-        references, others = _parted(rows)
+        references, others = _split_references(rows)
         stored = await self.store.files.prepare(parts, compress=compress)
         del parts
-        await self._twice(lambda: self._send(block, stored, references, others))
+        await self._retry_on_new_layout(lambda: self._send(block, stored, references, others))
 
     async def _send(
         self,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         others: Sequence[Change],
     ) -> None:
-        if self.sender.takes_along(block, others):
+        if self.sender.has_same_replicas(block, others):
             await self.sender.put(block, stored, references, others)
         else:
-            await _together(self.sender.put(block, stored, references), self._write(others))
+            await _gather_pair(self.sender.put(block, stored, references), self._write(others))
 
     async def get(self, block: BlockHash) -> bytes:
         """Return a block's verified content, from the local disk or from the nearest node that has
@@ -107,22 +107,25 @@ class Blocks:
         except (BlockMissing, BlockCorrupt, StorageFailed):
             if not self.fetcher.others(block):
                 raise
-            await self.store.heal(block)
+            await self.store.queue_if_missing(block)
             return await self.fetcher.get(block)
 
-    async def refer(self, blocks: Sequence[BlockHash], rows: Sequence[Change]) -> list[BlockHash]:
+    async def add_references(
+        self, blocks: Sequence[BlockHash], rows: Sequence[Change]
+    ) -> list[BlockHash]:
         """Add references (`rows`) to blocks that should already be stored.
 
         Return the blocks that too few of their owners have, which the caller must put again. If
         this node is the only owner, it takes each block's lock after writing the rows. A deletion
         in progress has finished by then, and a later one counts the new references.
         """
-        if self.store.tables.alone:
+        if self.store.tables.single_node:
             await self.store.tables.write(rows)
             return [block for block in dict.fromkeys(blocks) if not await self._has(block)]
-        references, others = _parted(rows)
-        missing, _ = await _together(
-            self._twice(lambda: self.sender.refer(references)), self._write(others)
+        references, others = _split_references(rows)
+        missing, _ = await _gather_pair(
+            self._retry_on_new_layout(lambda: self.sender.add_references(references)),
+            self._write(others),
         )
         return missing
 
@@ -140,19 +143,19 @@ class Blocks:
         if rows:
             await self.store.tables.write(rows)
 
-    async def _twice(self, send: Callable[[], Awaitable[T]]) -> T:
+    async def _retry_on_new_layout(self, send: Callable[[], Awaitable[T]]) -> T:
         """Call `send`. If a peer has a newer layout, fetch that layout and retry once."""
         try:
             return await send()
-        except Stale as stale:
+        except LayoutOutdated as stale:
             await self.store.tables.catch_up(stale.node)
         try:
             return await send()
-        except Stale as still:
+        except LayoutOutdated as still:
             raise QuorumNotReached("the cluster layout is changing") from still
 
 
-def _parted(rows: Sequence[Change]) -> tuple[list[Reference], list[Change]]:
+def _split_references(rows: Sequence[Change]) -> tuple[list[ReferenceRow], list[Change]]:
     """Split rows into block references and other rows.
 
     Each reference is paired with the page in `rows` that lists its block.
@@ -168,13 +171,15 @@ def _parted(rows: Sequence[Change]) -> tuple[list[Reference], list[Change]]:
     for row in rows:
         if isinstance(row, Update) and row.key[0] == Table.BLOCK_REF:
             named = (row.key[34:], BlockHash(row.key[2:34]))
-            references.append(Reference(row.key, row.value, pages.get(named)))
+            references.append(ReferenceRow(row.key, row.value, pages.get(named)))
         else:
             others.append(row)
     return references, others
 
 
-async def _together(first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, U]) -> tuple[T, U]:
+async def _gather_pair(
+    first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, U]
+) -> tuple[T, U]:
     """Run both coroutines concurrently. If one fails, cancel the other and raise the error."""
     tasks = asyncio.create_task(first), asyncio.create_task(second)
     try:

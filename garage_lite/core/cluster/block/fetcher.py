@@ -25,8 +25,8 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from typing import Any, Final
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pacing import Cost
-from garage_lite.core.block.replica_choice import Maglev, Nearness
+from garage_lite.core.block.pacing import TransferCost
+from garage_lite.core.block.replica_choice import LatencyEstimates, Maglev
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.service import CHECK, GET, SIZES, STORED_BYTES_MAX
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -41,16 +41,16 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
-from garage_lite.core.net.rpc.session import put_off
+from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
-from garage_lite.core.tasks import together
+from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK
 
 log = logging.getLogger("garage_lite.core.cluster.block_fetching")
 cost_log = logging.getLogger("garage_lite.core.cluster.block_costs")
 
-_Answer = tuple[StoredBlock, bytes]
+_FetchedBlock = tuple[StoredBlock, bytes]
 """A block in stored form, and its verified content."""
 
 GET_SECONDS: Final = 30.0
@@ -59,7 +59,7 @@ STALL_SECONDS: Final = 5.0
 """A transfer that has started fails if no data arrives for this long."""
 STALL_BACKGROUND_SECONDS: Final = 120.0
 CHECK_SECONDS: Final = 10.0
-TIDYING_MAX: Final = 64
+CLEANUP_TASKS_MAX: Final = 64
 """Maximum number of background cleanup tasks, which mostly drain abandoned streams."""
 
 
@@ -73,9 +73,9 @@ class BlockFetcher:
         self._layout = layout
         self._store = store
         self._throttle = throttle
-        self._nearness = Nearness()
+        self._latencies = LatencyEstimates()
         self._maglev = Maglev(())
-        self._tidying: set[asyncio.Task[Any]] = set()
+        self._cleanup_tasks: set[asyncio.Task[Any]] = set()
 
     def sources(self, block: BlockHash) -> list[NodeId]:
         """Return the reachable peers that may have a block, in the order in which to try them."""
@@ -89,7 +89,7 @@ class BlockFetcher:
 
         def distance(node: NodeId) -> float:
             trip_us = self._cluster.round_trip(node) * 1_000_000
-            return self._nearness.band(node, trip_us, now_us) + rank[node] / (len(rank) + 1)
+            return self._latencies.band(node, trip_us, now_us) + rank[node] / (len(rank) + 1)
 
         return [
             node
@@ -116,30 +116,32 @@ class BlockFetcher:
         return (await self._race(block, background=True))[0]
 
     async def close(self) -> None:
-        for task in self._tidying:
+        for task in self._cleanup_tasks:
             task.cancel()
-        await asyncio.gather(*self._tidying, return_exceptions=True)
+        await asyncio.gather(*self._cleanup_tasks, return_exceptions=True)
 
     # --- hedging across nodes
 
-    async def _race(self, block: BlockHash, *, background: bool) -> _Answer:
+    async def _race(self, block: BlockHash, *, background: bool) -> _FetchedBlock:
         queue = deque(self.sources(block))
         if not queue and not self.others(block):
             raise BlockMissing(f"no copy of block {block.hex()} is left on this node")
-        asked = set(queue)
+        tried = set(queue)
         running: list[_Attempt] = []
         failures: list[Exception] = []
-        news = asyncio.Event()
+        progress = asyncio.Event()
         late = True
         try:
-            while queue or running or (queue := self._strangers(asked)):
+            while queue or running or (queue := self._untried_peers(tried)):
                 begun = any(one.has_begun for one in running)
                 if queue and not begun and (late or not running):
-                    running.append(self._start(queue.popleft(), block, background, news))
+                    running.append(self._start(queue.popleft(), block, background, progress))
                 hedge = bool(queue) and not begun and not background
-                late = not await _happens(news, self._patience(running[-1]) if hedge else None)
+                late = not await _wait_for_progress(
+                    progress, self._hedge_delay_seconds(running[-1]) if hedge else None
+                )
                 if late:
-                    self._nearness.failed(running[-1].node, self._now_us())
+                    self._latencies.record_failure(running[-1].node, self._now_us())
                 for one in [one for one in running if one.task.done()]:
                     running.remove(one)
                     error = one.task.exception()
@@ -157,15 +159,15 @@ class BlockFetcher:
         finally:
             for one in running:
                 one.task.cancel()
-        raise _why_not(block, [*failures, *self._unasked(block)])
+        raise _fetch_error(block, [*failures, *self._unreachable_errors(block)])
 
-    def _strangers(self, asked: set[NodeId]) -> deque[NodeId]:
+    def _untried_peers(self, tried: set[NodeId]) -> deque[NodeId]:
         """Return the connected peers that are not in `tried`, and add them to it."""
-        found = deque(sorted(set(self._cluster.peers.connected()) - asked))
-        asked.update(found)
+        found = deque(sorted(set(self._cluster.peers.connected()) - tried))
+        tried.update(found)
         return found
 
-    def _unasked(self, block: BlockHash) -> list[Exception]:
+    def _unreachable_errors(self, block: BlockHash) -> list[Exception]:
         """Return an error for each disconnected node that may have the block, since its response is
         unknown."""
         return [
@@ -175,22 +177,22 @@ class BlockFetcher:
         ]
 
     def _start(
-        self, node: NodeId, block: BlockHash, background: bool, news: asyncio.Event
+        self, node: NodeId, block: BlockHash, background: bool, progress: asyncio.Event
     ) -> _Attempt:
-        attempt = _Attempt(node, news)
-        attempt.task = asyncio.create_task(self._ask(attempt, block, background))
-        attempt.task.add_done_callback(lambda _: news.set())
+        attempt = _Attempt(node, progress)
+        attempt.task = asyncio.create_task(self._fetch_from(attempt, block, background))
+        attempt.task.add_done_callback(lambda _: progress.set())
         return attempt
 
-    def _patience(self, attempt: _Attempt) -> float:
+    def _hedge_delay_seconds(self, attempt: _Attempt) -> float:
         trip_us = self._cluster.round_trip(attempt.node) * 1_000_000
-        return self._nearness.patience_us(attempt.node, trip_us) / 1_000_000
+        return self._latencies.hedge_delay_us(attempt.node, trip_us) / 1_000_000
 
     def _failed(self, node: NodeId, block: BlockHash, error: Exception) -> None:
         log.info("block %s: node %s: %s", block.hex(), node.hex()[:16], error)
-        self._nearness.failed(node, self._now_us())
-        if isinstance(error, BlockCorrupt) and len(self._tidying) < TIDYING_MAX:
-            self._tidy(
+        self._latencies.record_failure(node, self._now_us())
+        if isinstance(error, BlockCorrupt) and len(self._cleanup_tasks) < CLEANUP_TASKS_MAX:
+            self._start_cleanup(
                 self._cluster.call(node, CHECK, block, timeout=CHECK_SECONDS, priority=BACKGROUND)
             )
 
@@ -199,7 +201,9 @@ class BlockFetcher:
 
     # --- reading from one node
 
-    async def _ask(self, attempt: _Attempt, block: BlockHash, background: bool) -> _Answer:
+    async def _fetch_from(
+        self, attempt: _Attempt, block: BlockHash, background: bool
+    ) -> _FetchedBlock:
         start_us = self._now_us()
         reply = await self._cluster.call(
             attempt.node,
@@ -212,15 +216,15 @@ class BlockFetcher:
             raise BlockCorrupt("a node answered with what is no block")
         ended = False
         try:
-            stored = await self._received(attempt, reply.stream, reply.payload, background)
+            stored = await self._receive(attempt, reply.stream, reply.payload, background)
             ended = True
         finally:
-            if not ended and len(self._tidying) < TIDYING_MAX:
-                self._tidy(_read_out(reply.stream))
-        self._nearness.answered(attempt.node, attempt.begun_us - start_us)
+            if not ended and len(self._cleanup_tasks) < CLEANUP_TASKS_MAX:
+                self._start_cleanup(_drain(reply.stream))
+        self._latencies.record_response(attempt.node, attempt.begun_us - start_us)
         return stored, await self._store.files.expand(block, stored)
 
-    async def _received(
+    async def _receive(
         self, attempt: _Attempt, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> StoredBlock:
         if not 0 <= size <= STORED_BYTES_MAX:
@@ -239,7 +243,7 @@ class BlockFetcher:
                     if background:
                         deadline.reschedule(None)
                         await self._throttle.spend(len(piece))
-                    put_off(deadline, stall)
+                    extend_deadline(deadline, stall)
         except TimeoutError as error:
             raise Unavailable("the node stopped sending the block") from error
         if left or pieces[0][:1] not in (b"\0", b"\1"):
@@ -248,13 +252,13 @@ class BlockFetcher:
         pieces[0] = pieces[0][1:]
         return StoredBlock(compressed, pieces)
 
-    def _tidy(self, work: Coroutine[Any, Any, Any]) -> None:
+    def _start_cleanup(self, work: Coroutine[Any, Any, Any]) -> None:
         task = asyncio.create_task(work)
-        self._tidying.add(task)
-        task.add_done_callback(self._tidied)
+        self._cleanup_tasks.add(task)
+        task.add_done_callback(self._on_cleanup_done)
 
-    def _tidied(self, task: asyncio.Task[Any]) -> None:
-        self._tidying.discard(task)
+    def _on_cleanup_done(self, task: asyncio.Task[Any]) -> None:
+        self._cleanup_tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.debug("after a read that was given up: %s", error)
 
@@ -262,49 +266,49 @@ class BlockFetcher:
 class _Attempt:
     """A block request to one node."""
 
-    def __init__(self, node: NodeId, news: asyncio.Event) -> None:
+    def __init__(self, node: NodeId, progress: asyncio.Event) -> None:
         self.node = node
         self.has_begun = False
         self.begun_us = 0
-        self.task: asyncio.Task[_Answer]
-        self._news = news
+        self.task: asyncio.Task[_FetchedBlock]
+        self._progress = progress
 
     def begin(self, now_us: int) -> None:
         """Record that the first byte has arrived."""
         if not self.has_begun:
             self.has_begun, self.begun_us = True, now_us
-            self._news.set()
+            self._progress.set()
 
 
-async def _happens(news: asyncio.Event, seconds: float | None) -> bool:
+async def _wait_for_progress(progress: asyncio.Event, seconds: float | None) -> bool:
     """Wait for `progress` and clear it. Return False if it is not set within `seconds`."""
     try:
         async with asyncio.timeout(seconds):
-            await news.wait()
+            await progress.wait()
     except TimeoutError:
         return False
-    news.clear()
+    progress.clear()
     return True
 
 
-async def _read_out(stream: AsyncIterator[Buffer]) -> None:
+async def _drain(stream: AsyncIterator[Buffer]) -> None:
     """Read and discard the rest of a stream. Every stream must be read to its end."""
     async for _ in stream:
         continue
 
 
-def _why_not(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
+def _fetch_error(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
     """Return BlockMissing if every candidate node reported the block missing, and Unavailable
     otherwise."""
-    said = list(failures)
-    if said and all(isinstance(e, PeerFailed) and e.code == "BlockMissing" for e in said):
+    errors = list(failures)
+    if errors and all(isinstance(e, PeerFailed) and e.code == "BlockMissing" for e in errors):
         return BlockMissing(f"no node has block {block.hex()}")
-    why = "; ".join(sorted({str(error) for error in said}))
+    why = "; ".join(sorted({str(error) for error in errors}))
     return Unavailable(f"block {block.hex()} can't be read now{f' ({why})' if why else ''}")
 
 
 SIZES_SECONDS: Final = 10.0
-UNKNOWN: Final = Cost(BLOCK_BYTES_MAX)
+UNKNOWN_COST: Final = TransferCost(BLOCK_BYTES_MAX)
 """The cost of a block of unknown size. It is high enough that the block gets a batch of its own."""
 
 
@@ -320,12 +324,12 @@ class BlockCosts:
         self._store = store
         self._sources = sources
 
-    async def of(self, blocks: Sequence[BlockHash]) -> list[Cost]:
+    async def estimate(self, blocks: Sequence[BlockHash]) -> list[TransferCost]:
         """Return the cost of each block, in order. Accepts at most BLOCKS_PER_REQUEST_MAX blocks.
 
         This takes one round trip if several blocks are missing.
         """
-        costs = dict.fromkeys(blocks, UNKNOWN)
+        costs = dict.fromkeys(blocks, UNKNOWN_COST)
         missing: dict[NodeId, list[BlockHash]] = {}
         for block in blocks:
             await asyncio.sleep(0)  # Each lookup may need a disk seek.
@@ -335,20 +339,24 @@ class BlockCosts:
             except StorageFailed:
                 continue  # The resync of this block will hit the same error and report it.
             if is_here == self._store.owns(block):
-                costs[block] = Cost()
+                costs[block] = TransferCost()
             elif is_here:
-                costs[block] = Cost(size or 0, self._farthest_us(self._sources(block)))
+                costs[block] = TransferCost(size or 0, self._farthest_us(self._sources(block)))
             else:
                 sources = self._sources(block)
-                costs[block] = UNKNOWN._replace(round_trip_us=self._farthest_us(sources[:1]))
+                costs[block] = UNKNOWN_COST._replace(round_trip_us=self._farthest_us(sources[:1]))
                 for node in sources:
                     missing.setdefault(node, []).append(block)
         sizes: dict[BlockHash, int] = {}
         if len(blocks) > 1:
-            await together(self._ask(node, some, sizes) for node, some in missing.items())
+            await gather_or_cancel(
+                self._request_sizes(node, some, sizes) for node, some in missing.items()
+            )
         return [cost._replace(size=sizes.get(block, cost.size)) for block, cost in costs.items()]
 
-    async def _ask(self, node: NodeId, some: list[BlockHash], sizes: dict[BlockHash, int]) -> None:
+    async def _request_sizes(
+        self, node: NodeId, some: list[BlockHash], sizes: dict[BlockHash, int]
+    ) -> None:
         """Request block sizes from `node`. The largest reported size is kept, because only some
         nodes may compress a block."""
         try:

@@ -34,8 +34,8 @@ BLOCKS_MIN: Final = 3
 WINDOWS_BYTES_MAX: Final = BLOCKS_MIN * WINDOW_BYTES
 """Each block may leave one stream window of data buffered at the receiver. The receiver has room
 for this much from each of three senders (limits.MEMORY_WINDOWS_IN)."""
-_LATELY_SECONDS: Final = 1.0
-_REMEMBERED: Final = 64
+_ACK_HISTORY_SECONDS: Final = 1.0
+_ACK_HISTORY_MAX: Final = 64
 
 
 def window_for(size: int) -> int:
@@ -43,15 +43,15 @@ def window_for(size: int) -> int:
     return NARROW_WINDOW_BYTES if size <= NARROW_WINDOW_BYTES else WINDOW_BYTES
 
 
-class Flight:
+class SendWindow:
     """The blocks that were sent to one node and are not yet acknowledged."""
 
     def __init__(self) -> None:
         self._sizes: list[int] = []
-        self._acknowledged: deque[tuple[float, int]] = deque(maxlen=_REMEMBERED)
+        self._acknowledged: deque[tuple[float, int]] = deque(maxlen=_ACK_HISTORY_MAX)
         """The time and size in bytes of each recent acknowledgement."""
         self._turn = asyncio.Lock()
-        self._landed = asyncio.Event()
+        self._released = asyncio.Event()
         self._time = asyncio.get_running_loop().time
 
     @property
@@ -59,29 +59,29 @@ class Flight:
         return sum(map(window_for, self._sizes))
 
     @asynccontextmanager
-    async def place(self, size: int) -> AsyncIterator[None]:
+    async def reserve(self, size: int) -> AsyncIterator[None]:
         """Reserve room for a block of `size` bytes, in FIFO order.
 
         The block counts as acknowledged if the context exits without an error.
         """
         async with self._turn:
             while not self._has_room(size):
-                self._landed.clear()
-                await self._landed.wait()
+                self._released.clear()
+                await self._released.wait()
             self._sizes.append(size)
         try:
             yield
             self._acknowledged.append((self._time(), size))
         finally:
             self._sizes.remove(size)
-            self._landed.set()
+            self._released.set()
 
     def _has_room(self, size: int) -> bool:
         if len(self._sizes) < BLOCKS_MIN:
             return True
         if self.windows_bytes + window_for(size) > WINDOWS_BYTES_MAX:
             return False
-        since = self._time() - _LATELY_SECONDS
+        since = self._time() - _ACK_HISTORY_SECONDS
         return sum(self._sizes) + size <= sum([n for at, n in self._acknowledged if at > since])
 
 
@@ -89,19 +89,19 @@ STUCK_SECONDS: Final = 0.5
 """A send that makes no progress for this long is the first to be canceled."""
 
 
-class Sending:
+class BlockSend:
     """The transfer of one block to one node."""
 
     def __init__(self) -> None:
-        self.moved = asyncio.get_running_loop().time()
+        self.last_progress = asyncio.get_running_loop().time()
         """The time of the last progress."""
         self.task: asyncio.Task[Any]
 
-    def moves(self) -> None:
-        self.moved = asyncio.get_running_loop().time()
+    def record_progress(self) -> None:
+        self.last_progress = asyncio.get_running_loop().time()
 
     @property
-    def is_over(self) -> bool:
+    def is_done(self) -> bool:
         return self.task.done()
 
 
@@ -112,45 +112,45 @@ class Stragglers:
     def __init__(self, total: int = MEMORY_STRAGGLERS) -> None:
         self.total = total
         self.held = 0
-        self._blocks: dict[frozenset[Sending], int] = {}
+        self._blocks: dict[frozenset[BlockSend], int] = {}
         """Maps the sends of each block to its size in bytes, oldest block first."""
         self._changed = asyncio.Event()
 
-    async def adopt(self, size: int, late: Collection[Sending], patience: float) -> None:
+    async def adopt(self, size: int, late: Collection[BlockSend], max_wait_seconds: float) -> None:
         """Let the `late` sends of a block of `size` bytes continue in the background.
 
         Waits for room as the module docstring describes. `max_wait_seconds` bounds the wait while
         other sends are still making progress.
         """
         loop = asyncio.get_running_loop()
-        until = loop.time() + patience
+        until = loop.time() + max_wait_seconds
         while self._blocks and self.held + size > self.total:
             self._changed.clear()
             now = loop.time()
             if now >= until:
-                self._give_up(next(iter(self._blocks)))
+                self._cancel(next(iter(self._blocks)))
                 await self._changed.wait()
                 continue
             for sends in [sends for sends in self._blocks if _is_stuck(sends, now)]:
-                self._give_up(sends)
+                self._cancel(sends)
             try:
                 async with asyncio.timeout(min(until - now, STUCK_SECONDS)):
                     await self._changed.wait()
             except TimeoutError:
                 continue
-        sends = frozenset(one for one in late if not one.is_over)
+        sends = frozenset(one for one in late if not one.is_done)
         if sends:
             self.held += size
             self._blocks[sends] = size
             for one in sends:
                 one.task.add_done_callback(lambda _: self._ended(sends))
 
-    def _give_up(self, sends: frozenset[Sending]) -> None:
+    def _cancel(self, sends: frozenset[BlockSend]) -> None:
         for one in sends:
             one.task.cancel()
 
-    def _ended(self, sends: frozenset[Sending]) -> None:
-        if sends in self._blocks and all(one.is_over for one in sends):
+    def _ended(self, sends: frozenset[BlockSend]) -> None:
+        if sends in self._blocks and all(one.is_done for one in sends):
             self.held -= self._blocks.pop(sends)
             self._changed.set()
 
@@ -164,8 +164,8 @@ class Stragglers:
             await asyncio.gather(*late, return_exceptions=True)
 
 
-def _is_stuck(sends: frozenset[Sending], now: float) -> bool:
-    return all(one.is_over or now - one.moved > STUCK_SECONDS for one in sends)
+def _is_stuck(sends: frozenset[BlockSend], now: float) -> bool:
+    return all(one.is_done or now - one.last_progress > STUCK_SECONDS for one in sends)
 
 
 WAITING_MAX: Final = 64
@@ -173,7 +173,7 @@ WAITING_MAX: Final = 64
 and each waiter may already have a stream window of data buffered here."""
 
 
-class Permits:
+class ByteSemaphore:
     """A FIFO semaphore with a capacity of `total` bytes."""
 
     def __init__(self, total: int) -> None:
@@ -189,13 +189,13 @@ class Permits:
         Raises Unavailable if there are too many waiters.
         """
         amount = min(amount, self.total)
-        await self._take(amount)
+        await self._acquire(amount)
         try:
             yield
         finally:
-            self._give(amount)
+            self._release(amount)
 
-    async def _take(self, amount: int) -> None:
+    async def _acquire(self, amount: int) -> None:
         if not self._waiting and self.free >= amount:
             self.free -= amount
             return
@@ -208,10 +208,10 @@ class Permits:
         except asyncio.CancelledError:
             # The bytes may have been granted in the same loop iteration. Even if not, this waiter
             # may have been blocking the others.
-            self._give(0 if granted.cancelled() else amount)
+            self._release(0 if granted.cancelled() else amount)
             raise
 
-    def _give(self, amount: int) -> None:
+    def _release(self, amount: int) -> None:
         self.free += amount
         while self._waiting:
             wanted, granted = self._waiting[0]

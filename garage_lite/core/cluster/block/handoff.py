@@ -13,8 +13,8 @@ from collections import defaultdict
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.resync import Standing
-from garage_lite.core.cluster.block.flow_control import Permits, window_for
+from garage_lite.core.block.resync import BlockStatus
+from garage_lite.core.cluster.block.flow_control import ByteSemaphore, window_for
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.block.service import NEED
@@ -32,18 +32,18 @@ NEED_SECONDS: Final = 30.0
 WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
 """The share of an owner's stream buffer space that handoffs may use. The rest is for client
 blocks."""
-_KNOWN: Final = frozenset(Standing)
+_KNOWN: Final = frozenset(BlockStatus)
 
 
-class Owners(NamedTuple):
+class OwnerStatuses(NamedTuple):
     """The status of a block on each of its owners, and the quorum sizes."""
 
-    said: list[Standing]
+    statuses: list[BlockStatus]
     write_quorum: int
     read_quorum: int
 
 
-class BlockOffload:
+class BlockHandoff:
     """The sender that offers this node's blocks to their owners."""
 
     def __init__(
@@ -53,10 +53,12 @@ class BlockOffload:
         self._layout = layout
         self._store = store
         self._sender = sender
-        self._windows: dict[NodeId, Permits] = defaultdict(lambda: Permits(WINDOWS_BYTES_MAX))
+        self._windows: dict[NodeId, ByteSemaphore] = defaultdict(
+            lambda: ByteSemaphore(WINDOWS_BYTES_MAX)
+        )
         self.sent = Counter("to")
 
-    async def offer(self, block: BlockHash) -> Owners:
+    async def offer(self, block: BlockHash) -> OwnerStatuses:
         """Send the block to the owners that need it, and return each owner's resulting status.
 
         During a layout change, references may not have reached their owners yet, so a report of no
@@ -66,44 +68,44 @@ class BlockOffload:
         partition = partition_of(block)
         owners = lookup.write_sets(partition, data=True)[-1]
         readers = lookup.read_set(partition, data=True)
-        said = dict(
+        statuses = dict(
             zip(
                 owners.nodes,
-                await asyncio.gather(*(self._ask(node, block) for node in owners.nodes)),
+                await asyncio.gather(*(self._request_status(node, block) for node in owners.nodes)),
                 strict=True,
             )
         )
-        for node, standing in said.items():
-            if standing is Standing.NEEDED:
+        for node, status in statuses.items():
+            if status is BlockStatus.NEEDED:
                 size = self._store.files.stored_size(block) or 0
                 async with self._windows[node].hold(window_for(size)):
                     stored = await self._store.files.get_stored(block)
-                    said[node] = await self._push(node, block, stored)
-            elif standing is not Standing.HELD and len(lookup.versions) > 1:
-                said[node] = Standing.STRANGER
+                    statuses[node] = await self._push(node, block, stored)
+            elif status is not BlockStatus.HELD and len(lookup.versions) > 1:
+                statuses[node] = BlockStatus.UNKNOWN
         read_quorum = len(owners.nodes) if readers is None else readers.needed
-        return Owners(list(said.values()), owners.needed, read_quorum)
+        return OwnerStatuses(list(statuses.values()), owners.needed, read_quorum)
 
-    async def _ask(self, node: NodeId, block: BlockHash) -> Standing:
+    async def _request_status(self, node: NodeId, block: BlockHash) -> BlockStatus:
         if node == self._cluster.node:
-            return await self._store.standing(block)
+            return await self._store.status(block)
         try:
             reply = await self._cluster.call(
                 node, NEED, [block], timeout=NEED_SECONDS, priority=BACKGROUND
             )
         except NodeError as error:
             log.debug("an owner of block %s does not answer: %s", block.hex(), error.message)
-            return Standing.STRANGER
+            return BlockStatus.UNKNOWN
         match reply.payload:
-            case [int() as standing] if standing in _KNOWN:
-                return Standing(standing)
-        return Standing.STRANGER
+            case [int() as status] if status in _KNOWN:
+                return BlockStatus(status)
+        return BlockStatus.UNKNOWN
 
-    async def _push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> Standing:
+    async def _push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> BlockStatus:
         try:
             await self._sender.push(node, block, stored)
         except NodeError as error:
             log.warning("block %s was not taken by its owner: %s", block.hex(), error.message)
-            return Standing.NEEDED
+            return BlockStatus.NEEDED
         self.sent.add((node.hex()[:16],))
-        return Standing.HELD
+        return BlockStatus.HELD

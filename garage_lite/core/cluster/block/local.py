@@ -12,8 +12,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from garage_lite.core.block.refcount import live_count, references
-from garage_lite.core.block.resync import Facts, ResyncEntry, Row, Standing, entry_key, resync_rows
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.block.resync import (
+    BlockStatus,
+    LocalBlockState,
+    ResyncEntry,
+    Row,
+    entry_key,
+    resync_rows,
+)
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.replica import Replica
@@ -33,7 +40,7 @@ class BlockStore:
     """The blocks stored on this node."""
 
     replica: Replica
-    tables: Tables
+    tables: TableCoordinator
     files: BlockFiles
     locks: BlockLocks
     leases: BlockLeases = field(default_factory=BlockLeases)
@@ -42,7 +49,7 @@ class BlockStore:
     complete: Callable[[BlockHash], bool] = _always
     """Returns whether this node has all references to a block. See `LocalBlockState.complete`."""
 
-    def facts(self, block: BlockHash) -> Facts:
+    def local_state(self, block: BlockHash) -> LocalBlockState:
         """Return the current state of a block. The caller must hold the block's lock.
 
         A reference counts if it is live in either the durable view or the latest view. A reference
@@ -60,19 +67,19 @@ class BlockStore:
         present = self.files.has(block)
         if not (present or (owner and live)):  # An unreadable file can still be deleted.
             present = self.files.stored_size(block) is not None
-        return Facts(live, present, leased, owner, self.complete(block))
+        return LocalBlockState(live, present, leased, owner, self.complete(block))
 
-    async def standing(self, block: BlockHash) -> Standing:
+    async def status(self, block: BlockHash) -> BlockStatus:
         """Return the status of a block to report to a peer. Raises StorageFailed."""
         async with self.locks.hold(block):
-            facts = self.facts(block)
-        if not facts.owner:
-            return Standing.STRANGER
-        if facts.live:
-            return Standing.HELD if facts.present else Standing.NEEDED
-        if not facts.complete:
-            return Standing.STRANGER
-        return Standing.SPARE if facts.present else Standing.UNWANTED
+            state = self.local_state(block)
+        if not state.owner:
+            return BlockStatus.UNKNOWN
+        if state.live:
+            return BlockStatus.HELD if state.present else BlockStatus.NEEDED
+        if not state.complete:
+            return BlockStatus.UNKNOWN
+        return BlockStatus.SPARE if state.present else BlockStatus.UNWANTED
 
     async def referenced(self, after: BlockHash | None = None) -> AsyncGenerator[BlockHash, None]:
         """Yield each block that has a durable local reference, live or deleted, in hash order.
@@ -90,19 +97,19 @@ class BlockStore:
         stored = self.tables.latest().get(entry_key(block))
         return ResyncEntry.decode(stored) if stored is not None else None
 
-    async def look_again(self, block: BlockHash, after_us: int = 0) -> None:
+    async def queue_resync(self, block: BlockHash, after_us: int = 0) -> None:
         """Durably queue a block for resync, due `after_us` from now."""
         await self.write(resync_rows(block, self.tables.clock.now_us() + after_us))
 
-    async def heal(self, block: BlockHash) -> None:
+    async def queue_if_missing(self, block: BlockHash) -> None:
         """Queue a block after a read found no valid local copy, if it belongs here and is not
         queued yet.
 
         Raises StorageFailed.
         """
-        facts = self.facts(block)
-        if facts.owner and facts.live and not facts.present and self.entry(block) is None:
-            await self.look_again(block)
+        state = self.local_state(block)
+        if state.owner and state.live and not state.present and self.entry(block) is None:
+            await self.queue_resync(block)
 
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
         """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""

@@ -24,22 +24,27 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.messages import read_changes, read_checks, read_keys, shared
+from garage_lite.core.cluster.table.messages import (
+    read_changes,
+    read_keys,
+    read_preconditions,
+    require_replicated,
+)
 from garage_lite.core.cluster.table.quorum_io import Offered
-from garage_lite.core.cluster.table.service import Flags, Late
+from garage_lite.core.cluster.table.service import LateRow, WriteFlags
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, NodeId
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
-from garage_lite.core.table.preconditions import Check
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Change
 
 log = logging.getLogger("garage_lite.core.cluster.offers")
 
 OFFER: Final = "rows/write/offer"
-FAR_SECONDS: Final = 0.01
+ROUND_TRIP_SECONDS_MIN: Final = 0.01
 """A round trip shorter than this is not worth the extra message."""
 WAIT_SECONDS: Final = 60.0
 WAITING_MAX: Final = 32
@@ -48,7 +53,7 @@ connection."""
 KEYS_MAX: Final = 64
 
 
-def partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list[NodeId]:
+def quorum_partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list[NodeId]:
     """Return the peers that, together with `node`, form a write quorum for every key in every
     active layout version."""
     found = set(lookup.nodes) - {node}
@@ -60,32 +65,42 @@ def partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list[NodeId
     return sorted(found)
 
 
-class Offers:
+class PipelinedCommit:
     """The sender of this node's offers and the handler for those of its peers."""
 
     def __init__(
-        self, store: BlockStore, cluster: Cluster, layout: ClusterLayout, kept: asyncio.Event
+        self,
+        store: BlockStore,
+        cluster: Cluster,
+        layout: ClusterLayout,
+        block_stored: asyncio.Event,
     ) -> None:
         """`block_stored` is briefly set whenever a block has been stored here with its rows."""
         self._store = store
         self._cluster = cluster
         self._layout = layout
-        self._kept = kept
+        self._block_stored = block_stored
         self._waiting = 0
         cluster.endpoints.serve(OFFER, self._on_offer)
 
-    def takers(self, keys: Sequence[bytes]) -> list[NodeId]:
+    def recipients(self, keys: Sequence[bytes]) -> list[NodeId]:
         """Return the peers for which it is worth offering a write that must follow these rows and
         their blocks."""
         cluster = self._cluster
         if not 0 < len(keys) <= KEYS_MAX:
             return []
-        able = list(filter(cluster.is_up, partners(self._layout.lookup, cluster.node, keys)))
-        return able if all(cluster.round_trip(node) >= FAR_SECONDS for node in able) else []
+        able = list(filter(cluster.is_up, quorum_partners(self._layout.lookup, cluster.node, keys)))
+        return (
+            able if all(cluster.round_trip(node) >= ROUND_TRIP_SECONDS_MIN for node in able) else []
+        )
 
     @contextlib.contextmanager
-    def made(
-        self, keys: Sequence[bytes], changes: Sequence[Change], checks: Sequence[Check], new: bool
+    def offer(
+        self,
+        keys: Sequence[bytes],
+        changes: Sequence[Change],
+        checks: Sequence[Precondition],
+        new: bool,
     ) -> Iterator[Offered]:
         """Offer a write (see `TableCoordinator.write`) of rows in the same partition as the pages
         in `keys`.
@@ -93,11 +108,11 @@ class Offers:
         From this point on, the write may take effect at any time.
         """
         with self._layout.writing() as lookup:
-            flags = Flags.NONE if new else Flags.MERGE
+            flags = WriteFlags.NONE if new else WriteFlags.MERGE
             payload = [lookup.versions[-1], changes, int(flags), checks, keys]
             offered = {
                 node: asyncio.create_task(self._offer(node, keys, payload))
-                for node in self.takers(keys)
+                for node in self.recipients(keys)
             }
             try:
                 yield offered
@@ -107,14 +122,14 @@ class Offers:
 
     async def _offer(self, node: NodeId, keys: Sequence[bytes], payload: list[Any]) -> bool:
         try:
-            await self._until_held(keys)
+            await self._wait_until_durable(keys)
             reply = await self._cluster.call(node, OFFER, payload, timeout=WAIT_SECONDS)
         except GarageLiteError as error:
             log.debug("a write was offered in vain, and is sent as any other: %s", error)
             return False
         return not reply.payload
 
-    async def _on_offer(self, request: Request) -> list[Late]:
+    async def _on_offer(self, request: RpcRequest) -> list[LateRow]:
         match request.payload:
             case [
                 int() as version,
@@ -124,13 +139,13 @@ class Offers:
                 list() as keys,
                 *_,
             ] if 0 < len(keys) <= KEYS_MAX:
-                write = read_changes(changes), read_checks(checks), flags
-                await self._until_held([shared(key) for key in read_keys(keys)])
+                write = read_changes(changes), read_preconditions(checks), flags
+                await self._wait_until_durable([require_replicated(key) for key in read_keys(keys)])
                 self._layout.refuse_stale(request.peer, version)
                 return await self._store.tables.rows.write(*write)
         raise InvalidArgument("a peer offered what is no write")
 
-    async def _until_held(self, keys: Sequence[bytes]) -> None:
+    async def _wait_until_durable(self, keys: Sequence[bytes]) -> None:
         """Wait until the rows and the blocks that they reference are durable on this node.
 
         Raises Unavailable or StorageFailed.
@@ -143,7 +158,7 @@ class Offers:
             async with asyncio.timeout(WAIT_SECONDS):
                 for key in keys:
                     while not store.replica.durable.get(key):
-                        await self._kept.wait()
+                        await self._block_stored.wait()
                     if key[0] == Table.BLOCK_REF:
                         await self._check_file(BlockHash(key[2 : 2 + BLOCK_HASH_BYTES]))
         except TimeoutError as error:

@@ -22,7 +22,7 @@ from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailabl
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, NodeId
 from garage_lite.core.limits import READ_LEASES_MAX
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 
 log = logging.getLogger("garage_lite.core.cluster.read_leases")
@@ -51,7 +51,7 @@ class ReadLeases:
         keeping: list[asyncio.Task[None]] = []
 
         def keep() -> None:
-            keeping.append(asyncio.create_task(self._keep(bucket, name)))
+            keeping.append(asyncio.create_task(self._renew(bucket, name)))
 
         timer = asyncio.get_running_loop().call_later(RENEW_SECONDS, keep)
         try:
@@ -62,21 +62,21 @@ class ReadLeases:
             for task in keeping:
                 task.cancel()
 
-    async def _keep(self, bucket: BucketId, name: bytes) -> None:
+    async def _renew(self, bucket: BucketId, name: bytes) -> None:
         while True:
             sets = self._layout.lookup.write_sets(bucket[0])
             nodes = {node for one in sets for node in one.nodes} - {self._cluster.node}
-            await asyncio.gather(*(self._ask(node, name) for node in nodes))
+            await asyncio.gather(*(self._request_lease(node, name) for node in nodes))
             await asyncio.sleep(RENEW_SECONDS)
 
-    async def _ask(self, node: NodeId, name: bytes) -> None:
+    async def _request_lease(self, node: NodeId, name: bytes) -> None:
         try:
             payload = [name, int(LEASE_SECONDS)]
             await self._cluster.call(node, HOLD, payload, timeout=CALL_SECONDS)
         except GarageLiteError as error:
             log.debug("node %s grants no lease for a long read: %s", node.hex()[:16], error)
 
-    async def _on_hold(self, request: Request) -> None:
+    async def _on_hold(self, request: RpcRequest) -> None:
         match request.payload:
             case [bytes() as name, int() as seconds, *_] if (
                 len(name) == VERSION_ID_BYTES and 0 < seconds <= LEASE_SECONDS
@@ -94,10 +94,10 @@ class ReadLeases:
         held = contextlib.ExitStack() if before is None else before[0]
         if before is None:
             held.enter_context(self._local.hold(name))
-        timer = asyncio.get_running_loop().call_later(seconds, self._lapse, name)
+        timer = asyncio.get_running_loop().call_later(seconds, self._expire, name)
         self._granted[name] = held, timer
 
-    def _lapse(self, name: bytes) -> None:
+    def _expire(self, name: bytes) -> None:
         self._granted.pop(name)[0].close()
 
     def close(self) -> None:
@@ -105,4 +105,4 @@ class ReadLeases:
         for _, timer in self._granted.values():
             timer.cancel()
         for name in list(self._granted):
-            self._lapse(name)
+            self._expire(name)

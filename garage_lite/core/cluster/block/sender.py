@@ -19,19 +19,30 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.block.format import StoredBlock, plain_size
-from garage_lite.core.cluster.block.flow_control import Flight, Sending, Stragglers, window_for
-from garage_lite.core.cluster.block.service import PUT, REFER, BlockService, Reference, cut
+from garage_lite.core.cluster.block.flow_control import (
+    BlockSend,
+    SendWindow,
+    Stragglers,
+    window_for,
+)
+from garage_lite.core.cluster.block.service import (
+    PUT,
+    REFER,
+    BlockService,
+    ReferenceRow,
+    split_into_pieces,
+)
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.quorum_calls import Round
-from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.cluster.quorum_calls import QuorumRound
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import StaleLayout, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
-from garage_lite.core.net.rpc.session import put_off
+from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
-from garage_lite.core.quorum import Verdict
+from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.schema import Change
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL
@@ -54,7 +65,7 @@ reached a quorum. An unconfirmed block is put again."""
 BUSY_SECONDS: Final = 0.02
 BUSY_SECONDS_MAX: Final = 0.5
 """Bounds of the exponential backoff before retrying a node that reported it was busy."""
-TOLD_MAX: Final = 256
+BACKGROUND_CALLS_MAX: Final = 256
 """Maximum number of in-flight requests that send references to nodes that missed the block."""
 
 
@@ -69,10 +80,10 @@ class BlockSender:
         self._service = service
         self._throttle = throttle
         self.stragglers = Stragglers()
-        self._flights: dict[NodeId, Flight] = defaultdict(Flight)
-        self._telling: set[asyncio.Task[Any]] = set()
+        self._windows: dict[NodeId, SendWindow] = defaultdict(SendWindow)
+        self._background: set[asyncio.Task[Any]] = set()
 
-    def takes_along(self, block: BlockHash, rows: Sequence[Change]) -> bool:
+    def has_same_replicas(self, block: BlockHash, rows: Sequence[Change]) -> bool:
         """Return whether the block and `rows` have exactly the same replicas.
 
         This holds if the replication factor equals the number of nodes, unless the layout is
@@ -90,7 +101,7 @@ class BlockSender:
         self,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change] = (),
     ) -> None:
         """Store a block and its references on a write quorum of its owners.
@@ -105,82 +116,82 @@ class BlockSender:
         start = loop.time()
         with self._layout.writing() as lookup:
             partition = partition_of(block)
-            votes = Round(lookup.write_sets(partition, data=True), bool)
+            votes = QuorumRound(lookup.write_sets(partition, data=True), bool)
             owners = lookup.block_writers(partition)
-            sends: dict[Sending, NodeId] = {}
+            sends: dict[BlockSend, NodeId] = {}
             for node in _nodes(votes.sets):
-                sending = Sending()
+                sending = BlockSend()
                 sending.task = asyncio.create_task(
                     self._send(sending, lookup, node, block, stored, references, rows)
                     if node in owners
-                    else self._refer(lookup, node, references)
+                    else self._send_references(lookup, node, references)
                 )
-                sending.task.add_done_callback(_let_go)
+                sending.task.add_done_callback(_clear_frames)
                 sends[sending] = node
             try:
                 async with asyncio.timeout(QUORUM_SECONDS):
-                    await _decided(votes, sends)
+                    await _wait_for_quorums(votes, sends)
             except BaseException as error:
-                await _cancelled(sends)
+                await _cancel_all(sends)
                 if isinstance(error, TimeoutError):
                     raise Unavailable("a block was too long on its way") from error
                 raise
         for sending, node in sends.items():
-            told = partial(self._tell_later, node, references, rows)
-            sending.task.add_done_callback(told)
-        late = [sending for sending in sends if not sending.is_over]
+            on_done = partial(self._send_references_on_failure, node, references, rows)
+            sending.task.add_done_callback(on_done)
+        late = [sending for sending in sends if not sending.is_done]
         if late:
-            await self.stragglers.adopt(stored.size, late, patience=loop.time() - start)
+            await self.stragglers.adopt(stored.size, late, max_wait_seconds=loop.time() - start)
 
     async def push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> None:
         """Send a block at background priority to a node that references it but lacks the file. RPC
         errors propagate."""
-        sending = Sending()
+        sending = BlockSend()
         lookup = self._layout.lookup
         await self._stream(sending, lookup, node, block, stored, (), (), background=True)
 
-    async def refer(self, references: Sequence[Reference]) -> list[BlockHash]:
+    async def add_references(self, references: Sequence[ReferenceRow]) -> list[BlockHash]:
         """Store references, without their blocks, on a write quorum of each active layout version.
 
         Return the blocks that fewer than a write quorum of their owners have. Raises the same
         errors as `put`.
         """
         with self._layout.writing() as lookup:
-            asked = _Referring(lookup, references)
+            write = _ReferenceWrite(lookup, references)
             tasks = {
-                asyncio.create_task(self._refer(lookup, node, wanted)): node
-                for node, wanted in asked.by_node.items()
+                asyncio.create_task(self._send_references(lookup, node, wanted)): node
+                for node, wanted in write.by_node.items()
             }
             for task in tasks:
-                self._keep(task)
-            await asked.answers(tasks)
-        asked.check()
-        return asked.missing()
+                self._track(task)
+            await write.collect(tasks)
+        write.check()
+        return write.missing()
 
     async def close(self, seconds: float) -> None:
         """Wait up to `seconds` for in-flight sends, then cancel them."""
         await self.stragglers.close(seconds)
-        for task in self._telling:
+        for task in self._background:
             task.cancel()
-        await asyncio.gather(*self._telling, return_exceptions=True)
+        await asyncio.gather(*self._background, return_exceptions=True)
 
     # --- sending to one node
 
     async def _send(
         self,
-        sending: Sending,
+        sending: BlockSend,
         lookup: Lookup,
         node: NodeId,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change],
     ) -> Any:
         if node == self._cluster.node:
             await self._service.keep(block, stored, references, rows, verify=False)
             return
         pause = BUSY_SECONDS
-        async with self._flights[node].place(stored.size):
+        async with self._windows[node].reserve(stored.size):
             while True:
                 try:
                     return await self._stream(
@@ -194,12 +205,12 @@ class BlockSender:
 
     async def _stream(
         self,
-        sending: Sending,
+        sending: BlockSend,
         lookup: Lookup,
         node: NodeId,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change],
         *,
         background: bool,
@@ -220,12 +231,12 @@ class BlockSender:
             async with asyncio.timeout(STALL_SECONDS) as deadline:
 
                 async def pieces() -> AsyncIterator[Buffer]:
-                    for piece in cut(stored):
+                    for piece in split_into_pieces(stored):
                         if background:
                             deadline.reschedule(None)
                             await self._throttle.spend(len(piece))
-                        sending.moves()
-                        put_off(deadline, STALL_SECONDS)
+                        sending.record_progress()
+                        extend_deadline(deadline, STALL_SECONDS)
                         yield piece
 
                 await self._cluster.call(
@@ -240,15 +251,15 @@ class BlockSender:
         except TimeoutError as error:
             raise Unavailable("a node stopped taking a block") from error
 
-    async def _refer(
+    async def _send_references(
         self,
         lookup: Lookup,
         node: NodeId,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change] = (),
     ) -> Sequence[bool]:
         if node == self._cluster.node:
-            return await self._service.refer(references, rows)
+            return await self._service.add_references(references, rows)
         payload = [lookup.versions[-1], references, rows]
         reply = await self._cluster.call(
             node, REFER, payload, timeout=REFER_SECONDS, priority=NORMAL
@@ -257,10 +268,10 @@ class BlockSender:
 
     # --- background tasks
 
-    def _tell_later(
+    def _send_references_on_failure(
         self,
         node: NodeId,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change],
         task: asyncio.Task[Any],
     ) -> None:
@@ -270,40 +281,40 @@ class BlockSender:
             error = task.exception()
             if error is None or isinstance(error, NotConnected):
                 return
-        if references and len(self._telling) < TOLD_MAX:
+        if references and len(self._background) < BACKGROUND_CALLS_MAX:
             lookup = self._layout.lookup
-            self._keep(asyncio.create_task(self._refer(lookup, node, references, rows)))
+            self._track(asyncio.create_task(self._send_references(lookup, node, references, rows)))
 
-    def _keep(self, task: asyncio.Task[Any]) -> None:
-        self._telling.add(task)
-        task.add_done_callback(self._told)
+    def _track(self, task: asyncio.Task[Any]) -> None:
+        self._background.add(task)
+        task.add_done_callback(self._on_background_done)
 
-    def _told(self, task: asyncio.Task[Any]) -> None:
-        self._telling.discard(task)
+    def _on_background_done(self, task: asyncio.Task[Any]) -> None:
+        self._background.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.debug("a node was not told of references to blocks: %s", error)
 
 
-class _Referring:
+class _ReferenceWrite:
     """The state of one `add_references` call: the references for each node, and the responses so
     far."""
 
-    def __init__(self, lookup: Lookup, references: Sequence[Reference]) -> None:
-        self.by_node: dict[NodeId, list[Reference]] = {}
-        self._rows: dict[BlockHash, Round] = {}
+    def __init__(self, lookup: Lookup, references: Sequence[ReferenceRow]) -> None:
+        self.by_node: dict[NodeId, list[ReferenceRow]] = {}
+        self._rows: dict[BlockHash, QuorumRound] = {}
         """For each block, whether its references have reached their quorums."""
-        self._files: dict[BlockHash, Round] = {}
+        self._files: dict[BlockHash, QuorumRound] = {}
         """For each block, whether a quorum of the newest layout version has the file."""
         for reference in references:
             block = reference.block
             if block not in self._rows:
                 sets = lookup.write_sets(partition_of(block), data=True)
-                self._rows[block] = Round(sets, lambda answer: True)
-                self._files[block] = Round(sets[-1:], bool)
+                self._rows[block] = QuorumRound(sets, lambda answer: True)
+                self._files[block] = QuorumRound(sets[-1:], bool)
             for node in _nodes(self._rows[block].sets):
                 self.by_node.setdefault(node, []).append(reference)
 
-    async def answers(self, tasks: Mapping[asyncio.Task[Sequence[bool]], NodeId]) -> None:
+    async def collect(self, tasks: Mapping[asyncio.Task[Sequence[bool]], NodeId]) -> None:
         """Collect responses until all quorums are decided. Once the row quorums are decided, wait
         at most FILES_SECONDS more."""
         loop = asyncio.get_running_loop()
@@ -319,22 +330,22 @@ class _Referring:
             if not done:
                 return
             for task in done:
-                self._take(tasks[task], task)
+                self._record_response(tasks[task], task)
             if not rows_done and _are_decided(self._rows.values()):
                 rows_done = True
                 until = min(until, loop.time() + FILES_SECONDS)
 
-    def _take(self, node: NodeId, task: asyncio.Task[Sequence[bool]]) -> None:
+    def _record_response(self, node: NodeId, task: asyncio.Task[Sequence[bool]]) -> None:
         error = _failure(task)
         here = task.result() if error is None else [False] * len(self.by_node[node])
         for reference, present in zip(self.by_node[node], here, strict=True):
             rows, files = self._rows[reference.block], self._files[reference.block]
             if error is None:
-                rows.answered(node, True)
-                files.answered(node, present)
+                rows.add_response(node, True)
+                files.add_response(node, present)
             else:
-                rows.failed(node, error)
-                files.failed(node, error)
+                rows.add_failure(node, error)
+                files.add_failure(node, error)
 
     def check(self) -> None:
         """Raise the error that kept a reference from reaching its quorums, if any."""
@@ -343,7 +354,9 @@ class _Referring:
 
     def missing(self) -> list[BlockHash]:
         return [
-            block for block, votes in self._files.items() if votes.verdict() is not Verdict.DONE
+            block
+            for block, votes in self._files.items()
+            if votes.verdict() is not QuorumResult.DONE
         ]
 
 
@@ -351,30 +364,30 @@ def _nodes(sets: Iterable[NodeSet]) -> list[NodeId]:
     return list(dict.fromkeys(node for one in sets for node in one.nodes))
 
 
-def _are_decided(rounds: Iterable[Round]) -> bool:
-    return all(votes.verdict() is not Verdict.WAIT for votes in rounds)
+def _are_decided(rounds: Iterable[QuorumRound]) -> bool:
+    return all(votes.verdict() is not QuorumResult.WAIT for votes in rounds)
 
 
-async def _decided(votes: Round, sends: Mapping[Sending, NodeId]) -> None:
+async def _wait_for_quorums(votes: QuorumRound, sends: Mapping[BlockSend, NodeId]) -> None:
     """Wait until the quorums are reached. Raise the reason if they cannot be."""
     by_task = {sending.task: node for sending, node in sends.items()}
     waiting = set(by_task)
-    while votes.verdict() is Verdict.WAIT:
+    while votes.verdict() is QuorumResult.WAIT:
         done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
             error = _failure(task)
             if error is None:
-                votes.answered(by_task[task], True)
+                votes.add_response(by_task[task], True)
             else:
-                votes.failed(by_task[task], error)
+                votes.add_failure(by_task[task], error)
     _check(votes)
 
 
-def _check(votes: Round) -> None:
-    if votes.verdict() is Verdict.DONE:
+def _check(votes: QuorumRound) -> None:
+    if votes.verdict() is QuorumResult.DONE:
         return
     if stale := votes.failed_with(StaleLayout):
-        raise Stale(stale[0])
+        raise LayoutOutdated(stale[0])
     raise votes.error()
 
 
@@ -387,7 +400,7 @@ def _failure(task: asyncio.Task[Any]) -> Exception | None:
     raise error
 
 
-def _let_go(task: asyncio.Task[Any]) -> None:
+def _clear_frames(task: asyncio.Task[Any]) -> None:
     """Clear the stack frames of a failed send, because they keep the block in memory.
 
     The error, its frames and the task form a reference cycle, which the garbage collector would
@@ -402,7 +415,7 @@ def _let_go(task: asyncio.Task[Any]) -> None:
         error = error.__cause__ or error.__context__
 
 
-async def _cancelled(sends: Iterable[Sending]) -> None:
+async def _cancel_all(sends: Iterable[BlockSend]) -> None:
     tasks = [sending.task for sending in sends]
     for task in tasks:
         task.cancel()

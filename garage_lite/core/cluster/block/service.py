@@ -34,8 +34,8 @@ from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
-from garage_lite.core.block.resync import Standing, resync_rows
-from garage_lite.core.cluster.block.flow_control import Permits
+from garage_lite.core.block.resync import BlockStatus, resync_rows
+from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.throttle import Throttle
@@ -58,7 +58,7 @@ from garage_lite.core.limits import (
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import Table, ref_check_row
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.net.rpc.session import IncomingStream, Reply, Request, put_off
+from garage_lite.core.net.rpc.session import IncomingStream, RpcReply, RpcRequest, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Change, Update
 
@@ -82,21 +82,21 @@ throttled transfers do not delay client requests."""
 PIECE_BYTES: Final = 64 * KIB
 STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * KIB
 REFERENCES_MAX: Final = 1024
-BLOCKS_ASKED_MAX: Final = 1024
-PUT_AGAIN_US: Final = 60_000_000
+BLOCKS_PER_REQUEST_MAX: Final = 1024
+FETCH_DELAY_US: Final = 60_000_000
 """Delay before fetching a missing block that was just referenced. The coordinator normally puts the
 block again before then."""
 _REF_KEY_BYTES: Final = 2 + BLOCK_HASH_BYTES + 16
 _PAGE_KEY_BYTES: Final = 2 + 32 + 16 + 8
 _PENDING_KEY_BYTES: Final = 2 + 32 + 16
-_BESIDE: Final = (
+_COMPANION_ROWS: Final = (
     (bytes((Table.PAGE,)), _PAGE_KEY_BYTES),
     (bytes((Table.PENDING,)), _PENDING_KEY_BYTES),
 )
 """The table and key length of each kind of row that may accompany references."""
 
 
-class Reference(NamedTuple):
+class ReferenceRow(NamedTuple):
     """A block_ref row as it is sent between nodes."""
 
     key: bytes
@@ -116,10 +116,10 @@ class BlockService:
         self._store = store
         self._layout = layout
         self._throttle = throttle
-        self.incoming = Permits(MEMORY_BLOCKS_IN)
-        self.outgoing = Permits(MEMORY_BLOCKS_OUT)
-        self.background = Permits(BACKGROUND_BYTES_MAX)
-        self.kept = asyncio.Event()
+        self.incoming = ByteSemaphore(MEMORY_BLOCKS_IN)
+        self.outgoing = ByteSemaphore(MEMORY_BLOCKS_OUT)
+        self.background = ByteSemaphore(BACKGROUND_BYTES_MAX)
+        self.block_stored = asyncio.Event()
         """Set and immediately cleared whenever a block has been stored with its rows."""
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -137,7 +137,7 @@ class BlockService:
         self,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change] = (),
         *,
         verify: bool,
@@ -147,13 +147,13 @@ class BlockService:
         Raises DiskFull or StorageFailed. Raises BlockCorrupt, and stores nothing, if the content
         does not match the hash.
         """
-        await _to_its_end(self._keep(block, stored, references, rows, verify))
+        await _run_to_completion(self._keep(block, stored, references, rows, verify))
 
     async def _keep(
         self,
         block: BlockHash,
         stored: StoredBlock,
-        references: Sequence[Reference],
+        references: Sequence[ReferenceRow],
         rows: Sequence[Change],
         verify: bool,
     ) -> None:
@@ -163,22 +163,22 @@ class BlockService:
             try:
                 await self._write([*self._rows(references), *rows])
             except NodeError:
-                await store.look_again(block)
+                await store.queue_resync(block)
                 raise
-            self.kept.set()
-            self.kept.clear()
-            if not self._any_live(references) and not store.facts(block).live:
+            self.block_stored.set()
+            self.block_stored.clear()
+            if not self._any_live(references) and not store.local_state(block).live:
                 # An abort overtook these references, so they were already deleted when they
                 # arrived.
-                await store.look_again(block)
+                await store.queue_resync(block)
 
-    def _any_live(self, references: Sequence[Reference]) -> bool:
+    def _any_live(self, references: Sequence[ReferenceRow]) -> bool:
         latest = self._store.tables.latest()
         found = [latest.get(reference.key) for reference in references]
         return any(row is not None and not BlockRef.decode(row).deleted for row in found)
 
-    async def refer(
-        self, references: Sequence[Reference], beside: Sequence[Change] = ()
+    async def add_references(
+        self, references: Sequence[ReferenceRow], companions: Sequence[Change] = ()
     ) -> list[bool]:
         """Durably store references and their `companions` rows, without the blocks.
 
@@ -187,10 +187,10 @@ class BlockService:
         """
         store = self._store
         now_us = store.tables.clock.now_us()
-        rows = [*self._rows(references), *beside]
+        rows = [*self._rows(references), *companions]
         for block in {reference.block for reference in references}:
             if not store.files.has(block):
-                rows += [Update(*row) for row in resync_rows(block, now_us + PUT_AGAIN_US)]
+                rows += [Update(*row) for row in resync_rows(block, now_us + FETCH_DELAY_US)]
         await self._write(rows)
         here = {}
         for reference in references:
@@ -200,7 +200,7 @@ class BlockService:
                 here[reference.block] = store.files.has(reference.block)
         return [here[reference.block] for reference in references]
 
-    def _rows(self, references: Sequence[Reference]) -> list[Change]:
+    def _rows(self, references: Sequence[ReferenceRow]) -> list[Change]:
         due_us = self._store.tables.clock.now_us() + PENDING_LEASE_MS * 1000
         rows: list[Change] = []
         for reference in references:
@@ -212,7 +212,7 @@ class BlockService:
     async def _write(self, rows: Sequence[Change]) -> None:
         await self._store.replica.apply(rows, self._store.tables.now_ms(), None, False)
 
-    async def _on_put(self, request: Request) -> None:
+    async def _on_put(self, request: RpcRequest) -> None:
         match request.payload:
             case [
                 int() as version,
@@ -221,32 +221,32 @@ class BlockService:
                 int() as plain,
                 int() as size,
                 list() as sent,
-                list() as beside,
+                list() as companions,
                 bool() as background,
                 *_,
             ] if request.stream is not None:
                 block = _block(name)
-                references, rows = _references(sent, block), _rows_beside(beside)
+                references, rows = _references(sent, block), _companion_rows(companions)
             case _:
                 raise InvalidArgument("a peer sent what is no block")
         if not (0 <= plain <= BLOCK_BYTES_MAX and 0 <= size <= STORED_BYTES_MAX):
             raise InvalidArgument("a peer sent a block that is too big")
         self._layout.refuse_stale(request.peer, version)
-        permits = self.background if background else self.incoming
-        async with permits.hold(plain + size if compressed else size):
-            buffers = await self._received(request.stream, size, background)
+        semaphore = self.background if background else self.incoming
+        async with semaphore.hold(plain + size if compressed else size):
+            buffers = await self._receive(request.stream, size, background)
             stored = StoredBlock(compressed, buffers)
             if plain_size(stored) != plain:
                 raise BlockCorrupt(f"block {block.hex()} is not as long as announced")
             self._layout.refuse_stale(request.peer, version)
             await self.keep(block, stored, references, rows, verify=True)
 
-    async def _received(
+    async def _receive(
         self, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> list[Buffer]:
         """Read a stream of exactly `size` bytes. Raises Unavailable if it stalls."""
         if isinstance(stream, IncomingStream):
-            stream.announced(size)
+            stream.expect_size(size)
         stall = _stall_seconds(background)
         pieces: list[Buffer] = []
         left = size
@@ -260,23 +260,23 @@ class BlockService:
                     if background:
                         deadline.reschedule(None)
                         await self._throttle.spend(len(piece))
-                    put_off(deadline, stall)
+                    extend_deadline(deadline, stall)
         except TimeoutError as error:
             raise Unavailable("a block stopped coming") from error
         if left:
             raise BlockCorrupt("a block is not as long as announced")
         return pieces
 
-    async def _on_refer(self, request: Request) -> list[bool]:
+    async def _on_refer(self, request: RpcRequest) -> list[bool]:
         match request.payload:
-            case [int() as version, list() as sent, list() as beside, *_]:
+            case [int() as version, list() as sent, list() as companions, *_]:
                 self._layout.refuse_stale(request.peer, version)
-                return await self.refer(_references(sent), _rows_beside(beside))
+                return await self.add_references(_references(sent), _companion_rows(companions))
         raise InvalidArgument("a peer sent what are no references")
 
     # --- serving
 
-    async def _on_get(self, request: Request) -> Reply:
+    async def _on_get(self, request: RpcRequest) -> RpcReply:
         match request.payload:
             case [bytes() as name, bool() as background, *_]:
                 block = _block(name)
@@ -284,9 +284,9 @@ class BlockService:
                 raise InvalidArgument("a peer asked for what is no block")
         size = self._store.files.stored_size(block)
         if size is None:
-            await self._store.heal(block)
+            await self._store.queue_if_missing(block)
             raise BlockMissing(f"block {block.hex()} is not on this node")
-        return Reply(size, self._content(block, size, background))
+        return RpcReply(size, self._content(block, size, background))
 
     async def _content(
         self, block: BlockHash, size: int, background: bool
@@ -295,10 +295,10 @@ class BlockService:
 
         If the reader stalls, the block is discarded to free its memory for other readers.
         """
-        permits = self.background if background else self.outgoing
-        async with permits.hold(size):
+        semaphore = self.background if background else self.outgoing
+        async with semaphore.hold(size):
             stored = await self._store.files.get_stored(block)
-            pieces = deque([bytes([stored.compressed]), *cut(stored)])
+            pieces = deque([bytes([stored.compressed]), *split_into_pieces(stored)])
             del stored
             loop = asyncio.get_running_loop()
             while pieces:
@@ -312,28 +312,28 @@ class BlockService:
                 if len(pieces) != left:
                     raise Unavailable("the block was not read in time")
 
-    async def _on_has(self, request: Request) -> list[bool]:
+    async def _on_has(self, request: RpcRequest) -> list[bool]:
         return [self._store.files.has(block) for block in _blocks(request.payload)]
 
-    async def _on_sizes(self, request: Request) -> list[int | None]:
+    async def _on_sizes(self, request: RpcRequest) -> list[int | None]:
         sizes = []
         for block in _blocks(request.payload):
             sizes.append(self._store.files.stored_size(block))
             await asyncio.sleep(0)  # Each lookup may need a disk seek.
         return sizes
 
-    async def _on_need(self, request: Request) -> list[Standing]:
-        return [await self._store.standing(block) for block in _blocks(request.payload)]
+    async def _on_need(self, request: RpcRequest) -> list[BlockStatus]:
+        return [await self._store.status(block) for block in _blocks(request.payload)]
 
-    async def _on_check(self, request: Request) -> None:
+    async def _on_check(self, request: RpcRequest) -> None:
         (block,) = _blocks([request.payload])
         try:
             await self._store.files.get_stored(block)
         except (BlockMissing, BlockCorrupt):
-            await self._store.heal(block)
+            await self._store.queue_if_missing(block)
 
 
-async def _to_its_end(work: Coroutine[Any, Any, None]) -> None:
+async def _run_to_completion(work: Coroutine[Any, Any, None]) -> None:
     """Run `work` to completion even if the caller is canceled. A file stored without its references
     would be orphaned."""
     task = asyncio.create_task(work)
@@ -354,7 +354,7 @@ def _stall_seconds(background: bool) -> float:
     return STALL_BACKGROUND_SECONDS if background else STALL_SECONDS
 
 
-def cut(stored: StoredBlock) -> Iterator[Buffer]:
+def split_into_pieces(stored: StoredBlock) -> Iterator[Buffer]:
     """Yield a block in pieces small enough for rate limiting, without copying."""
     for buffer in stored.buffers:
         view = memoryview(buffer)
@@ -369,12 +369,12 @@ def _block(name: Any) -> BlockHash:
 
 
 def _blocks(sent: Any) -> list[BlockHash]:
-    if not isinstance(sent, list) or len(sent) > BLOCKS_ASKED_MAX:
+    if not isinstance(sent, list) or len(sent) > BLOCKS_PER_REQUEST_MAX:
         raise InvalidArgument("a peer asked for too many blocks at once")
     return [_block(name) for name in sent]
 
 
-def _references(sent: list[Any], block: BlockHash | None = None) -> list[Reference]:
+def _references(sent: list[Any], block: BlockHash | None = None) -> list[ReferenceRow]:
     """Parse and validate references from a peer, so that no other rows can be written this way.
 
     If `block` is given, all references must be to that block.
@@ -385,7 +385,7 @@ def _references(sent: list[Any], block: BlockHash | None = None) -> list[Referen
     for one in sent:
         match one:
             case [bytes() as key, bytes() as value, (bytes() | None) as page]:
-                reference = Reference(key, value, page)
+                reference = ReferenceRow(key, value, page)
             case _:
                 raise InvalidArgument("a peer sent what is no reference")
         fits = len(key) == _REF_KEY_BYTES and key[:2] == bytes((Table.BLOCK_REF, key[2]))
@@ -398,13 +398,13 @@ def _references(sent: list[Any], block: BlockHash | None = None) -> list[Referen
     return found
 
 
-def _rows_beside(sent: list[Any]) -> list[Change]:
+def _companion_rows(sent: list[Any]) -> list[Change]:
     if len(sent) > REFERENCES_MAX:
         raise InvalidArgument("a peer sent too many rows at once")
     found: list[Change] = []
     for one in sent:
         match one:
-            case [bytes() as key, bytes() as value] if (key[:1], len(key)) in _BESIDE:
+            case [bytes() as key, bytes() as value] if (key[:1], len(key)) in _COMPANION_ROWS:
                 found.append(Update(key, value))
             case _:
                 raise InvalidArgument("a peer sent a row that does not come with blocks")

@@ -24,7 +24,7 @@ from garage_lite.core.layout.election import (
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.send_queue import URGENT
@@ -48,7 +48,7 @@ class LayoutElection:
         cluster.endpoints.serve(ACCEPT, self._accept)
 
     async def elect(
-        self, current: LayoutVersion, planned: LayoutVersion, rivals: Collection[NodeId]
+        self, current: LayoutVersion, planned: LayoutVersion, forked_peers: Collection[NodeId]
     ) -> LayoutVersion:
         """Return the version that a majority of the voters chose for the number of `planned`.
 
@@ -56,12 +56,17 @@ class LayoutElection:
         Raises Unavailable if no majority is reachable.
         """
         voters, present = electorate(current, planned), sorted(current.roles)
-        asked = [*voters, *(node for node in present if node not in voters and node not in rivals)]
+        participants = [
+            *voters,
+            *(node for node in present if node not in voters and node not in forked_peers),
+        ]
         turn = 0
         for _ in range(ROUNDS_MAX):
             turn += 1
             ballot = (turn, self._cluster.node)
-            promises = await self._ask(asked, voters, PROMISE, [planned.number, list(ballot)])
+            promises = await self._call_all(
+                participants, voters, PROMISE, [planned.number, list(ballot)]
+            )
             votes = {node: Vote.decode(vote) for node, (_, vote) in promises.items()}
             turn = max([turn, *(vote.promised[0] for vote in votes.values())])
             deciding = [voters, present] if is_majority(present, promises) else [voters]
@@ -70,53 +75,55 @@ class LayoutElection:
                 continue
             choice = to_propose([votes[node] for node in granted], planned)
             payload = [planned.number, list(ballot), choice.encode()]
-            answers = await self._ask(list(promises), voters, ACCEPT, payload)
-            accepted = [node for node, answer in answers.items() if answer is True]
+            responses = await self._call_all(list(promises), voters, ACCEPT, payload)
+            accepted = [node for node, response in responses.items() if response is True]
             if all(is_majority(each, accepted) for each in deciding):
                 return choice
         raise Unavailable(
             f"layout version {planned.number} is being decided by another node: try again"
         )
 
-    async def _ask(
+    async def _call_all(
         self, nodes: Sequence[NodeId], voters: Sequence[NodeId], endpoint: str, payload: Any
     ) -> dict[NodeId, Any]:
         """Call `nodes` and return their responses.
 
         Raises Unavailable unless a majority of `voters` responds.
         """
-        found = await asyncio.gather(*(self._one(node, endpoint, payload) for node in nodes))
-        answers = {node: one for node, one in zip(nodes, found, strict=True) if one is not _SILENT}
-        if not is_majority(voters, answers):
-            reached = len(answers.keys() & voters)
+        found = await asyncio.gather(*(self._call_one(node, endpoint, payload) for node in nodes))
+        responses = {
+            node: one for node, one in zip(nodes, found, strict=True) if one is not _NO_RESPONSE
+        }
+        if not is_majority(voters, responses):
+            reached = len(responses.keys() & voters)
             raise Unavailable(
                 f"a new layout needs the agreement of {majority(voters)} of the"
                 f" {len(voters)} nodes that stay in it, and only {reached} can be reached."
                 " Remove the nodes that are gone for good, or wait for them."
             )
-        return answers
+        return responses
 
-    async def _one(self, node: NodeId, endpoint: str, payload: Any) -> Any:
+    async def _call_one(self, node: NodeId, endpoint: str, payload: Any) -> Any:
         try:
             reply = await self._cluster.call(
                 node, endpoint, payload, timeout=CALL_SECONDS, priority=URGENT
             )
         except (GarageLiteError, TimeoutError):
-            return _SILENT
+            return _NO_RESPONSE
         return reply.payload
 
-    async def _promise(self, request: Request) -> list[Any]:
+    async def _promise(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as number, [int() as turn, bytes() as node], *_]:
                 async with self._voting:
                     vote = self._vote(number)
                     promised = vote.promise((turn, node))
                     if promised is not None:
-                        await self._keep(promised)
+                        await self._persist(promised)
                     return [promised is not None, (promised or vote).encode()]
         raise InvalidArgument("expected a version number and a ballot")
 
-    async def _accept(self, request: Request) -> bool:
+    async def _accept(self, request: RpcRequest) -> bool:
         match request.payload:
             case [int() as number, [int() as turn, bytes() as node], bytes() as encoded, *_]:
                 version = LayoutVersion.decode(encoded)
@@ -125,7 +132,7 @@ class LayoutElection:
                     vote = self._vote(number).accept(ballot, version)
                     if vote is None:
                         return False
-                    await self._keep(vote)
+                    await self._persist(vote)
                     return True
         raise InvalidArgument("expected a version number, a ballot and a layout version")
 
@@ -133,14 +140,14 @@ class LayoutElection:
         """Return the vote on version `number`. Raises InvalidArgument if a later one has been voted
         on."""
         stored = self._replica.durable.get(_ROW)
-        vote = Vote.decode(stored).about(number) if stored is not None else Vote(number)
+        vote = Vote.decode(stored).for_version(number) if stored is not None else Vote(number)
         if vote.number != number:
             raise InvalidArgument(f"layout version {number} was decided before")
         return vote
 
-    async def _keep(self, vote: Vote) -> None:
+    async def _persist(self, vote: Vote) -> None:
         now_ms = self._clock.now_us() // 1000
         await self._replica.apply([Update(_ROW, vote.encode())], now_ms, None, True)
 
 
-_SILENT: Final = object()
+_NO_RESPONSE: Final = object()

@@ -22,7 +22,7 @@ from garage_lite.core.errors import GarageLiteError, InvalidArgument, LayoutFork
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.layout_exchange")
@@ -30,11 +30,11 @@ log = logging.getLogger("garage_lite.core.cluster.layout_exchange")
 ENDPOINT: Final = "layout/exchange"
 ROUND_SECONDS: Final = 10.0
 CALL_SECONDS: Final = 5.0
-SOON_SECONDS: Final = 0.02
+DEBOUNCE_SECONDS: Final = 0.02
 """Delay after a change, so that a burst of changes is sent in one round."""
 
 
-class LayoutExchange:
+class LayoutGossip:
     """The gossip loop. Start it once links can be established, and stop it before they are
     closed."""
 
@@ -43,7 +43,7 @@ class LayoutExchange:
         self._cluster = cluster
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        cluster.endpoints.serve(ENDPOINT, self._answer)
+        cluster.endpoints.serve(ENDPOINT, self._on_exchange)
         layout.on_change(self._changed.set)
         layout.on_release(self._changed.set)
 
@@ -55,7 +55,7 @@ class LayoutExchange:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
-    def hurry(self) -> None:
+    def wake(self) -> None:
         """Start a round soon, as after a change. Call this when a new peer connects."""
         self._changed.set()
 
@@ -67,50 +67,50 @@ class LayoutExchange:
         mine = self._layout.history.encode()
         reply = await self._call(node, [_digest(mine), None])
         if reply is None:
-            self._layout.rivals.pop(node, None)
+            self._layout.forked_peers.pop(node, None)
             return
         # The peer is still sent this history, and rejects it too.
         with contextlib.suppress(LayoutFork):
-            await self._take(node, reply)
+            await self._merge_from(node, reply)
         merged = self._layout.history.encode()
         if merged != reply:
             await self._call(node, [_digest(merged), merged])
 
     async def _call(self, node: NodeId, payload: list[bytes | None]) -> bytes | None:
-        answer = await self._cluster.call(
+        response = await self._cluster.call(
             node, ENDPOINT, payload, timeout=CALL_SECONDS, priority=URGENT
         )
-        if answer.payload is not None and not isinstance(answer.payload, bytes):
+        if response.payload is not None and not isinstance(response.payload, bytes):
             raise InvalidArgument("a peer's answer is no layout")
-        return answer.payload
+        return response.payload
 
-    async def _answer(self, request: Request) -> bytes | None:
+    async def _on_exchange(self, request: RpcRequest) -> bytes | None:
         match request.payload:
             case [bytes() as digest, None, *_]:
                 mine = self._layout.history.encode()
                 if _digest(mine) != digest:
                     return mine
-                self._layout.rivals.pop(request.peer, None)
+                self._layout.forked_peers.pop(request.peer, None)
                 return None
             case [bytes(), bytes() as theirs, *_]:
-                await self._take(request.peer, theirs)
+                await self._merge_from(request.peer, theirs)
                 return None
         raise InvalidArgument("expected a digest and a layout")
 
-    async def _take(self, node: NodeId, theirs: bytes) -> None:
+    async def _merge_from(self, node: NodeId, theirs: bytes) -> None:
         """Merge a peer's history. Raises LayoutFork or StorageFailed.
 
         A peer with a different layout under the same number is marked as forked until its history
         agrees.
         """
-        rivals = self._layout.rivals
+        forked_peers = self._layout.forked_peers
         try:
             await self._layout.merge(LayoutHistory.decode(theirs))
-            rivals.pop(node, None)
+            forked_peers.pop(node, None)
         except LayoutFork as fork:
-            if fork.message not in rivals.values():
+            if fork.message not in forked_peers.values():
                 log.error("%s Met at node %s.", fork.message, node.hex()[:16])
-            rivals[node] = fork.message
+            forked_peers[node] = fork.message
             raise
 
     async def _run(self) -> None:
@@ -120,7 +120,7 @@ class LayoutExchange:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ROUND_SECONDS):
                     await self._changed.wait()
-                await asyncio.sleep(SOON_SECONDS)
+                await asyncio.sleep(DEBOUNCE_SECONDS)
 
     async def _round(self) -> None:
         try:
@@ -129,11 +129,11 @@ class LayoutExchange:
         except GarageLiteError as error:
             log.warning("the layout can't be acknowledged: %s", error)
         peers = sorted(self._cluster.peers.connected())
-        for gone in self._layout.rivals.keys() - set(peers):
-            del self._layout.rivals[gone]
-        await asyncio.gather(*(self._try(node) for node in peers))
+        for gone in self._layout.forked_peers.keys() - set(peers):
+            del self._layout.forked_peers[gone]
+        await asyncio.gather(*(self._try_exchange(node) for node in peers))
 
-    async def _try(self, node: NodeId) -> None:
+    async def _try_exchange(self, node: NodeId) -> None:
         try:
             await self.exchange_with(node)
         except GarageLiteError as error:

@@ -7,55 +7,55 @@ from collections.abc import Collection, Sequence
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.quorum import Consistency, quorums
-from garage_lite.core.sync.digest import Place, Realm
-from garage_lite.core.sync.recovery import Sources
+from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.recovery import RecoverySources
 
 
-def holders(lookup: Lookup, place: Place) -> Sequence[NodeSet]:
+def replica_sets(lookup: Lookup, shard: Shard) -> Sequence[NodeSet]:
     """Return the shard's write set in each active layout version, oldest first."""
-    if place.realm is Realm.EVERYWHERE:
-        return lookup.everywhere_sets()
-    return lookup.write_sets(place.partition, data=place.realm is Realm.DATA)
+    if shard.group is TableGroup.CATALOG:
+        return lookup.catalog_write_sets()
+    return lookup.write_sets(shard.partition, data=shard.group is TableGroup.DATA)
 
 
-def nodes_of(lookup: Lookup, place: Place) -> list[NodeId]:
+def nodes_of(lookup: Lookup, shard: Shard) -> list[NodeId]:
     """Return the shard's replicas in all active layout versions."""
-    return list(dict.fromkeys(node for one in holders(lookup, place) for node in one.nodes))
+    return list(dict.fromkeys(node for one in replica_sets(lookup, shard) for node in one.nodes))
 
 
-def holds(lookup: Lookup, node: NodeId, place: Place) -> bool:
+def is_replica(lookup: Lookup, node: NodeId, shard: Shard) -> bool:
     """Return whether the node is a replica of the shard in any active layout version."""
-    return any(node in one.nodes for one in holders(lookup, place))
+    return any(node in one.nodes for one in replica_sets(lookup, shard))
 
 
-def places_of(lookup: Lookup, node: NodeId) -> list[Place]:
+def shards_of(lookup: Lookup, node: NodeId) -> list[Shard]:
     """Return the shards that the node stores in any active layout version."""
-    found = [Place(Realm.EVERYWHERE, 0)] if node in lookup.nodes else []
-    for realm in (Realm.METADATA, Realm.DATA):
-        partitions = lookup.partitions_of(node, data=realm is Realm.DATA)
-        found += [Place(realm, partition) for partition in partitions]
+    found = [Shard(TableGroup.CATALOG, 0)] if node in lookup.nodes else []
+    for group in (TableGroup.METADATA, TableGroup.DATA):
+        partitions = lookup.partitions_of(node, data=group is TableGroup.DATA)
+        found += [Shard(group, partition) for partition in partitions]
     return found
 
 
-def sources(lookup: Lookup, place: Place, here: NodeId) -> Sources:
+def recovery_sources(lookup: Lookup, shard: Shard, here: NodeId) -> RecoverySources:
     """Return the replicas to recover the shard from, under the layout version used for reads.
 
     A shard that no other node stores needs no source.
     """
-    if place.realm is Realm.EVERYWHERE:
-        sets = holders(lookup, place)
+    if shard.group is TableGroup.CATALOG:
+        sets = replica_sets(lookup, shard)
         readers = sets[-1] if sets else None
     else:
-        readers = lookup.read_set(place.partition, data=place.realm is Realm.DATA)
+        readers = lookup.read_set(shard.partition, data=shard.group is TableGroup.DATA)
     if readers is None:
-        return Sources(frozenset(), 0)
+        return RecoverySources(frozenset(), 0)
     others = frozenset(readers.nodes) - {here}
     count = len(readers.nodes)
-    needed = count - enough(readers.nodes) + 1
-    return Sources(others, min(needed, len(others)))
+    needed = count - handoff_quorum(readers.nodes) + 1
+    return RecoverySources(others, min(needed, len(others)))
 
 
-def enough(nodes: Collection[NodeId]) -> int:
+def handoff_quorum(nodes: Collection[NodeId]) -> int:
     """Return how many replicas must have a shard's rows before another node may drop them.
 
     This is a write quorum that intersects every read quorum, even if the consistency mode lets
@@ -64,7 +64,7 @@ def enough(nodes: Collection[NodeId]) -> int:
     return quorums(len(nodes), Consistency.CONSISTENT).write
 
 
-class Pushes:
+class PushTracker:
     """Tracks which peers have received this node's rows during a layout change.
 
     The rows in question are those stored when the last write under a version older than `number`,
@@ -73,32 +73,32 @@ class Pushes:
 
     def __init__(self) -> None:
         self.number = -1
-        self._done: dict[Place, set[NodeId]] = {}
+        self._done: dict[Shard, set[NodeId]] = {}
 
     def begin(self, number: int) -> None:
         if number != self.number:
             self.number = number
             self._done = {}
 
-    def pushed(self, number: int, place: Place, node: NodeId) -> None:
+    def pushed(self, number: int, shard: Shard, node: NodeId) -> None:
         """Record a completed exchange with `node` that began at ack floor `number`."""
         if number == self.number:
-            self._done.setdefault(place, set()).add(node)
+            self._done.setdefault(shard, set()).add(node)
 
-    def left(self, lookup: Lookup, here: NodeId) -> list[Place]:
+    def remaining(self, lookup: Lookup, here: NodeId) -> list[Shard]:
         """Return the shards that have not yet reached a write quorum of version `number`.
 
         A quorum is enough, so one dead node does not block a layout change.
         """
-        return [place for place in places_of(lookup, here) if self._lacks(lookup, here, place)]
+        return [shard for shard in shards_of(lookup, here) if self._lacks(lookup, here, shard)]
 
-    def any_left(self, lookup: Lookup, here: NodeId) -> bool:
+    def any_remaining(self, lookup: Lookup, here: NodeId) -> bool:
         """Return whether `remaining` would return any shard."""
-        return any(self._lacks(lookup, here, place) for place in places_of(lookup, here))
+        return any(self._lacks(lookup, here, shard) for shard in shards_of(lookup, here))
 
-    def _lacks(self, lookup: Lookup, here: NodeId, place: Place) -> bool:
-        have = self._done.get(place, set()) | {here}
+    def _lacks(self, lookup: Lookup, here: NodeId, shard: Shard) -> bool:
+        have = self._done.get(shard, set()) | {here}
         return any(
-            one.version == self.number and len(have & set(one.nodes)) < enough(one.nodes)
-            for one in holders(lookup, place)
+            one.version == self.number and len(have & set(one.nodes)) < handoff_quorum(one.nodes)
+            for one in replica_sets(lookup, shard)
         )

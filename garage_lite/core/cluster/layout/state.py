@@ -22,7 +22,7 @@ from garage_lite.core.errors import ConfigError, InvalidArgument, LayoutFork, St
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.statistics import Statistics, statistics
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.layout.version import LayoutVersion
@@ -59,7 +59,7 @@ class Skipped(NamedTuple):
     sync: tuple[NodeId, ...]
 
 
-COPIES_WANTED: Final = 3
+TARGET_REPLICATION_FACTOR: Final = 3
 """The replication factor at which the cluster keeps working after the loss of one node."""
 
 
@@ -94,7 +94,7 @@ class ClusterLayout:
         self._editing = asyncio.Lock()
         self._writing: Counter[int] = Counter()
         """The number of this node's writes in flight, by the layout version they began under."""
-        self.rivals: dict[NodeId, str] = {}
+        self.forked_peers: dict[NodeId, str] = {}
         """Peers that have a different layout under an active version number, each with an error
         message. Their quorums are not valid here."""
         self._listeners: list[Callable[[], None]] = []
@@ -103,7 +103,7 @@ class ClusterLayout:
         stored = LayoutHistory.decode(row) if row else LayoutHistory.fresh(configured)
         if stored.current.number == 0:
             stored = replace(stored, active=LayoutHistory.fresh(configured).active)
-        self._show(stored)
+        self._publish(stored)
         self._warn_of_other_factors()
 
     history: LayoutHistory
@@ -125,8 +125,8 @@ class ClusterLayout:
         forked."""
         if version < self.lookup.ack_floor:
             raise StaleLayout(f"layout version {version} is no longer in use")
-        if peer in self.rivals:
-            raise LayoutFork(self.rivals[peer])
+        if peer in self.forked_peers:
+            raise LayoutFork(self.forked_peers[peer])
 
     def owns_block(self, block: BlockHash) -> bool:
         """Return whether an active version assigns the block to this node, or there is no layout
@@ -178,7 +178,7 @@ class ClusterLayout:
         return self.history.current.ready
 
     async def stage(
-        self, changes: Mapping[NodeId, Role | None], redundancy: ZoneRedundancy | None = None
+        self, changes: Mapping[NodeId, NodeRole | None], redundancy: ZoneRedundancy | None = None
     ) -> None:
         """Stage role changes and a zone redundancy atomically. A role of None removes the node.
 
@@ -215,9 +215,13 @@ class ClusterLayout:
         before, staged = known.current, known.staging
         applied, _ = await _in_thread(lambda: self._applied(known, number, now_us))
         planned = applied.current
-        for node in planned.roles.keys() & self.rivals.keys():
-            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.rivals[node]}")
-        chosen = planned if self._elect is None else await self._elect(before, planned, self.rivals)
+        for node in planned.roles.keys() & self.forked_peers.keys():
+            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
+        chosen = (
+            planned
+            if self._elect is None
+            else await self._elect(before, planned, self.forked_peers)
+        )
 
         def edit(history: LayoutHistory, now_us: int) -> LayoutHistory:
             if history.current.number >= number:
@@ -253,7 +257,8 @@ class ClusterLayout:
             nonlocal skipped
             forced = history.skipping_dead(number, alive, allow_missing_data)
             skipped = Skipped(
-                _raised(history, forced, Tracker.ACK), _raised(history, forced, Tracker.SYNC)
+                _advanced_nodes(history, forced, Tracker.ACK),
+                _advanced_nodes(history, forced, Tracker.SYNC),
             )
             return forced
 
@@ -294,7 +299,7 @@ class ClusterLayout:
             )
         if self.ready:
             return
-        role = Role(SINGLE_NODE_ZONE, capacity, (SINGLE_NODE_TAG,))
+        role = NodeRole(SINGLE_NODE_ZONE, capacity, (SINGLE_NODE_TAG,))
 
         def edit(history: LayoutHistory, now_us: int) -> LayoutHistory:
             staged = history.reverted(now_us).with_role(self.node, role, now_us)
@@ -310,14 +315,14 @@ class ClusterLayout:
             if changed == self.history:
                 return
             await self._replica.apply([Update(ROW, changed.encode())], now_us // 1000, None, True)
-            self._show(changed)
+            self._publish(changed)
         for listener in self._listeners:
             listener()
 
     def _advanced(self, history: LayoutHistory) -> LayoutHistory:
         return history.advanced(self.node, min(self._writing, default=None))
 
-    def _show(self, history: LayoutHistory) -> None:
+    def _publish(self, history: LayoutHistory) -> None:
         self.history = history
         self.lookup = Lookup(history, self.mode)
 
@@ -354,11 +359,15 @@ class ClusterLayout:
         if self._grows:
             roles = {**history.current.roles, **history.staged_roles()}
             nodes = sum(role is not None and role.capacity is not None for role in roles.values())
-            wanted = replace(wanted, replication_factor=max(1, min(nodes, COPIES_WANTED)))
+            wanted = replace(
+                wanted, replication_factor=max(1, min(nodes, TARGET_REPLICATION_FACTOR))
+            )
         return history if wanted == staged else history.with_parameters(wanted, now_us)
 
 
-def _raised(before: LayoutHistory, after: LayoutHistory, tracker: Tracker) -> tuple[NodeId, ...]:
+def _advanced_nodes(
+    before: LayoutHistory, after: LayoutHistory, tracker: Tracker
+) -> tuple[NodeId, ...]:
     """Return the nodes whose tracker is higher in `after` than in `before`."""
     old, new = before.trackers, after.trackers
     return tuple(

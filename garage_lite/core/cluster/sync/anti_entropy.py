@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.digests import RowDigests
 from garage_lite.core.cluster.sync.exchange import RowExchange
-from garage_lite.core.cluster.sync.incarnations import PeerStores
-from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.sync.incarnations import PeerIncarnations
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.sync.service import SyncService
-from garage_lite.core.cluster.sync.tombstone_gc import TombstoneCalls
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.sync.tombstone_gc import TombstoneCollector
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.disk.lsm.store import MetadataStore
@@ -22,46 +22,46 @@ from garage_lite.core.net.rpc.peers import Cluster
 
 
 @dataclass(frozen=True, slots=True)
-class TableSync:
+class AntiEntropy:
     store: MetadataStore
-    tables: Tables
+    tables: TableCoordinator
     layout: ClusterLayout
     cluster: Cluster
     digests: RowDigests
-    recovering: Recovering
-    peers: PeerStores
+    recovering: RecoveryTracker
+    peers: PeerIncarnations
     exchange: RowExchange
-    tombstones: TombstoneCalls
+    tombstones: TombstoneCollector
 
     @classmethod
     def make(
         cls,
         store: MetadataStore,
-        tables: Tables,
+        tables: TableCoordinator,
         state: NodeState,
         layout: ClusterLayout,
         cluster: Cluster,
-        recovering: Recovering,
+        recovering: RecoveryTracker,
         throttle: Throttle,
-    ) -> TableSync:
+    ) -> AntiEntropy:
         """Create the components and register their endpoints.
 
         From now on the node rejects reads of rows that it may have lost.
         """
         digests = RowDigests(store)
-        tables.rows.may_answer = recovering.may_answer
-        tables.rows.was_told = recovering.was_told
+        tables.rows.can_serve = recovering.can_serve
+        tables.rows.wait_for_confirmation = recovering.wait_for_confirmation
         tables.rows.knows_newest = recovering.knows_newest
         counts = tables.rows.counts
         SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
-        peers = PeerStores(cluster, store, state, tables.clock, recovering)
+        peers = PeerIncarnations(cluster, store, state, tables.clock, recovering)
         exchange = RowExchange(cluster, layout, store, tables.rows, digests, throttle)
-        tombstones = TombstoneCalls(cluster, layout, store, tables.rows, peers)
+        tombstones = TombstoneCollector(cluster, layout, store, tables.rows, peers)
         return cls(store, tables, layout, cluster, digests, recovering, peers, exchange, tombstones)
 
     async def start(self) -> None:
         """Start the components, once all endpoints are registered. Raises StorageFailed."""
-        await self.recovering.look_at_damage()
+        await self.recovering.check_for_damage()
         self.peers.start()
 
     async def stop(self) -> None:

@@ -15,9 +15,16 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow
-from garage_lite.core.sync.digest import Digest, Digests, Place, bucket_of, place_of, row_hash
+from garage_lite.core.sync.digest import (
+    DigestCache,
+    Shard,
+    ShardDigest,
+    row_hash,
+    shard_of,
+    slot_of,
+)
 
-TURN_ROWS: Final = 256
+ROWS_PER_YIELD: Final = 256
 """Number of rows hashed before yielding to the event loop: about 2 ms on a small board."""
 PAGE_BYTES: Final = 128 * 1024
 """Size limit for the keys and hashes in one response."""
@@ -32,7 +39,7 @@ class Hashes(NamedTuple):
     """The hashes of the rows in some slots, by key."""
 
     by_key: dict[bytes, bytes]
-    reach: bytes | None
+    covered_to: bytes | None
     """The hashes are complete up to this key. None means up to the end of the requested range."""
 
 
@@ -42,74 +49,76 @@ class RowDigests:
 
     def __init__(self, store: MetadataStore) -> None:
         self._store = store
-        self._digests = Digests()
-        self._computing: dict[Place, asyncio.Future[Digest]] = {}
-        self._turns = asyncio.Semaphore(_COMPUTED_AT_ONCE)
+        self._digests = DigestCache()
+        self._computing: dict[Shard, asyncio.Future[ShardDigest]] = {}
+        self._compute_permits = asyncio.Semaphore(_COMPUTED_AT_ONCE)
 
-    def known(self, place: Place) -> Digest | None:
+    def known(self, shard: Shard) -> ShardDigest | None:
         """Return the shard's digest, or None if it has not been computed."""
-        return self._digests.get(place)
+        return self._digests.get(shard)
 
-    def at_once(self, place: Place) -> Digest | None:
+    def without_reading(self, shard: Shard) -> ShardDigest | None:
         """Return the shard's digest if that requires no reads, and otherwise None."""
-        digest = self._digests.get(place)
-        if digest is None and place not in self._computing and self._is_bare(place):
-            self._store.watcher = self
-            self._digests.begin(place)
-            digest = self._digests.finish(place)
+        digest = self._digests.get(shard)
+        if digest is None and shard not in self._computing and self._is_empty(shard):
+            self._store.observer = self
+            self._digests.begin(shard)
+            digest = self._digests.finish(shard)
         return digest
 
-    def _is_bare(self, place: Place) -> bool:
+    def _is_empty(self, shard: Shard) -> bool:
         """Return whether the shard is known to be empty, as most shards of a new node are."""
-        return all(self._store.is_bare(start, end) for start, end in place.ranges())
+        return all(self._store.is_surely_empty(start, end) for start, end in shard.ranges())
 
-    async def of(self, place: Place) -> Digest:
+    async def of(self, shard: Shard) -> ShardDigest:
         """Return the digest of the shard's rows as readers see them.
 
         Raises DamagedRow or StorageFailed.
         """
-        digest = self.at_once(place)
+        digest = self.without_reading(shard)
         if digest is not None:
             return digest
-        if place not in self._computing:
-            task = asyncio.create_task(self._compute(place))
-            self._computing[place] = task
-            task.add_done_callback(lambda _: self._computing.pop(place))
-        return await asyncio.shield(self._computing[place])
+        if shard not in self._computing:
+            task = asyncio.create_task(self._compute(shard))
+            self._computing[shard] = task
+            task.add_done_callback(lambda _: self._computing.pop(shard))
+        return await asyncio.shield(self._computing[shard])
 
-    async def _compute(self, place: Place) -> Digest:
-        async with self._turns:
-            self._store.watcher = self
+    async def _compute(self, shard: Shard) -> ShardDigest:
+        async with self._compute_permits:
+            self._store.observer = self
             while True:
-                self._digests.begin(place)
-                if await self._read(place):
-                    return self._digests.finish(place)
+                self._digests.begin(shard)
+                if await self._read(shard):
+                    return self._digests.finish(shard)
 
-    async def _read(self, place: Place) -> bool:
+    async def _read(self, shard: Shard) -> bool:
         """Hash the shard's rows. Return False if a bulk deletion requires starting over."""
-        for start, end in place.ranges():
+        for start, end in shard.ranges():
             after = start
             while after < end:
-                if not self._digests.begun(place):
+                if not self._digests.is_computing(shard):
                     return False
-                rows, reach = self._turn(after, end)
-                self._digests.met(place, rows, end if reach is None else reach)
-                after = end if reach is None else reach + b"\x00"
+                rows, covered_to = self._read_batch(after, end)
+                self._digests.add_rows(shard, rows, end if covered_to is None else covered_to)
+                after = end if covered_to is None else covered_to + b"\x00"
                 if rows:
                     await asyncio.sleep(0)
-        return self._digests.begun(place)
+        return self._digests.is_computing(shard)
 
-    def _turn(self, start: bytes, end: bytes) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+    def _read_batch(
+        self, start: bytes, end: bytes
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
         """Return a batch of current rows and the last key that it covers, or None at the end."""
         rows: list[tuple[bytes, bytes]] = []
         for keys, values in self._store.scan(start, end):
             rows += zip(keys, values, strict=True)
-            if len(rows) >= TURN_ROWS:
+            if len(rows) >= ROWS_PER_YIELD:
                 return rows, rows[-1][0]
         return rows, None
 
     async def hashes(
-        self, place: Place, buckets: Collection[int], after: bytes, up_to: bytes | None
+        self, shard: Shard, slots: Collection[int], after: bytes, up_to: bytes | None
     ) -> Hashes:
         """Return the first page of hashes of the rows in `slots` with `after` < key <= `up_to`.
 
@@ -117,23 +126,23 @@ class RowDigests:
         """
         found: dict[bytes, bytes] = {}
         size = seen = 0
-        for start, end in place.ranges():
+        for start, end in shard.ranges():
             at = max(start, after + b"\x00")
             last = end if up_to is None else min(end, up_to + b"\x00")
             while at < last:
-                rows, reach = self._turn(at, last)
+                rows, covered_to = self._read_batch(at, last)
                 for key, value in rows:
-                    if bucket_of(key) in buckets:
+                    if slot_of(key) in slots:
                         found[key] = row_hash(key, value)
                         size += len(key) + _HASHED_BYTES
                 seen += len(rows)
-                if reach is not None and (size >= PAGE_BYTES or seen >= PAGE_ROWS):
-                    return Hashes(found, reach)
-                at = last if reach is None else reach + b"\x00"
+                if covered_to is not None and (size >= PAGE_BYTES or seen >= PAGE_ROWS):
+                    return Hashes(found, covered_to)
+                at = last if covered_to is None else covered_to + b"\x00"
                 await asyncio.sleep(0)
         return Hashes(found, None)
 
-    def forget(self, matches: Callable[[Place], bool]) -> None:
+    def forget(self, matches: Callable[[Shard], bool]) -> None:
         """Stop maintaining the digests of shards that this node no longer stores."""
         self._digests.forget(matches)
 
@@ -153,8 +162,8 @@ class RowDigests:
             try:
                 self._digests.changed(key, before(key), value)
             except DamagedRow:
-                self._digests.forget(partial(eq, place_of(key)))
+                self._digests.forget(partial(eq, shard_of(key)))
 
 
-def _touches(gone: tuple[bytes, bytes], place: Place) -> bool:
-    return any(start < gone[1] and gone[0] < end for start, end in place.ranges())
+def _touches(gone: tuple[bytes, bytes], shard: Shard) -> bool:
+    return any(start < gone[1] and gone[0] < end for start, end in shard.ranges())

@@ -18,15 +18,15 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Final
 
-from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
-from garage_lite.core.sync.recovery import Seen
+from garage_lite.core.sync.recovery import Incarnation
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.peer_stores")
@@ -35,16 +35,16 @@ HELLO: Final = "sync/hello"
 CALL_SECONDS: Final = 5.0
 HELLO_SECONDS: Final = 15.0
 """Interval between hellos while this node writes nothing."""
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 """Maximum age of the record of a connected peer. An SD card that falsely reports data as durable
 loses more than this in a power cut."""
-LOOK_SECONDS_UNSURE: Final = 0.05
-WRITE_DOWN_MS: Final = 600_000
+UNCONFIRMED_POLL_SECONDS: Final = 0.05
+PERSIST_INTERVAL_MS: Final = 600_000
 """Maximum age of the record on disk when only the sequence has changed."""
-_NEVER: Final = Seen(b"", 0, 0)
+_NEVER: Final = Incarnation(b"", 0, 0)
 
 
-class PeerStores:
+class PeerIncarnations:
     """Exchanges store incarnations with peers.
 
     Start it once links can be established, and stop it before they are closed.
@@ -56,23 +56,23 @@ class PeerStores:
         store: MetadataStore,
         state: NodeState,
         clock: Clock,
-        recovering: Recovering,
+        recovering: RecoveryTracker,
     ) -> None:
         self._cluster = cluster
         self._store = store
         self._state = state
         self._clock = clock
         self._recovering = recovering
-        self._seen: dict[NodeId, Seen] = {}
+        self._seen: dict[NodeId, Incarnation] = {}
         self._written_ms: dict[NodeId, int] = {}
         self._aware: set[NodeId] = set()
         """Peers that reported a loss on this node and have not yet received its confirmation."""
         self.met: set[NodeId] = set()
         """Peers that exchanged a hello since they connected, so each side knows the other's
         store."""
-        self._judged: set[NodeId] = set()
+        self._checked: set[NodeId] = set()
         """Peers whose record of this node's earlier runs has been checked."""
-        self._greeted_now: set[NodeId] = set()
+        self._in_flight: set[NodeId] = set()
         """Peers to which a hello is in flight."""
         self._listeners: list[Callable[[NodeId], None]] = []
         self._wake = asyncio.Event()
@@ -93,17 +93,17 @@ class PeerStores:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
-    def hurry(self) -> None:
+    def wake(self) -> None:
         """Send a hello to any newly connected peer now."""
         self._wake.set()
 
     # --- records of peers
 
-    def seen(self, node: NodeId) -> Seen:
+    def seen(self, node: NodeId) -> Incarnation:
         """Return the record of a peer's store, from memory or disk. Raises StorageFailed."""
         if node not in self._seen:
             stored = self._state.get(_row(node))
-            self._seen[node] = _NEVER if stored is None else Seen.decode(stored)
+            self._seen[node] = _NEVER if stored is None else Incarnation.decode(stored)
         return self._seen[node]
 
     def silent_ms(self, node: NodeId) -> int:
@@ -114,25 +114,25 @@ class PeerStores:
         if node == self._cluster.node:
             return 0
         seen, now_ms = self.seen(node), self._now_ms()
-        if not seen.at_ms:
-            self._seen[node] = seen = replace(seen, at_ms=now_ms)
-        return now_ms - seen.at_ms
+        if not seen.last_seen_ms:
+            self._seen[node] = seen = replace(seen, last_seen_ms=now_ms)
+        return now_ms - seen.last_seen_ms
 
-    async def missed(self, nodes: Iterable[NodeId]) -> None:
+    async def record_missed_gc(self, nodes: Iterable[NodeId]) -> None:
         """Record durably that tombstones are about to be collected without these nodes."""
         for node in nodes:
-            if not self.seen(node).missed:
-                await self._remember(node, replace(self.seen(node), missed=True), durable=True)
+            if not self.seen(node).missed_gc:
+                await self._remember(node, replace(self.seen(node), missed_gc=True), durable=True)
 
-    async def _remember(self, node: NodeId, seen: Seen, *, durable: bool) -> None:
+    async def _remember(self, node: NodeId, seen: Incarnation, *, durable: bool) -> None:
         self._seen[node] = seen
-        if durable or seen.at_ms - self._written_ms.get(node, 0) >= WRITE_DOWN_MS:
-            self._written_ms[node] = seen.at_ms
+        if durable or seen.last_seen_ms - self._written_ms.get(node, 0) >= PERSIST_INTERVAL_MS:
+            self._written_ms[node] = seen.last_seen_ms
             await self._state.set(_row(node), seen.encode())
 
     # --- hello exchange
 
-    async def greet(self, node: NodeId) -> None:
+    async def exchange_hello(self, node: NodeId) -> None:
         """Exchange records with `node`. On return both sides have acted on the other's record.
 
         Raises RPC errors and StorageFailed.
@@ -141,7 +141,7 @@ class PeerStores:
         reply = await self._cluster.call(
             node,
             HELLO,
-            [*self._own(node), aware, self._told_of(node)],
+            [*self._own(node), aware, self._packed_record(node)],
             timeout=CALL_SECONDS,
             priority=URGENT,
         )
@@ -149,23 +149,23 @@ class PeerStores:
             case [bytes() as store, int() as sequence, memory, *_]:
                 if aware:
                     self._aware.discard(node)
-                await self._heard(node, store, sequence, aware=False)
-                lost = await self._told(node, memory)
+                await self._update_record(node, store, sequence, aware=False)
+                lost = await self._check_peer_record(node, memory)
             case _:
                 raise InvalidArgument("a peer answered a greeting with nonsense")
         if lost and not aware:
-            await self.greet(node)
+            await self.exchange_hello(node)
 
-    async def _on_hello(self, request: Request) -> list[Any]:
+    async def _on_hello(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [bytes() as store, int() as sequence, bool() as aware, memory, *_]:
-                answer = [*self._own(request.peer), self._told_of(request.peer)]
+                response = [*self._own(request.peer), self._packed_record(request.peer)]
                 if aware:
-                    answer[-1] = None
-                await self._heard(request.peer, store, sequence, aware=aware)
-                if await self._told(request.peer, memory):
-                    self.hurry()
-                return answer
+                    response[-1] = None
+                await self._update_record(request.peer, store, sequence, aware=aware)
+                if await self._check_peer_record(request.peer, memory):
+                    self.wake()
+                return response
         raise InvalidArgument("a peer sent no greeting")
 
     def _own(self, node: NodeId) -> list[Any]:
@@ -175,27 +175,29 @@ class PeerStores:
         writes could otherwise mask the loss of a few records.
         """
         store, sequence = self._store.position
-        return [store, sequence if node in self._judged else self._store.opened_at]
+        return [store, sequence if node in self._checked else self._store.opened_at]
 
-    def _told_of(self, node: NodeId) -> list[Any] | None:
+    def _packed_record(self, node: NodeId) -> list[Any] | None:
         seen = self.seen(node)
-        return [seen.store, seen.sequence, seen.missed] if seen.store or seen.missed else None
+        return [seen.store, seen.sequence, seen.missed_gc] if seen.store or seen.missed_gc else None
 
-    async def _heard(self, node: NodeId, store: bytes, sequence: int, *, aware: bool) -> None:
+    async def _update_record(
+        self, node: NodeId, store: bytes, sequence: int, *, aware: bool
+    ) -> None:
         before, now_ms = self.seen(node), self._now_ms()
-        if aware or before.follows(store, sequence):
-            seen = Seen(store, sequence, now_ms)
+        if aware or before.is_continued_by(store, sequence):
+            seen = Incarnation(store, sequence, now_ms)
         else:
-            seen = replace(before, at_ms=now_ms)
-        durable = (seen.store, seen.missed) != (before.store, before.missed)
+            seen = replace(before, last_seen_ms=now_ms)
+        durable = (seen.store, seen.missed_gc) != (before.store, before.missed_gc)
         await self._remember(node, seen, durable=durable)
 
-    async def _told(self, node: NodeId, memory: Any) -> bool:
+    async def _check_peer_record(self, node: NodeId, memory: Any) -> bool:
         """Check a peer's record of this node. If it shows a loss, begin recovery and return
         True."""
         match memory:
             case [bytes() as store, int() as sequence, bool() as missed]:
-                lost = not Seen(store, sequence, 0, missed).follows(*self._own(node))
+                lost = not Incarnation(store, sequence, 0, missed).is_continued_by(*self._own(node))
             case None:
                 lost = False
             case _:
@@ -205,8 +207,8 @@ class PeerStores:
             stale = missed or store == self._store.position[0]
             await self._recovering.begin(f"{why}, says node {node.hex()[:16]}", stale=stale)
             self._aware.add(node)
-        self._judged.add(node)
-        self._recovering.became_sure()
+        self._checked.add(node)
+        self._recovering.confirm()
         return lost
 
     # --- background loop
@@ -219,31 +221,31 @@ class PeerStores:
                 self._wake.clear()
                 connected = set(self._cluster.peers.connected())
                 self.met &= connected
-                self._recovering.mute &= connected
+                self._recovering.unresponsive &= connected
                 wanted = connected - self.met | (connected & self._aware)
                 now = asyncio.get_running_loop().time()
                 if now >= next_round or known != self._store.position:
                     next_round, known = now + HELLO_SECONDS, self._store.position
                     wanted = connected
-                for node in sorted(wanted - self._greeted_now):
-                    self._greeted_now.add(node)
-                    greetings.create_task(self._try(node))
-                pause = LOOK_SECONDS if self._recovering.sure else LOOK_SECONDS_UNSURE
+                for node in sorted(wanted - self._in_flight):
+                    self._in_flight.add(node)
+                    greetings.create_task(self._try_hello(node))
+                pause = POLL_SECONDS if self._recovering.confirmed else UNCONFIRMED_POLL_SECONDS
                 try:
                     async with asyncio.timeout(pause):
                         await self._wake.wait()
                 except TimeoutError:
                     continue
 
-    async def _try(self, node: NodeId) -> None:
+    async def _try_hello(self, node: NodeId) -> None:
         try:
-            await self.greet(node)
+            await self.exchange_hello(node)
         except GarageLiteError as error:
             log.debug("node %s was not greeted: %s", node.hex()[:16], error)
-            self._recovering.mute.add(node)
+            self._recovering.unresponsive.add(node)
             return
         finally:
-            self._greeted_now.discard(node)
+            self._in_flight.discard(node)
         if node not in self.met:
             self.met.add(node)
             for listener in self._listeners:

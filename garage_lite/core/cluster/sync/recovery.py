@@ -19,27 +19,27 @@ from typing import Final
 
 from blake3 import blake3
 
-from garage_lite.core.cluster.layout.ownership import places_of, sources
+from garage_lite.core.cluster.layout.ownership import recovery_sources, shards_of
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
-from garage_lite.core.sync.digest import Place, Realm, place_of
-from garage_lite.core.sync.recovery import Recovery, recovered
+from garage_lite.core.sync.digest import Shard, TableGroup, shard_of
+from garage_lite.core.sync.recovery import RecoveryProgress, recovered
 
 log = logging.getLogger("garage_lite.core.cluster.recovering")
 
-UNSURE_SECONDS: Final = 10.0
+UNCONFIRMED_SECONDS: Final = 10.0
 """How long after a start the node waits for a peer's report before it serves reads without one.
 This lets the survivor of a two-node cluster serve reads. A peer that connects later is waited for
 again."""
-WORD_SECONDS: Final = 1.0
+CONFIRMATION_WAIT_SECONDS: Final = 1.0
 """How long a request waits for a peer's report."""
 _STATE: Final = "recovering"
 _DAMAGE: Final = "recovered damage"
 
 
-class Recovering:
+class RecoveryTracker:
     """The recovery state of this node's shards."""
 
     def __init__(self, store: MetadataStore, state: NodeState, layout: ClusterLayout) -> None:
@@ -48,16 +48,16 @@ class Recovering:
         self._layout = layout
         self._here = layout.node
         stored = state.get(_STATE)
-        self._under_way = Recovery.decode(stored) if stored is not None else None
-        self._whole: dict[Place, set[NodeId]] = {}
-        self._partial: dict[Place, set[NodeId]] = {}
+        self._progress = RecoveryProgress.decode(stored) if stored is not None else None
+        self._intact: dict[Shard, set[NodeId]] = {}
+        self._partial: dict[Shard, set[NodeId]] = {}
         self._round = 0
-        self._told = asyncio.Event()
-        self._sure_at = asyncio.get_running_loop().time() + UNSURE_SECONDS
+        self._peer_reported = asyncio.Event()
+        self._confirm_deadline = asyncio.get_running_loop().time() + UNCONFIRMED_SECONDS
         self._changing = asyncio.Lock()
         self.connected: Callable[[], Collection[NodeId]] = frozenset
         """Returns the connected peers, which may report on this node's store."""
-        self.mute: set[NodeId] = set()
+        self.unresponsive: set[NodeId] = set()
         """The connected peers whose hello request failed."""
 
     @property
@@ -66,34 +66,38 @@ class Recovering:
         return self._round
 
     @property
-    def sure(self) -> bool:
+    def confirmed(self) -> bool:
         """Whether a peer has reported on this node's store, or no peer is available to do so."""
-        if self._told.is_set():
+        if self._peer_reported.is_set():
             return True
-        late = asyncio.get_running_loop().time() >= self._sure_at
-        return late and self.mute.issuperset(self.connected())
+        late = asyncio.get_running_loop().time() >= self._confirm_deadline
+        return late and self.unresponsive.issuperset(self.connected())
 
-    def is_recovering(self, place: Place) -> bool:
+    def is_recovering(self, shard: Shard) -> bool:
         """Return whether the shard is known to be possibly missing acknowledged rows."""
-        if self._under_way is None or place in self._under_way.done:
+        if self._progress is None or shard in self._progress.done:
             return False
         lookup = self._layout.lookup
-        return not lookup.ready or bool(sources(lookup, place, self._here).others)
+        return not lookup.ready or bool(recovery_sources(lookup, shard, self._here).others)
 
-    def may_answer(self, key: bytes) -> bool:
+    def can_serve(self, key: bytes) -> bool:
         """Return whether this node may serve a read of the row."""
-        if self._under_way is None and self._told.is_set():
+        if self._progress is None and self._peer_reported.is_set():
             return True
-        place = _place_to_read(key)
-        if place is None:
+        shard = _shard_to_read(key)
+        if shard is None:
             return True
-        if not self.sure:
+        if not self.confirmed:
             lookup = self._layout.lookup
             # A node that has lost its disk has also lost the layout.
-            others = sources(lookup, place, self._here).others if lookup.ready else self.connected()
+            others = (
+                recovery_sources(lookup, shard, self._here).others
+                if lookup.ready
+                else self.connected()
+            )
             if others:
                 return False
-        return not self.is_recovering(place)
+        return not self.is_recovering(shard)
 
     def knows_newest(self, key: bytes) -> bool:
         """Return whether this node can vouch that nothing newer than an object row was
@@ -101,55 +105,57 @@ class Recovering:
 
         If one replica is enough to recover from (two copies), the other replica's response decides.
         """
-        if self.may_answer(key):
+        if self.can_serve(key):
             return True
-        place = _place_to_read(key)
-        return place is None or sources(self._layout.lookup, place, self._here).needed < 2
+        shard = _shard_to_read(key)
+        return shard is None or recovery_sources(self._layout.lookup, shard, self._here).needed < 2
 
-    def is_stale(self, place: Place) -> bool:
+    def is_stale(self, shard: Shard) -> bool:
         """Return whether the shard may contain deleted rows for which no tombstone remains."""
-        under_way = self._under_way
-        return under_way is not None and under_way.hides(place) and self.is_recovering(place)
+        progress = self._progress
+        return progress is not None and progress.hides(shard) and self.is_recovering(shard)
 
-    def hides(self, place: Place) -> bool:
+    def hides(self, shard: Shard) -> bool:
         """Return whether the shard's rows must be neither served nor pushed to peers."""
-        return not self.sure or self.is_stale(place)
+        return not self.confirmed or self.is_stale(shard)
 
-    def may_empty(self, place: Place, whole: set[NodeId], partial: set[NodeId]) -> bool | None:
+    def may_empty(self, shard: Shard, intact: set[NodeId], partial: set[NodeId]) -> bool | None:
         """Decide what to do with a stale shard's rows, given the peers that respond.
 
         Return True to drop them, because other replicas have everything that was acknowledged.
         Return False to keep them, because no replica has more. Return None to wait.
         """
-        wanted = sources(self._layout.lookup, place, self._here)
-        if len(wanted.others & whole) >= wanted.needed:
+        wanted = recovery_sources(self._layout.lookup, shard, self._here)
+        if len(wanted.others & intact) >= wanted.needed:
             return True
-        return False if wanted.others <= whole | partial else None
+        return False if wanted.others <= intact | partial else None
 
-    def any_data(self) -> bool:
+    def may_lack_references(self) -> bool:
         """Return whether any block references may be missing here."""
-        return any(place.realm is Realm.DATA for place in self.left())
+        return any(shard.group is TableGroup.DATA for shard in self.remaining())
 
     def knows_references(self, block: BlockHash) -> bool:
         """Return whether this node has all its references to the block. If not, it keeps the
         block."""
-        return self.sure and not self.is_recovering(Place(Realm.DATA, partition_of(block)))
+        return self.confirmed and not self.is_recovering(
+            Shard(TableGroup.DATA, partition_of(block))
+        )
 
-    def left(self) -> list[Place]:
+    def remaining(self) -> list[Shard]:
         """Return the shards that are not yet recovered."""
-        if self._under_way is None:
+        if self._progress is None:
             return []
-        places = places_of(self._layout.lookup, self._here)
-        return [place for place in places if self.is_recovering(place)]
+        shards = shards_of(self._layout.lookup, self._here)
+        return [shard for shard in shards if self.is_recovering(shard)]
 
     @property
-    def why(self) -> str | None:
+    def reason(self) -> str | None:
         """A description of the loss, or None if no recovery is in progress."""
-        return None if self._under_way is None else self._under_way.why
+        return None if self._progress is None else self._progress.reason
 
     # --- state changes
 
-    async def look_at_damage(self) -> None:
+    async def check_for_damage(self) -> None:
         """Begin a recovery at startup if the store has damage that no earlier recovery handled."""
         damage = "\n".join(self._store.status().damage)
         known = blake3(damage.encode()).digest()
@@ -159,37 +165,37 @@ class Recovering:
             await self.begin("metadata is damaged", stale=True)
             await self._state.set(_DAMAGE, known)
 
-    def became_sure(self) -> None:
-        self._told.set()
+    def confirm(self) -> None:
+        self._peer_reported.set()
 
-    async def was_told(self) -> bool:
+    async def wait_for_confirmation(self) -> bool:
         """If the store is unconfirmed, wait briefly for a peer's report. Return whether one
         arrived."""
-        if self.sure:
+        if self.confirmed:
             return False
         try:
-            async with asyncio.timeout(WORD_SECONDS):
-                return await self._told.wait()
+            async with asyncio.timeout(CONFIRMATION_WAIT_SECONDS):
+                return await self._peer_reported.wait()
         except TimeoutError:
             return False
 
-    async def begin(self, why: str, *, stale: bool) -> None:
+    async def begin(self, reason: str, *, stale: bool) -> None:
         """Begin a recovery, discarding any earlier progress. The state is durable on return.
 
         `stale` means that the store may also contain deleted rows.
         """
         async with self._changing:
-            log.warning("This node gets back what it may have lost from its peers: %s.", why)
-            stale = stale or (self._under_way is not None and self._under_way.stale)
+            log.warning("This node gets back what it may have lost from its peers: %s.", reason)
+            stale = stale or (self._progress is not None and self._progress.stale)
             # This takes effect at once, even if the write below fails.
-            self._under_way = Recovery(why, stale)
+            self._progress = RecoveryProgress(reason, stale)
             self._round += 1
-            self._whole.clear()
+            self._intact.clear()
             self._partial.clear()
-            await self._keep(self._under_way)
+            await self._persist(self._progress)
 
     async def merged(
-        self, places: Iterable[Place], node: NodeId, begun: int, partial: Collection[Place]
+        self, shards: Iterable[Shard], node: NodeId, begun: int, partial: Collection[Shard]
     ) -> None:
         """Record that all rows of `shards` were merged from `node`.
 
@@ -197,36 +203,36 @@ class Recovering:
         was itself recovering.
         """
         async with self._changing:
-            under_way = self._under_way
-            if under_way is None or begun != self._round:
+            progress = self._progress
+            if progress is None or begun != self._round:
                 return
-            done = {place for place in places if self._is_recovered(place, node, partial)}
+            done = {shard for shard in shards if self._is_recovered(shard, node, partial)}
             if done:
-                await self._keep(replace(under_way, done=under_way.done | done))
+                await self._persist(replace(progress, done=progress.done | done))
 
-    def _is_recovered(self, place: Place, node: NodeId, partial: Collection[Place]) -> bool:
-        if not self.is_recovering(place):
+    def _is_recovered(self, shard: Shard, node: NodeId, partial: Collection[Shard]) -> bool:
+        if not self.is_recovering(shard):
             return False
-        met = self._partial if place in partial else self._whole
-        met.setdefault(place, set()).add(node)
-        wanted = sources(self._layout.lookup, place, self._here)
-        return recovered(wanted, self._whole.get(place, ()), self._partial.get(place, ()))
+        merged_from = self._partial if shard in partial else self._intact
+        merged_from.setdefault(shard, set()).add(node)
+        wanted = recovery_sources(self._layout.lookup, shard, self._here)
+        return recovered(wanted, self._intact.get(shard, ()), self._partial.get(shard, ()))
 
-    async def show(self, places: Collection[Place], begun: int) -> None:
+    async def mark_cleaned(self, shards: Collection[Shard], begun: int) -> None:
         """Record that `shards` contain no stale rows any more, as of round `begun`."""
         async with self._changing:
-            under_way = self._under_way
-            if places and under_way is not None and begun == self._round:
-                await self._keep(replace(under_way, shown=under_way.shown | set(places)))
+            progress = self._progress
+            if shards and progress is not None and begun == self._round:
+                await self._persist(replace(progress, cleaned=progress.cleaned | set(shards)))
 
-    async def _keep(self, under_way: Recovery) -> None:
-        await self._state.set(_STATE, under_way.encode())
-        self._under_way = under_way
+    async def _persist(self, progress: RecoveryProgress) -> None:
+        await self._state.set(_STATE, progress.encode())
+        self._progress = progress
 
     async def end_if_done(self) -> None:
         """End the recovery if every shard of this node is recovered."""
         async with self._changing:
-            if self._under_way is None or not self._layout.lookup.ready or self.left():
+            if self._progress is None or not self._layout.lookup.ready or self.remaining():
                 return
             if self._store.status().damage:
                 await self._store.forget_damage()
@@ -234,12 +240,12 @@ class Recovering:
                 await self._state.set(_DAMAGE, blake3(damage.encode()).digest())
             await self._state.set(_STATE, None)
             log.info("This node has got back all rows that its peers have.")
-            self._under_way = None
+            self._progress = None
 
 
-def _place_to_read(key: bytes) -> Place | None:
+def _shard_to_read(key: bytes) -> Shard | None:
     """Return the shard that a read depends on. Inline data and counters follow their versions."""
-    place = place_of(key)
-    if place is None and 0x10 <= key[0] < 0x20:
-        return Place(Realm.METADATA, key[1])
-    return place
+    shard = shard_of(key)
+    if shard is None and 0x10 <= key[0] < 0x20:
+        return Shard(TableGroup.METADATA, key[1])
+    return shard

@@ -14,15 +14,15 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.incarnations import PeerStores
-from garage_lite.core.cluster.table.service import Flags, RowService
+from garage_lite.core.cluster.sync.incarnations import PeerIncarnations
+from garage_lite.core.cluster.table.service import RowService, WriteFlags
 from garage_lite.core.errors import InvalidArgument, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
-from garage_lite.core.sync.digest import place_of
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.sync.digest import shard_of
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.table.tombstones import DEAD_MS, says_only_removed
+from garage_lite.core.table.tombstones import DEAD_MS, is_tombstone_row
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 HOLD: Final = "tombstones/hold"
@@ -34,7 +34,7 @@ ROWS_MAX: Final = 256
 Row = tuple[bytes, bytes]
 
 
-class TombstoneCalls:
+class TombstoneCollector:
     """The client and server of tombstone collection. The constructor registers the endpoints."""
 
     def __init__(
@@ -43,7 +43,7 @@ class TombstoneCalls:
         layout: ClusterLayout,
         view: View,
         rows: RowService,
-        peers: PeerStores,
+        peers: PeerIncarnations,
     ) -> None:
         """`view` must contain only durable rows."""
         self._cluster = cluster
@@ -54,21 +54,21 @@ class TombstoneCalls:
         cluster.endpoints.serve(HOLD, self._on_hold)
         cluster.endpoints.serve(FORGET, self._on_forget)
 
-    async def forget(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
+    async def collect(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
         """Drop tombstones on all replicas, including this node, and return those that were dropped.
 
         Raises Unavailable if a replica is unreachable but not yet considered dead, and RPC errors.
         """
         dead = [node for node in owners if self._peers.silent_ms(node) >= DEAD_MS]
         waited = [node for node in owners if node not in dead]
-        away = [node for node in waited if not self._cluster.is_up(node)]
-        if away:
-            raise Unavailable(f"node {away[0].hex()[:16]} is away")
+        unreachable = [node for node in waited if not self._cluster.is_up(node)]
+        if unreachable:
+            raise Unavailable(f"node {unreachable[0].hex()[:16]} is away")
         others = [node for node in waited if node != self._cluster.node]
-        answers = await asyncio.gather(*(self._call(node, HOLD, dead, rows) for node in others))
+        responses = await asyncio.gather(*(self._call(node, HOLD, dead, rows) for node in others))
         held = set(range(len(rows)))
-        for answer in answers:
-            held &= set(answer) if isinstance(answer, list) else set()
+        for response in responses:
+            held &= set(response) if isinstance(response, list) else set()
         agreed = [row for index, row in enumerate(rows) if index in held]
         if agreed:
             await asyncio.gather(*(self._call(node, FORGET, dead, agreed) for node in others))
@@ -76,7 +76,7 @@ class TombstoneCalls:
         return agreed
 
     async def _drop(self, dead: Sequence[NodeId], rows: Sequence[Row]) -> None:
-        await self._peers.missed(dead)
+        await self._peers.record_missed_gc(dead)
         await self._rows.drop_equal(rows)
 
     async def _call(
@@ -90,16 +90,18 @@ class TombstoneCalls:
 
     # --- RPC handlers
 
-    async def _on_hold(self, request: Request) -> list[int]:
+    async def _on_hold(self, request: RpcRequest) -> list[int]:
         _, rows = self._read(request)
-        await self._rows.write([Update(*row) for row in rows], (), Flags.MERGE | Flags.DELETES)
+        await self._rows.write(
+            [Update(*row) for row in rows], (), WriteFlags.MERGE | WriteFlags.DELETES
+        )
         return [index for index, (key, value) in enumerate(rows) if self._view.get(key) == value]
 
-    async def _on_forget(self, request: Request) -> None:
+    async def _on_forget(self, request: RpcRequest) -> None:
         dead, rows = self._read(request)
         await self._drop(dead, rows)
 
-    def _read(self, request: Request) -> tuple[list[NodeId], list[Row]]:
+    def _read(self, request: RpcRequest) -> tuple[list[NodeId], list[Row]]:
         match request.payload:
             case [int() as version, list() as dead, list() as rows, *_] if len(rows) <= ROWS_MAX:
                 self._layout.refuse_stale(request.peer, version)
@@ -114,6 +116,6 @@ class TombstoneCalls:
 def _tombstone(row: Any) -> Row:
     match row:
         case [bytes() as key, bytes() as value] if len(key) > 2:
-            if place_of(key) is not None and says_only_removed(key, value):
+            if shard_of(key) is not None and is_tombstone_row(key, value):
                 return key, value
     raise InvalidArgument("a peer sent what is no tombstone")

@@ -17,49 +17,49 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.paxos_acceptor import BallotService
-from garage_lite.core.cluster.table.paxos_registers import Registers
-from garage_lite.core.cluster.table.prefetch import Along, Carried
-from garage_lite.core.cluster.table.quorum_io import Offered, QuorumRows, Stale
-from garage_lite.core.cluster.table.scan import Batches, Pages, Row, with_gaps
-from garage_lite.core.cluster.table.service import Flags, Question, RowService
+from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
+from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
+from garage_lite.core.cluster.table.prefetch import Prefetch, PrefetchCache
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, Offered, QuorumRows
+from garage_lite.core.cluster.table.scan import LocalScan, QuorumScan, Row, fill_gaps
+from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
-from garage_lite.core.cluster.table.version_cache import CurrentVersions
+from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.disk.replica import Guard, Listener, Replica
 from garage_lite.core.errors import ClockInsane, QuorumNotReached
 from garage_lite.core.hlc import HybridClock
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
-from garage_lite.core.model.objects import Kind, ObjectVersion, survivors
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
+    TIMESTAMP_BYTES,
     Table,
     in_bucket,
     inline_row,
     local_row,
     object_row,
-    stamp_of,
+    timestamp_of,
 )
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.table import cas, version_history
-from garage_lite.core.table.metrics import TableCounts
-from garage_lite.core.table.preconditions import Check, check_all
-from garage_lite.core.table.prefix_skip import Fold, Run, runs_of
-from garage_lite.core.table.read_merge import Joined, highest_counters
+from garage_lite.core.table.metrics import TableMetrics
+from garage_lite.core.table.preconditions import Precondition, check_all
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
+from garage_lite.core.table.read_merge import MergedRead, highest_counters
 from garage_lite.core.table.schema import (
     EMPTY_IS_REMOVED,
     Change,
     Removal,
     Update,
     View,
-    is_everywhere,
+    is_catalog,
     is_local,
 )
 from garage_lite.core.table.version_history import rows_that_decide
 
-_NEWEST_STAMP: Final = local_row(Table.NODE, b"newest stamp")
-_STAMP_AHEAD_US: Final = 1_000_000
+_NEWEST_TIMESTAMP: Final = local_row(Table.NODE, b"newest stamp")
+_TIMESTAMP_AHEAD_US: Final = 1_000_000
 """How far the persisted timestamp bound runs ahead, so that it is written at most once a second."""
 _PAGE_ROWS: Final = 1_100
 """Rows per response to a scan: the 1,000 keys of a listing, plus some rows that are not listed."""
@@ -71,7 +71,7 @@ Placement = tuple[NodeSet, ...]
 T = TypeVar("T")
 
 
-class Tables:
+class TableCoordinator:
     """Reads and writes any row of the cluster on behalf of the operations in core/store."""
 
     def __init__(
@@ -91,31 +91,37 @@ class Tables:
         self._layout = layout
         self._cluster = cluster
         self._here = cluster.node
-        stored = replica.durable.get(_NEWEST_STAMP)
+        stored = replica.durable.get(_NEWEST_TIMESTAMP)
         self._bound = int.from_bytes(stored, "big") if stored else 0
-        self._stamps = HybridClock(self._bound)
-        self.rows = RowService(replica, layout, clock, self._stamps.observe)
+        self._timestamps = HybridClock(self._bound)
+        self.rows = RowService(replica, layout, clock, self._timestamps.observe)
         """The replica service for this node's own rows."""
         self.rows.serve(cluster.endpoints)
         self._quorum = QuorumRows(cluster, self.rows, clock)
-        ballots = BallotService(replica, self.rows, clock, self._stamps.observe)
+        ballots = PaxosAcceptorService(replica, self.rows, clock, self._timestamps.observe)
         ballots.serve(cluster.endpoints)
-        self.registers = Registers(
-            cluster, layout, ballots, replica.durable, entropy, self.sure_stamp, self.catch_up
+        self.registers = PaxosRegisters(
+            cluster,
+            layout,
+            ballots,
+            replica.durable,
+            entropy,
+            self.durable_timestamp,
+            self.catch_up,
         )
         """Compare-and-set by Paxos."""
         self.settings = SettingsLease(
             replica, self.rows, self._quorum, layout, cluster, clock, entropy, self.catch_up
         )
         """The lease that guarantees that the local catalog is up to date."""
-        self.rows.know_settings = self.settings.fresh
-        self.carried = Carried()
+        self.rows.refresh_catalog = self.settings.fresh
+        self.prefetched = PrefetchCache()
         """Rows prefetched with versions for which this node is not a replica."""
         self._pull: Pull | None = None
-        self.current = CurrentVersions(layout, self._is_alone)
-        replica.object_written = self.current.forget
+        self.version_cache = VersionCache(layout, self._is_single_node)
+        replica.object_written = self.version_cache.invalidate
 
-    def pull_layout_by(self, pull: Pull) -> None:
+    def set_layout_puller(self, pull: Pull) -> None:
         """Set the function that fetches the layout from a peer.
 
         `pull(node)` is called when a replica rejects this node's layout as outdated.
@@ -126,34 +132,34 @@ class Tables:
         return self.clock.now_us() // 1000
 
     @property
-    def newest_stamp(self) -> int:
+    def newest_timestamp(self) -> int:
         """The highest timestamp that this node has issued or seen, including before a restart."""
-        return self._stamps.newest
+        return self._timestamps.newest
 
-    def stamp(self, above: int = 0) -> int:
+    def next_timestamp(self, above: int = 0) -> int:
         """Return the next hybrid clock timestamp, in microseconds and greater than `above`.
 
         Raises ClockInsane while this node's clock cannot be trusted.
         """
         if not self._cluster.clock_is_sane():
             raise ClockInsane
-        return self._stamps.next(self.clock.now_us(), above)
+        return self._timestamps.next(self.clock.now_us(), above)
 
-    async def sure_stamp(self, above: int = 0) -> int:
+    async def durable_timestamp(self, above: int = 0) -> int:
         """Return a timestamp like `stamp`, but one that is never issued again after a restart.
 
         This costs at most one write per second.
         """
-        stamp = self.stamp(above)
+        stamp = self.next_timestamp(above)
         await self.write(())
         return stamp
 
     @property
-    def alone(self) -> bool:
+    def single_node(self) -> bool:
         """Whether this is the only node, so that its own rows are complete."""
-        return self._is_alone(self._layout.lookup)
+        return self._is_single_node(self._layout.lookup)
 
-    def _is_alone(self, lookup: Lookup) -> bool:
+    def _is_single_node(self, lookup: Lookup) -> bool:
         return lookup.nodes == (self._here,) or not lookup.ready
 
     def latest(self) -> View:
@@ -181,7 +187,7 @@ class Tables:
         changes: Sequence[Change],
         guard: Guard | None = None,
         *,
-        checks: Sequence[Check] = (),
+        checks: Sequence[Precondition] = (),
         deletes_only: bool = False,
         new: bool = True,
         offered: Offered | None = None,
@@ -203,24 +209,28 @@ class Tables:
         DiskFull. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
         """
         bound = self._bound
-        if self._stamps.newest > bound:
-            bound = self._stamps.newest + _STAMP_AHEAD_US
-            changes = [*changes, Update(_NEWEST_STAMP, bound.to_bytes(8, "big"))]
-        for is_again in (False, True):
+        if self._timestamps.newest > bound:
+            bound = self._timestamps.newest + _TIMESTAMP_AHEAD_US
+            changes = [*changes, Update(_NEWEST_TIMESTAMP, bound.to_bytes(8, "big"))]
+        for is_retry in (False, True):
             locked, lookup = self._layout.begin_write(), self._layout.lookup
             try:
-                if self._is_alone(lookup):
+                if self._is_single_node(lookup):
                     replica = self._replica
                     both = _with_checks(checks, replica.latest, guard) if checks else guard
-                    await replica.apply(changes, self.now_ms(), both, deletes_only, alone=True)
+                    await replica.apply(
+                        changes, self.now_ms(), both, deletes_only, single_node=True
+                    )
                 else:
                     if guard is not None:
                         guard()
-                    flags = (Flags.DELETES if deletes_only else 0) | (0 if new else Flags.MERGE)
+                    flags = (WriteFlags.DELETES if deletes_only else 0) | (
+                        0 if new else WriteFlags.MERGE
+                    )
                     await self._write_parts(lookup, changes, checks, flags, offered)
                 break
-            except Stale as stale:
-                if is_again:
+            except LayoutOutdated as stale:
+                if is_retry:
                     raise QuorumNotReached("the cluster layout is changing") from stale
                 ahead, offered = stale.node, None
             finally:
@@ -233,7 +243,7 @@ class Tables:
         self,
         lookup: Lookup,
         changes: Sequence[Change],
-        checks: Sequence[Check],
+        checks: Sequence[Precondition],
         flags: int,
         offered: Offered | None,
     ) -> None:
@@ -243,7 +253,7 @@ class Tables:
             for sets, part in parts.items()
         ]
         if local:
-            reserve = bool(flags & Flags.DELETES)
+            reserve = bool(flags & WriteFlags.DELETES)
             writes.append(self._replica.apply(local, self.now_ms(), None, reserve))
         if len(writes) == 1:
             await writes[0]
@@ -265,10 +275,10 @@ class Tables:
             if is_local(key):
                 local.append(change)
                 continue
-            place = key[:2]
-            if place not in known:
-                known[place] = parts.setdefault(tuple(_writers(lookup, key)), [])
-            known[place].append(change)
+            key_prefix = key[:2]
+            if key_prefix not in known:
+                known[key_prefix] = parts.setdefault(tuple(_writers(lookup, key)), [])
+            known[key_prefix].append(change)
         return local, parts
 
     async def catch_up(self, node: NodeId) -> None:
@@ -278,7 +288,7 @@ class Tables:
             raise QuorumNotReached("the cluster layout is changing")
         await self._pull(node)
 
-    async def unlearn(self, key: bytes) -> None:
+    async def drop_local(self, key: bytes) -> None:
         """Drop a row on this node only. Replicas that still have it will restore it."""
         await self._replica.apply([Removal(key)], self.now_ms(), None, True)
 
@@ -287,14 +297,14 @@ class Tables:
     async def get(self, key: bytes) -> bytes | None:
         """Return the value of a row. For a counter, return the maximum over its replicas."""
         table = key[0]
-        if self._is_here(key):
+        if self._reads_locally(key):
             value = self._replica.durable.get(key)
         elif table == Table.COUNTER:
             value = await self._counter(key)
         elif table == Table.INLINE:
             value = await self._inline_row(key)
         else:
-            value = (await self._read(key, Question.GET, [key])).rows.get(key)
+            value = (await self._read(key, ReadOp.GET, [key])).rows.get(key)
         return None if value == b"" and table in EMPTY_IS_REMOVED else value
 
     async def get_latest(self, key: bytes) -> bytes | None:
@@ -302,7 +312,7 @@ class Tables:
 
         A single node returns the latest written value, after waiting for it to become durable.
         """
-        if not self.alone:
+        if not self.single_node:
             return await self.get(key)
         value = self._replica.latest.get(key)
         if value != self._replica.durable.get(key):
@@ -314,15 +324,15 @@ class Tables:
 
         This is meant for small results.
         """
-        if self._is_here(prefix):
+        if self._reads_locally(prefix):
             return self._replica.durable.with_prefix(prefix)
-        joined = await self._read(prefix, Question.PREFIX, prefix)
+        merged = await self._read(prefix, ReadOp.PREFIX, prefix)
         hides_empty = prefix[0] in EMPTY_IS_REMOVED
-        return sorted(row for row in joined.rows.items() if row[1] or not hides_empty)
+        return sorted(row for row in merged.rows.items() if row[1] or not hides_empty)
 
-    def known_version(self, prefix: bytes) -> ObjectVersion | None:
+    def cached_version(self, prefix: bytes) -> ObjectVersion | None:
         """Return the current version of an object key if it is in the version cache."""
-        return self.current.get(prefix)
+        return self.version_cache.get(prefix)
 
     async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
         """Return the rows that determine the current version of an object key, newest first.
@@ -331,29 +341,29 @@ class Tables:
         version are live (see core/table/version_history.py). The result is small however many
         versions the key has.
         """
-        if self._is_here(prefix):
+        if self._reads_locally(prefix):
             return rows_that_decide(self._replica.durable, prefix, named)
         keys = None if named is None else list(named)
-        along = Along.NOTHING if self._holds(prefix) else Along.WAY
+        prefetch = Prefetch.NOTHING if self._is_replica(prefix) else Prefetch.BLOCK_LIST
         down_to = b""
-        tries = overtaken = 0
+        tries = inline_retries = 0
         while True:
-            joined = await self._read(prefix, Question.VERSIONS, prefix, keys, down_to, int(along))
-            rows = sorted(joined.rows.items())
-            self.carried.take(joined.inline.items())
+            merged = await self._read(prefix, ReadOp.VERSIONS, prefix, keys, down_to, int(prefetch))
+            rows = sorted(merged.rows.items())
+            self.prefetched.add(merged.inline.items())
             current, inline_key = _current(prefix, rows)
-            if inline_key is not None and inline_key not in joined.inline and overtaken < 3:
-                overtaken += 1  # A newer version has deleted the inline data.
-                along = Along.INLINE
+            if inline_key is not None and inline_key not in merged.inline and inline_retries < 3:
+                inline_retries += 1  # A newer version has deleted the inline data.
+                prefetch = Prefetch.INLINE
                 continue
-            if cas.must_settle(joined.undecided, current):
-                tries = await self._settle({prefix}, joined.holders, tries)
+            if cas.must_settle(merged.undecided, current):
+                tries = await self._settle({prefix}, merged.acceptors, tries)
                 continue
-            if joined.reach is None or current <= joined.reach:
+            if merged.covered_to is None or current <= merged.covered_to:
                 return rows
             down_to = current
 
-    async def named(
+    async def lookup_versions(
         self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
     ) -> dict[bytes, list[Row]]:
         """Look up versions of many keys in one request (see core/table/version_history.py).
@@ -362,56 +372,62 @@ class Tables:
         release that lacks this operation.
         """
         start = in_bucket(Table.OBJECT, bucket)
-        joined = await self._read(start, Question.NAMED, start, prefixes, keys)
-        return version_history.told(joined, prefixes + [key[:-STAMP_BYTES] for key in keys])
+        merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
+        return version_history.group_by_object(
+            merged, prefixes + [key[:-TIMESTAMP_BYTES] for key in keys]
+        )
 
     def scan(
-        self, start: bytes, end: bytes, *, told: Sequence[Update] = ()
+        self, start: bytes, end: bytes, *, pushed_rows: Sequence[Update] = ()
     ) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
         """Iterate over the rows from `start` to `end` (exclusive) in ascending batches.
 
         The range must lie in one partition unless it is read locally. In a cluster each replica
         stores `pushed_rows` before it responds, and so checks all later writes against them.
         """
-        if self._is_here(start):
-            return Batches(self._replica.durable.scan(start, end), start[0])
-        return Pages(functools.partial(self._page, most=_PAGE_ROWS, told=told), start, end)
+        if self._reads_locally(start):
+            return LocalScan(self._replica.durable.scan(start, end), start[0])
+        return QuorumScan(
+            functools.partial(self._page, most=_PAGE_ROWS, pushed_rows=pushed_rows), start, end
+        )
 
-    async def tell(self, node: NodeId, rows: Sequence[Update]) -> None:
+    async def push_rows(self, node: NodeId, rows: Sequence[Update]) -> None:
         """Merge rows durably into one node's replica. Raises RPC errors."""
-        await self._quorum.tell(self._layout.lookup, node, rows)
+        await self._quorum.push_rows(self._layout.lookup, node, rows)
 
     async def _page(
-        self, start: bytes, end: bytes, most: int, told: Sequence[Update] = ()
+        self, start: bytes, end: bytes, most: int, pushed_rows: Sequence[Update] = ()
     ) -> tuple[list[Row], bytes | None]:
         """Return one page of rows from `start`, and the key to continue at."""
-        joined = await self._settled(start, Question.RANGE, start, end, most, told=told)
-        rows = sorted(joined.rows.items())
-        return rows, None if joined.reach is None else joined.reach + b"\x00"
+        merged = await self._read_decided(
+            start, ReadOp.RANGE, start, end, most, pushed_rows=pushed_rows
+        )
+        rows = sorted(merged.rows.items())
+        return rows, None if merged.covered_to is None else merged.covered_to + b"\x00"
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         """Read one page of a bucket's objects or uploads, skipping most rows under common prefixes.
 
         The page begins at `start`, and each replica returns at most `most` rows. Not for a single
         node.
         """
         most = min(most, _PAGE_ROWS)
-        joined = await self._settled(start, Question.FOLD, start, end, fold, most)
-        runs = runs_of(joined, start, end)
+        merged = await self._read_decided(start, ReadOp.FOLD, start, end, fold, most)
+        runs = runs_of(merged, start, end)
         # If all replicas agreed, the returned rows already decide every skipped prefix.
-        return await with_gaps(runs, fold, self._page) if joined.lacking else runs
+        return await fill_gaps(runs, fold, self._page) if merged.lacking else runs
 
-    async def _settled(
-        self, at: bytes, question: Question, *arguments: Any, told: Sequence[Update] = ()
-    ) -> Joined[NodeId]:
+    async def _read_decided(
+        self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()
+    ) -> MergedRead[NodeId]:
         tries = 0
-        while (joined := await self._read(at, question, *arguments, told=told)).undecided:
-            registers = {row[:-STAMP_BYTES] for row in joined.undecided}
-            tries = await self._settle(registers, joined.holders, tries)
-        return joined
+        while (merged := await self._read(at, op, *arguments, pushed_rows=pushed_rows)).undecided:
+            registers = {row[:-TIMESTAMP_BYTES] for row in merged.undecided}
+            tries = await self._settle(registers, merged.acceptors, tries)
+        return merged
 
     async def _settle(
-        self, registers: Iterable[bytes], holders: frozenset[NodeId], tries: int
+        self, registers: Iterable[bytes], replicas: frozenset[NodeId], tries: int
     ) -> int:
         """Resolve the undecided proposals that a read found, so that it can be retried.
 
@@ -419,67 +435,71 @@ class Tables:
         """
         if tries == _SETTLE_TRIES_MAX:
             raise QuorumNotReached("a conditional write stays undecided")
-        await asyncio.gather(*(self.registers.settle(register, holders) for register in registers))
+        await asyncio.gather(*(self.registers.settle(register, replicas) for register in registers))
         return tries + 1
 
     async def _counter(self, key: bytes) -> bytes:
-        async def ask(lookup: Lookup) -> bytes:
-            answers = await self._quorum.ask(lookup, _readers(lookup, key), Question.GET, [key])
-            return highest_counters(one.rows.get(key) for one in answers.values()).encode()
+        async def read(lookup: Lookup) -> bytes:
+            responses = await self._quorum.read_responses(
+                lookup, _readers(lookup, key), ReadOp.GET, [key]
+            )
+            return highest_counters(one.rows.get(key) for one in responses.values()).encode()
 
-        return await self._asked(ask)
+        return await self._with_layout_retry(read)
 
     async def _inline_row(self, key: bytes) -> bytes | None:
         """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
         value = self._replica.durable.get(key)
         if value is None:
-            value = self.carried.get(key)
+            value = self.prefetched.get(key)
         if value is not None:
             return value
 
-        async def ask(lookup: Lookup) -> bytes | None:
-            answers = await self._quorum.ask(lookup, _readers(lookup, key), Question.GET, [key])
-            found = [one.rows[key] for one in answers.values() if key in one.rows]
+        async def read(lookup: Lookup) -> bytes | None:
+            responses = await self._quorum.read_responses(
+                lookup, _readers(lookup, key), ReadOp.GET, [key]
+            )
+            found = [one.rows[key] for one in responses.values() if key in one.rows]
             return found[0] if found else None
 
-        return await self._asked(ask)
+        return await self._with_layout_retry(read)
 
     async def _read(
-        self, at: bytes, question: Question, *arguments: Any, told: Sequence[Update] = ()
-    ) -> Joined[NodeId]:
-        async def ask(lookup: Lookup) -> Joined[NodeId]:
+        self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()
+    ) -> MergedRead[NodeId]:
+        async def read(lookup: Lookup) -> MergedRead[NodeId]:
             readers, writers = _readers(lookup, at), _writers(lookup, at)
             return await self._quorum.read(
-                lookup, readers, writers, question, *arguments, told=told
+                lookup, readers, writers, op, *arguments, pushed_rows=pushed_rows
             )
 
-        return await self._asked(ask)
+        return await self._with_layout_retry(read)
 
-    async def _asked(self, ask: Callable[[Lookup], Awaitable[T]]) -> T:
+    async def _with_layout_retry(self, read: Callable[[Lookup], Awaitable[T]]) -> T:
         try:
-            return await ask(self._layout.lookup)
-        except Stale as stale:
+            return await read(self._layout.lookup)
+        except LayoutOutdated as stale:
             await self.catch_up(stale.node)
         try:
-            return await ask(self._layout.lookup)
-        except Stale as still:
+            return await read(self._layout.lookup)
+        except LayoutOutdated as still:
             raise QuorumNotReached("the cluster layout is changing") from still
 
-    def leads(self, key: bytes) -> bool:
+    def is_first_replica(self, key: bytes) -> bool:
         """Return whether this node is the first reachable replica of the row.
 
         That replica does the work that only one of them needs to do.
         """
-        if self.alone:
+        if self.single_node:
             return True
-        holders = _readers(self._layout.lookup, key).nodes
-        return next((node for node in holders if self._cluster.is_up(node)), None) == self._here
+        replicas = _readers(self._layout.lookup, key).nodes
+        return next((node for node in replicas if self._cluster.is_up(node)), None) == self._here
 
-    def _is_here(self, key: bytes) -> bool:
+    def _reads_locally(self, key: bytes) -> bool:
         """Return whether the row can be read from this node without a quorum."""
-        return is_everywhere(key) or is_local(key) or self.alone
+        return is_catalog(key) or is_local(key) or self.single_node
 
-    def _holds(self, key: bytes) -> bool:
+    def _is_replica(self, key: bytes) -> bool:
         return self._here in _readers(self._layout.lookup, key).nodes
 
     async def close(self) -> None:
@@ -490,16 +510,16 @@ class Tables:
         await self.settings.stop()
         await self.registers.close()
         await self._quorum.close()
-        newest = self._stamps.newest
+        newest = self._timestamps.newest
         if newest and newest != self._bound:
             self._bound = newest
-            bound = Update(_NEWEST_STAMP, newest.to_bytes(8, "big"))
+            bound = Update(_NEWEST_TIMESTAMP, newest.to_bytes(8, "big"))
             await self._replica.apply([bound], self.now_ms(), None, True)
 
 
-def _with_checks(checks: Sequence[Check], latest: View, guard: Guard | None) -> Guard:
+def _with_checks(checks: Sequence[Precondition], latest: View, guard: Guard | None) -> Guard:
     def both() -> None:
-        check_all(checks, latest, alone=True)
+        check_all(checks, latest, single_node=True)
         if guard is not None:
             guard()
 
@@ -507,8 +527,8 @@ def _with_checks(checks: Sequence[Check], latest: View, guard: Guard | None) -> 
 
 
 def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:
-    if is_everywhere(key):
-        return lookup.everywhere_sets()
+    if is_catalog(key):
+        return lookup.catalog_write_sets()
     return lookup.write_sets(key[1], data=key[0] == Table.BLOCK_REF)
 
 
@@ -524,18 +544,18 @@ def _current(prefix: bytes, rows: Sequence[Row]) -> tuple[bytes, bytes | None]:
 
     If no version is live, the first key sorts after all versions.
     """
-    alive = survivors([ObjectVersion.decode(stamp_of(key), value) for key, value in rows])
+    alive = live_versions([ObjectVersion.decode(timestamp_of(key), value) for key, value in rows])
     if not alive:
-        return prefix + b"\xff" * STAMP_BYTES, None
+        return prefix + b"\xff" * TIMESTAMP_BYTES, None
     inline = inline_row(BucketId(prefix[2:34]), alive[0].id)
-    has_inline = alive[0].kind is Kind.INLINE
-    return object_row(prefix, alive[0].stamp), inline if has_inline else None
+    has_inline = alive[0].kind is VersionKind.INLINE
+    return object_row(prefix, alive[0].timestamp), inline if has_inline else None
 
 
 Batch = tuple[list[bytes], list[bytes]]
 
 
-class CountedTables(Tables):
+class TimedTableCoordinator(TableCoordinator):
     """A `TableCoordinator` that records call durations in the replica's table metrics."""
 
     def __init__(
@@ -549,60 +569,62 @@ class CountedTables(Tables):
         super().__init__(replica, layout, cluster, clock, entropy)
         # Bound once, because every small request reads twice and the lookups add up.
         self._time = asyncio.get_running_loop().time
-        self._got = replica.counts.got
+        self._record_read = replica.counts.record_read
 
     async def get(self, key: bytes) -> bytes | None:
         begun = self._time()
         try:
-            return await Tables.get(self, key)
+            return await TableCoordinator.get(self, key)
         finally:
-            self._got(key[0], self._time() - begun)
+            self._record_read(key[0], self._time() - begun)
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
         begun = self._time()
         try:
-            return await Tables.with_prefix(self, prefix)
+            return await TableCoordinator.with_prefix(self, prefix)
         finally:
-            self._got(prefix[0], self._time() - begun)
+            self._record_read(prefix[0], self._time() - begun)
 
-    def known_version(self, prefix: bytes) -> ObjectVersion | None:
-        version = self.current.get(prefix)
+    def cached_version(self, prefix: bytes) -> ObjectVersion | None:
+        version = self.version_cache.get(prefix)
         if version is not None:
-            self._got(prefix[0], 0.0)
+            self._record_read(prefix[0], 0.0)
         return version
 
     async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
         begun = self._time()
         try:
-            return await Tables.versions(self, prefix, named)
+            return await TableCoordinator.versions(self, prefix, named)
         finally:
-            self._got(prefix[0], self._time() - begun)
+            self._record_read(prefix[0], self._time() - begun)
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         begun = self._time()
         try:
             return await super().folded(start, end, fold, most)
         finally:
-            self._got(start[0], self._time() - begun)
+            self._record_read(start[0], self._time() - begun)
 
     def scan(
-        self, start: bytes, end: bytes, *, told: Sequence[Update] = ()
+        self, start: bytes, end: bytes, *, pushed_rows: Sequence[Update] = ()
     ) -> AsyncIterator[Batch]:
-        return _TimedBatches(super().scan(start, end, told=told), start, self.rows.counts)
+        return _TimedBatches(
+            super().scan(start, end, pushed_rows=pushed_rows), start, self.rows.counts
+        )
 
     async def write(
         self,
         changes: Sequence[Change],
         guard: Guard | None = None,
         *,
-        checks: Sequence[Check] = (),
+        checks: Sequence[Precondition] = (),
         deletes_only: bool = False,
         new: bool = True,
         offered: Offered | None = None,
     ) -> None:
         begun = self._time()
         try:
-            await Tables.write(
+            await TableCoordinator.write(
                 self,
                 changes,
                 guard,
@@ -613,7 +635,7 @@ class CountedTables(Tables):
             )
         finally:
             tables = {change.key[0] for change in changes}
-            self.rows.counts.put(tables, self._time() - begun)
+            self.rows.counts.record_write(tables, self._time() - begun)
 
 
 class _TimedBatches:
@@ -623,7 +645,7 @@ class _TimedBatches:
     finalizes it.
     """
 
-    def __init__(self, batches: AsyncIterator[Batch], start: bytes, counts: TableCounts) -> None:
+    def __init__(self, batches: AsyncIterator[Batch], start: bytes, counts: TableMetrics) -> None:
         self._batches = batches
         self._table = start[0]
         self._counts = counts
@@ -635,5 +657,5 @@ class _TimedBatches:
         clock = asyncio.get_running_loop().time
         begun = clock()
         batch = await anext(self._batches)
-        self._counts.got(self._table, clock() - begun)
+        self._counts.record_read(self._table, clock() - begun)
         return batch

@@ -12,10 +12,10 @@ from garage_lite.core.errors import (
     InvalidArgument,
     StorageFailed,
 )
-from garage_lite.core.model.rowkeys import STAMP_BYTES, Table
-from garage_lite.core.table.preconditions import Check, Rule
-from garage_lite.core.table.prefix_skip import Fold
-from garage_lite.core.table.read_merge import Answer, Gap
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
+from garage_lite.core.table.prefix_skip import Delimiter
+from garage_lite.core.table.read_merge import ReadResponse, SkippedRange
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
 
 
@@ -24,49 +24,51 @@ def read_changes(sent: list[Any]) -> list[Change]:
     for one in sent:
         match one:
             case [bytes() as key, bytes() as value]:
-                found.append(Update(shared(key), value))
+                found.append(Update(require_replicated(key), value))
             case [bytes() as key]:
-                found.append(Removal(shared(key)))
+                found.append(Removal(require_replicated(key)))
             case _:
                 raise InvalidArgument("a peer sent what is no row")
     return found
 
 
-def read_checks(sent: list[Any]) -> list[Check]:
+def read_preconditions(sent: list[Any]) -> list[Precondition]:
     """Parse a peer's preconditions. Raises InvalidArgument."""
-    found: list[Check] = []
+    found: list[Precondition] = []
     for one in sent:
         match one:
-            case [int() as rule, bytes() as key, bytes() as value] if rule in _RULES:
-                found.append(Check(_RULES[rule], shared(key), value))
+            case [int() as rule, bytes() as key, bytes() as value] if rule in _PRECONDITION_KINDS:
+                found.append(
+                    Precondition(_PRECONDITION_KINDS[rule], require_replicated(key), value)
+                )
             case _:
                 raise InvalidArgument("a peer sent a check that this node does not know")
     return found
 
 
-_RULES: Final = {rule.value: rule for rule in Rule}
+_PRECONDITION_KINDS: Final = {rule.value: rule for rule in PreconditionKind}
 
 
-def read_fold(sent: Any) -> Fold:
+def read_delimiter(sent: Any) -> Delimiter:
     match sent:
         case [int() as prefix_bytes, bytes() as delimiter, bool() as versions] if delimiter:
-            return Fold(prefix_bytes, delimiter, versions)
+            return Delimiter(prefix_bytes, delimiter, versions)
     raise InvalidArgument("a peer asked to fold by nothing")
 
 
-def sent_gaps(answer: Answer) -> list[tuple[int, int]]:
+def pack_gaps(response: ReadResponse) -> list[tuple[int, int]]:
     """Encode the response's gaps, each by the index of the row that it follows."""
-    places = {key: place for place, key in enumerate(answer.rows)} if answer.gaps else {}
-    return [(places[gap.after], gap.common) for gap in answer.gaps]
+    indexes = {key: index for index, key in enumerate(response.rows)} if response.gaps else {}
+    return [(indexes[gap.after], gap.prefix_bytes) for gap in response.gaps]
 
 
-def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[Gap, ...]:
+def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[SkippedRange, ...]:
     """Parse the gaps that a peer sent with the rows `keys`. Raises StorageFailed."""
-    found: list[Gap] = []
+    found: list[SkippedRange] = []
     for one in sent:
         match one:
-            case [int() as place, int() as common] if 0 <= place < len(keys) and common > 0:
-                found.append(Gap(keys[place], common))
+            case [int() as index, int() as common] if 0 <= index < len(keys) and common > 0:
+                found.append(SkippedRange(keys[index], common))
             case _:
                 raise StorageFailed("a peer left out what it does not name")
     return tuple(found)
@@ -79,12 +81,12 @@ def read_keys(sent: list[Any]) -> list[bytes]:
 
 
 def object_key(key: bytes) -> bytes:
-    if key[:1] != bytes((Table.OBJECT,)) or len(key) <= 2 + STAMP_BYTES:
+    if key[:1] != bytes((Table.OBJECT,)) or len(key) <= 2 + TIMESTAMP_BYTES:
         raise InvalidArgument("a peer asked for what is no object")
     return key
 
 
-def shared(key: bytes) -> bytes:
+def require_replicated(key: bytes) -> bytes:
     """Return `key`, or raise InvalidArgument if peers may not access it."""
     if len(key) < 2 or is_local(key):
         raise InvalidArgument("a peer asked for a row that is none of its business")

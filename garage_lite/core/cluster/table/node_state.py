@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.table.schema import Update
 
@@ -10,7 +10,7 @@ from garage_lite.core.table.schema import Update
 class NodeState:
     """State that a disk, a worker or the layout needs to keep across restarts."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
 
     def get(self, name: str) -> bytes | None:

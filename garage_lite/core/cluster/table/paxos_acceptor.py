@@ -28,8 +28,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.cluster.table.messages import read_checks
-from garage_lite.core.cluster.table.service import Question, RowService
+from garage_lite.core.cluster.table.messages import read_preconditions
+from garage_lite.core.cluster.table.service import ReadOp, RowService
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, Fenced, InvalidArgument
 from garage_lite.core.hlc import too_far_ahead
@@ -41,11 +41,11 @@ from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
     ballot_row,
-    stamp_of,
+    timestamp_of,
 )
 from garage_lite.core.model.uploads import UploadState
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.paxos import (
     Accept,
     Acceptor,
@@ -59,8 +59,8 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.cas import rows_of_name, undecided_rows
-from garage_lite.core.table.fences import fence_against, refusal
-from garage_lite.core.table.preconditions import Check, check_all
+from garage_lite.core.table.fences import fence_against, fence_error
+from garage_lite.core.table.preconditions import Precondition, check_all
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
 
@@ -70,17 +70,17 @@ LEARN: Final = "ballot/learn"
 FORGET: Final = "ballot/forget"
 LEFT: Final = "ballot/left"
 _FENCED: Final = (PendingState.FENCED, UploadState.FENCED)
-LOOK_MAX: Final = 512
+BATCH_REGISTERS: Final = 512
 """Number of registers examined in one batch."""
 
 
 class Promised(NamedTuple):
     promise: Promise
-    reach: bytes | None
+    covered_to: bytes | None
     """The promise has all of the register's rows up to this key. None means all rows."""
 
 
-class BallotService:
+class PaxosAcceptorService:
     """Serves this node's acceptors to the local proposer by direct calls, and to peers by RPC."""
 
     def __init__(
@@ -114,7 +114,7 @@ class BallotService:
         ballot: Ballot,
         learnt: Chosen | None,
         down_to: bytes = b"",
-        checks: Sequence[Check] = (),
+        checks: Sequence[Precondition] = (),
     ) -> Promised | Ballot:
         """Return a durable promise with the register's rows, or the higher ballot already promised.
 
@@ -129,14 +129,14 @@ class BallotService:
 
         def guard() -> None:
             self._rows.readable(register)
-            check_all(checks, self._replica.latest, alone=False)
+            check_all(checks, self._replica.latest, single_node=False)
             before = state = self.state(register)
             if learnt is not None:
-                changes.extend(self._standing(learnt.rows))
+                changes.extend(self._learnable_rows(learnt.rows))
                 state = state.learn(learnt.ballot, learnt.names)
             promised = state.prepare(ballot)
             states.extend([promised] if promised is not None else [])
-            changes.extend(_remembered(register, before, promised or state))
+            changes.extend(_acceptor_changes(register, before, promised or state))
 
         await self._apply(changes, guard)
         if not states:
@@ -144,7 +144,7 @@ class BallotService:
         return await self._promised(register, states[0], down_to)
 
     async def accept(
-        self, register: bytes, request: Accept, checks: Sequence[Check] = ()
+        self, register: bytes, request: Accept, checks: Sequence[Precondition] = ()
     ) -> Ballot | None:
         """Accept a proposal durably and return None, or return the ballot already promised.
 
@@ -166,24 +166,24 @@ class BallotService:
             if after is None:
                 refused.append(before.promised)
                 return
-            check_all(checks, self._replica.latest, alone=False)
+            check_all(checks, self._replica.latest, single_node=False)
             get = self._replica.latest.get
             for row in request.proposal.rows:
                 if fence := fence_against(Update(*row), get):
-                    raise refusal(fence)
-            self._hold(before, request.proposal)
+                    raise fence_error(fence)
+            self._check_conditions(before, request.proposal)
             changes.extend(_updates(request.carry))
             if any(fence_against(Update(*row), get) for row in request.carry):
                 # A carried row whose data was removed is aborted here now, and the next proposer
                 # will see that.
                 refused.append(before.promised)
                 return
-            changes.extend(_remembered(register, before, after))
+            changes.extend(_acceptor_changes(register, before, after))
 
         await self._apply(changes, guard, decided=False)
         return refused[0] if refused else None
 
-    def _hold(self, before: Acceptor, proposal: Proposal) -> None:
+    def _check_conditions(self, before: Acceptor, proposal: Proposal) -> None:
         """Raise Fenced if a precondition of the proposal fails.
 
         A proposal that was already accepted or learned here is not checked again, because it may be
@@ -195,7 +195,11 @@ class BallotService:
         if latest.get(proposal.rows[0][0]) is not None:
             return
         try:
-            check_all(read_checks([list(one) for one in proposal.conditions]), latest, alone=False)
+            check_all(
+                read_preconditions([list(one) for one in proposal.conditions]),
+                latest,
+                single_node=False,
+            )
         except CallerError as error:
             raise Fenced from error
 
@@ -205,8 +209,10 @@ class BallotService:
 
         def guard() -> None:
             before = self.state(register)
-            changes.extend(self._standing(chosen.rows))
-            changes.extend(_remembered(register, before, before.learn(chosen.ballot, chosen.names)))
+            changes.extend(self._learnable_rows(chosen.rows))
+            changes.extend(
+                _acceptor_changes(register, before, before.learn(chosen.ballot, chosen.names))
+            )
 
         await self._apply(changes, guard)
 
@@ -230,7 +236,7 @@ class BallotService:
 
         await self._apply(changes, guard)
 
-    def _standing(self, rows: Rows) -> list[Change]:
+    def _learnable_rows(self, rows: Rows) -> list[Change]:
         """Return the learned rows, except accompanying versions that may still be aborted."""
         get = self._replica.latest.get
         return [
@@ -239,7 +245,7 @@ class BallotService:
             if _is_settled(change) or fence_against(change, get) not in _FENCED
         ]
 
-    def left_behind(self, start: bytes, end: bytes) -> set[bytes]:
+    def undecided_registers(self, start: bytes, end: bytes) -> set[bytes]:
         """Return about `BATCH_REGISTERS` registers that have a durable undecided proposal here.
 
         `start` and `end` are a key range of the UNDECIDED table.
@@ -247,7 +253,7 @@ class BallotService:
         found: set[bytes] = set()
         for _, registers in self._replica.durable.scan(start, end):
             found.update(registers)
-            if len(found) >= LOOK_MAX:
+            if len(found) >= BATCH_REGISTERS:
                 break
         return found
 
@@ -258,15 +264,15 @@ class BallotService:
         """
         changes: list[Change] = []
         notes = tuple(sorted(known.notes.items(), key=lambda note: (-note[1], note[0])))
-        theirs = Acceptor(ballot, known.accepted, known.proposal, notes, known.forgot)
+        theirs = Acceptor(ballot, known.accepted, known.proposal, notes, known.dropped_clock)
 
         def guard() -> None:
             before = self.state(register)
-            changes.extend(_remembered(register, before, before.join(theirs)))
+            changes.extend(_acceptor_changes(register, before, before.join(theirs)))
 
         await self._apply(changes, guard)
 
-    async def promise_nothing_below(self, partition: int, ballot: Ballot) -> None:
+    async def raise_promise_floor(self, partition: int, ballot: Ballot) -> None:
         """Reject ballots below `ballot` for all registers of the partition that have no state here.
 
         Raises StorageFailed or DiskFull.
@@ -294,22 +300,24 @@ class BallotService:
 
     async def _promised(self, register: bytes, state: Acceptor, down_to: bytes) -> Promised:
         """Build the response. The durable rows are at least as new as when the promise was made."""
-        reach = None
+        covered_to = None
         if register[0] == Table.OBJECT:
-            answer = await self._rows.read(Question.VERSIONS, register, [], down_to, False)
-            rows, reach = dict(answer.rows), answer.reach
+            response = await self._rows.read(ReadOp.VERSIONS, register, [], down_to, False)
+            rows, covered_to = dict(response.rows), response.covered_to
             for key in list(inline_rows(rows)):
                 content = self._replica.durable.get(key)
                 if content is not None:
                     rows[key] = content
         else:
             rows = rows_of_name(register, self._replica.durable)
-        promise = Promise(rows, state.accepted, state.proposal, dict(state.notes), state.forgot)
-        return Promised(promise, reach)
+        promise = Promise(
+            rows, state.accepted, state.proposal, dict(state.notes), state.dropped_clock
+        )
+        return Promised(promise, covered_to)
 
     # --- RPC handlers
 
-    async def _on_prepare(self, request: Request) -> list[Any]:
+    async def _on_prepare(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [
                 int() as version,
@@ -321,17 +329,17 @@ class BallotService:
                 *_,
             ]:
                 self._rows.layout.refuse_stale(request.peer, version)
-                answer = await self.prepare(
+                response = await self.prepare(
                     _register(register),
                     read_ballot(ballot),
                     None if learnt is None else _chosen(learnt),
                     down_to,
-                    read_checks(checks),
+                    read_preconditions(checks),
                 )
-                return list(answer) if isinstance(answer, Ballot) else pack_promised(answer)
+                return list(response) if isinstance(response, Ballot) else pack_promised(response)
         raise InvalidArgument("a peer sent what is no prepare")
 
-    async def _on_accept(self, request: Request) -> list[Any]:
+    async def _on_accept(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [
                 int() as version,
@@ -350,11 +358,11 @@ class BallotService:
                     _rows(carry),
                     _notes(notes),
                 )
-                refused = await self.accept(register, accept, read_checks(checks))
+                refused = await self.accept(register, accept, read_preconditions(checks))
                 return [] if refused is None else list(refused)
         raise InvalidArgument("a peer sent what is no accept")
 
-    async def _on_forget(self, request: Request) -> list[Any] | None:
+    async def _on_forget(self, request: RpcRequest) -> list[Any] | None:
         match request.payload:
             case [int() as version, bytes() as register, list() | None as up_to, *_]:
                 self._rows.layout.refuse_stale(request.peer, version)
@@ -365,15 +373,15 @@ class BallotService:
                 return None if promised is None else list(promised)
         raise InvalidArgument("a peer sent what is nothing to forget")
 
-    async def _on_left(self, request: Request) -> list[bytes]:
+    async def _on_left(self, request: RpcRequest) -> list[bytes]:
         match request.payload:
             case [int() as version, int() as partition, *_] if 0 <= partition < PARTITIONS:
                 self._rows.layout.refuse_stale(request.peer, version)
                 start = bytes((Table.UNDECIDED, partition))
-                return sorted(self.left_behind(start, after_prefix(start)))
+                return sorted(self.undecided_registers(start, after_prefix(start)))
         raise InvalidArgument("a peer asked for what is no partition")
 
-    async def _on_learn(self, request: Request) -> None:
+    async def _on_learn(self, request: RpcRequest) -> None:
         match request.payload:
             case [int() as version, bytes() as register, list() as chosen, *_]:
                 self._rows.layout.refuse_stale(request.peer, version)
@@ -387,7 +395,7 @@ def _floor_row(register: bytes) -> bytes:
     return ballot_row(register)[:2]
 
 
-def _remembered(register: bytes, before: Acceptor, after: Acceptor) -> list[Change]:
+def _acceptor_changes(register: bytes, before: Acceptor, after: Acceptor) -> list[Change]:
     """Return the row changes that persist an acceptor's transition from `before` to `after`."""
     if before == after:
         return []
@@ -410,7 +418,7 @@ def _is_settled(row: Update) -> bool:
     """
     if row.key[0] != Table.OBJECT:
         return True
-    return ObjectVersion.decode(stamp_of(row.key), row.value).settled
+    return ObjectVersion.decode(timestamp_of(row.key), row.value).order_final
 
 
 # --- wire format
@@ -420,11 +428,11 @@ def pack_promised(promised: Promised) -> list[Any]:
     promise = promised.promise
     return [
         list(chain.from_iterable(promise.rows.items())),
-        promised.reach,
+        promised.covered_to,
         promise.accepted,
         pack_proposal(promise.proposal),
         list(promise.notes.items()),
-        promise.forgot,
+        promise.dropped_clock,
     ]
 
 
@@ -435,7 +443,7 @@ def read_promised(register: bytes, packed: Any) -> Promised | Ballot:
             return Ballot(clock, node)
         case [
             list() as flat,
-            bytes() | None as reach,
+            bytes() | None as covered_to,
             list() as accepted,
             list() as proposal,
             list() as notes,
@@ -450,7 +458,7 @@ def read_promised(register: bytes, packed: Any) -> Promised | Ballot:
                 _notes(notes),
                 forgot,
             )
-            return Promised(promise, reach)
+            return Promised(promise, covered_to)
     raise InvalidArgument("a peer answered what is no promise")
 
 
@@ -498,7 +506,7 @@ def _proposal(register: bytes, packed: Any) -> Proposal:
     except (ValueError, TypeError) as error:
         raise InvalidArgument("a peer sent what is no proposal") from error
     rows = _rows(proposal.rows)
-    read_checks([list(condition) for condition in proposal.conditions])
+    read_preconditions([list(condition) for condition in proposal.conditions])
     if proposal.conditions and not rows:
         raise InvalidArgument("a peer proposed nothing on conditions")
     if rows and not rows[0][0].startswith(register):

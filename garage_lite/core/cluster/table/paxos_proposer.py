@@ -10,19 +10,19 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
-from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, Round
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
 from garage_lite.core.cluster.table.paxos_acceptor import (
     ACCEPT,
     FORGET,
     LEARN,
     PREPARE,
-    BallotService,
+    PaxosAcceptorService,
     Promised,
     pack_chosen,
     read_ballot,
     read_promised,
 )
-from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.errors import (
     BucketClosing,
     CallerError,
@@ -43,16 +43,16 @@ from garage_lite.core.paxos import (
     Accepted,
     Ballot,
     Chosen,
+    Nack,
     Prepare,
     Promises,
-    Refused,
-    Rules,
+    RegisterRules,
     pack_proposal,
 )
-from garage_lite.core.quorum import Verdict
-from garage_lite.core.table.cas import NAMES, VERSIONS, current_row
-from garage_lite.core.table.preconditions import Check
-from garage_lite.core.table.schema import is_everywhere
+from garage_lite.core.quorum import QuorumResult
+from garage_lite.core.table.cas import ALIAS_RULES, VERSION_RULES, current_row
+from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.schema import is_catalog
 
 _ROW_BYTES: Final = 64
 
@@ -64,16 +64,16 @@ class Proposer:
         self,
         cluster: Cluster,
         calls: QuorumCalls,
-        service: BallotService,
+        service: PaxosAcceptorService,
         lookup: Lookup,
         register: bytes,
     ) -> None:
-        self.checks: Sequence[Check] = ()
-        self.above = NEVER
+        self.checks: Sequence[Precondition] = ()
+        self.highest_competing = NEVER
         """The highest ballot for which an acceptor rejected one of this proposer's."""
-        self.why: Exception | None = None
+        self.last_error: Exception | None = None
         """Why the last phase had no quorum, unless the cause was a competing ballot."""
-        self.holders: frozenset[NodeId] = frozenset()
+        self.extra_acceptors: frozenset[NodeId] = frozenset()
         """Acceptors whose promise is needed in addition to a quorum's, because they have an
         undecided proposal that the others may not know. One that does not respond is removed from
         the set."""
@@ -100,32 +100,32 @@ class Proposer:
             worst = max(worst, *trips[: one.needed])
         return worst
 
-    async def prepare(self, request: Prepare) -> Promises | Refused:
+    async def prepare(self, request: Prepare) -> Promises | Nack:
         """Run the prepare phase, and repeat it for older rows until they include the current
         version."""
         down_to = b""
         while True:
-            holders = [NodeSet(0, (node,), 1) for node in self.holders]
-            asked = await self._ask(self._preparing(request, down_to), also=holders)
-            promised = [one for one in asked.answers.values() if isinstance(one, Promised)]
-            if asked.verdict() is not Verdict.DONE:
-                silent = self.holders - asked.answers.keys()
-                if silent and len(promised) == len(asked.answers):
-                    self.holders -= silent
+            extra_sets = [NodeSet(0, (node,), 1) for node in self.extra_acceptors]
+            outcome = await self._broadcast(self._prepare_sender(request, down_to), also=extra_sets)
+            promised = [one for one in outcome.responses.values() if isinstance(one, Promised)]
+            if outcome.verdict() is not QuorumResult.DONE:
+                silent = self.extra_acceptors - outcome.responses.keys()
+                if silent and len(promised) == len(outcome.responses):
+                    self.extra_acceptors -= silent
                     continue
-                return self._refused(asked)
-            reaches = [one.reach for one in promised if one.reach is not None]
+                return self._refused(outcome)
+            bounds = [one.covered_to for one in promised if one.covered_to is not None]
             rules = rules_of(self._register)
             current = current_row(self._register, [one.promise.rows for one in promised], rules)
-            if not reaches or current <= min(reaches):
+            if not bounds or current <= min(bounds):
                 return Promises([one.promise for one in promised])
             down_to = current
 
     async def prepare_at(self, node: NodeId, request: Prepare) -> Promised | Ballot:
         """Send a prepare to a single replica."""
-        return await self._preparing(request, b"")(node)
+        return await self._prepare_sender(request, b"")(node)
 
-    def _preparing(
+    def _prepare_sender(
         self, request: Prepare, down_to: bytes
     ) -> Callable[[NodeId], Coroutine[Any, Any, Promised | Ballot]]:
         learnt = None if request.learnt is None else pack_chosen(request.learnt)
@@ -140,7 +140,7 @@ class Proposer:
 
         return send
 
-    async def accept(self, request: Accept) -> Accepted | Refused:
+    async def accept(self, request: Accept) -> Accepted | Nack:
         notes = list(request.notes.items())
         proposal = pack_proposal(request.proposal)
         payload = [
@@ -154,8 +154,8 @@ class Proposer:
             refused = await self._call(node, ACCEPT, payload)
             return read_ballot(refused) if refused else None
 
-        asked = await self._ask(send, _size(proposal[1]) + _size(request.carry))
-        return Accepted() if asked.verdict() is Verdict.DONE else self._refused(asked)
+        outcome = await self._broadcast(send, _size(proposal[1]) + _size(request.carry))
+        return Accepted() if outcome.verdict() is QuorumResult.DONE else self._refused(outcome)
 
     async def learn(self, chosen: Chosen) -> None:
         payload = [self._register, pack_chosen(chosen)]
@@ -166,7 +166,7 @@ class Proposer:
             else:
                 await self._call(node, LEARN, payload)
 
-        await self._ask(send, _size(chosen.rows))
+        await self._broadcast(send, _size(chosen.rows))
 
     async def promised(self, node: NodeId) -> Ballot | None:
         if node == self._cluster.node:
@@ -184,69 +184,69 @@ class Proposer:
         sent = [self._lookup.versions[-1], *payload]
         return (await self._cluster.call(node, endpoint, sent, timeout=DEADLINE_SECONDS)).payload
 
-    async def _ask(
+    async def _broadcast(
         self,
         send: Callable[[NodeId], Coroutine[Any, Any, Any]],
         size: int = 0,
         also: Sequence[NodeSet] = (),
-    ) -> Round:
+    ) -> QuorumRound:
         sets = self.sets()
         if not sets:
             raise QuorumNotReached("no cluster layout was applied yet")
         loop = asyncio.get_running_loop()
         began = loop.time()
-        asked = await self._calls.write(
+        outcome = await self._calls.write(
             [*sets, *also], send, size, lambda one: not isinstance(one, Ballot)
         )
         self._slowest = max(self._slowest, loop.time() - began)
-        return asked
+        return outcome
 
-    def _refused(self, asked: Round) -> Refused:
+    def _refused(self, outcome: QuorumRound) -> Nack:
         """Interpret a phase that reached no quorum. Raises the error if it ends the operation."""
-        above = [one for one in asked.answers.values() if isinstance(one, Ballot)]
-        self.above = max([self.above, *above])
-        self.why = None if above else asked.error()
-        if asked.failed_with(BucketClosing):
-            self.why = BucketClosing()
-        for node in asked.failed_with(StaleLayout):
-            raise self._unknown() if self._proposed else Stale(node)
-        if self._is_void(asked):
-            return Refused(self.above, void=True)
-        if asked.failed_with(VersioningChanged):
-            raise self._unknown() if self._proposed else VersioningChanged
-        if isinstance(self.why, CallerError):
-            raise self._unknown() if self._proposed else self.why
-        if self.why is not None and not isinstance(self.why, NodeError):
-            raise self.why
-        return Refused(max(above, default=NEVER))
+        above = [one for one in outcome.responses.values() if isinstance(one, Ballot)]
+        self.highest_competing = max([self.highest_competing, *above])
+        self.last_error = None if above else outcome.error()
+        if outcome.failed_with(BucketClosing):
+            self.last_error = BucketClosing()
+        for node in outcome.failed_with(StaleLayout):
+            raise self._outcome_unknown() if self._proposed else LayoutOutdated(node)
+        if self._is_aborted(outcome):
+            return Nack(self.highest_competing, void=True)
+        if outcome.failed_with(VersioningChanged):
+            raise self._outcome_unknown() if self._proposed else VersioningChanged
+        if isinstance(self.last_error, CallerError):
+            raise self._outcome_unknown() if self._proposed else self.last_error
+        if self.last_error is not None and not isinstance(self.last_error, NodeError):
+            raise self.last_error
+        return Nack(max(above, default=NEVER))
 
-    def _is_void(self, asked: Round) -> bool:
+    def _is_aborted(self, outcome: QuorumRound) -> bool:
         """Return whether so many acceptors have a fence that the proposal cannot be chosen.
 
         One acceptor that knows of a completed abort is enough.
         """
-        if asked.failed_with(GivenUp):
+        if outcome.failed_with(GivenUp):
             return True
-        fenced = asked.failed_with(Fenced)
+        fenced = outcome.failed_with(Fenced)
         return any(
             len(one.nodes) - sum(node in fenced for node in one.nodes) < one.needed
             for one in self.sets()
         )
 
-    def _unknown(self) -> Exception:
+    def _outcome_unknown(self) -> Exception:
         return Unavailable("It is unknown whether this took effect. Look, then retry.")
 
 
 def voters(lookup: Lookup, register: bytes) -> Sequence[NodeSet]:
     """Return the acceptor sets of a register."""
-    if is_everywhere(register):
-        return lookup.everywhere_sets()
+    if is_catalog(register):
+        return lookup.catalog_write_sets()
     return lookup.write_sets(register[1])
 
 
-def rules_of(register: bytes) -> Rules:
+def rules_of(register: bytes) -> RegisterRules:
     """Return the rules for handling the rows of this kind of register."""
-    return NAMES if is_everywhere(register) else VERSIONS
+    return ALIAS_RULES if is_catalog(register) else VERSION_RULES
 
 
 def _size(rows: Sequence[tuple[bytes, bytes]]) -> int:

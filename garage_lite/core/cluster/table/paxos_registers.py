@@ -17,13 +17,13 @@ from typing import Final, TypeVar
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
 from garage_lite.core.cluster.table.paxos_acceptor import (
+    BATCH_REGISTERS,
     LEFT,
-    LOOK_MAX,
-    BallotService,
+    PaxosAcceptorService,
     read_registers,
 )
 from garage_lite.core.cluster.table.paxos_proposer import Proposer, rules_of, voters
-from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.errors import (
     NodeError,
     NotImplementedHere,
@@ -37,23 +37,23 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.paxos import (
     Acceptor,
-    Answer,
     Ballot,
+    ChangeFunction,
     Chosen,
-    Judge,
     Learn,
+    Nack,
     Pause,
+    PaxosRequest,
+    PaxosResponse,
     Prepare,
     Prepared,
-    Refused,
-    Request,
     Steps,
-    deciding,
-    settling,
+    decide_steps,
+    settle_steps,
 )
 from garage_lite.core.ports import Entropy
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.preconditions import Check
+from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
 
 log = logging.getLogger("garage_lite.core.cluster.registers")
@@ -66,14 +66,14 @@ _PAUSE_SECONDS_MAX: Final = 2.0
 T = TypeVar("T")
 
 
-class Registers:
+class PaxosRegisters:
     """Gives this node's operations access to every Paxos register of the cluster."""
 
     def __init__(
         self,
         cluster: Cluster,
         layout: ClusterLayout,
-        service: BallotService,
+        service: PaxosAcceptorService,
         durable: View,
         entropy: Entropy,
         stamp: Callable[[int], Awaitable[int]],
@@ -91,16 +91,18 @@ class Registers:
         self._stamp = stamp
         self._catch_up = catch_up
         self._calls = QuorumCalls(cluster)
-        self._turns: dict[bytes, _Turn] = {}
+        self._locks: dict[bytes, _RegisterLock] = {}
         self.steps = Counter("step")
         self._learning: set[asyncio.Task[None]] = set()
 
     @property
-    def exact(self) -> bool:
+    def linearizable(self) -> bool:
         """Whether quorums intersect, which guarantees a single winner."""
         return self._layout.mode is Consistency.CONSISTENT
 
-    async def prepared(self, register: bytes, checks: Sequence[Check] = ()) -> Prepared | None:
+    async def prepared(
+        self, register: bytes, checks: Sequence[Precondition] = ()
+    ) -> Prepared | None:
         """Run the prepare phase ahead of `decide`. Return None if `decide` must run it itself.
 
         Raises the error of a failed precondition, or StorageFailed.
@@ -111,17 +113,17 @@ class Registers:
             ballot = Ballot(await self._stamp(0), self._cluster.node)
             try:
                 promises = await proposer.prepare(Prepare(ballot, None))
-            except (Stale, Unavailable, VersioningChanged):
+            except (LayoutOutdated, Unavailable, VersioningChanged):
                 return None
-            if isinstance(promises, Refused):
+            if isinstance(promises, Nack):
                 return None
             return Prepared(ballot, promises, lookup.versions[-1])
 
     async def decide(
         self,
         register: bytes,
-        judge: Judge[T],
-        checks: Sequence[Check] = (),
+        change_function: ChangeFunction[T],
+        checks: Sequence[Precondition] = (),
         prepared: Prepared | None = None,
     ) -> T:
         """Apply the change function to the register, and return its result once that is chosen.
@@ -134,40 +136,42 @@ class Registers:
         which the change may have taken effect. Raises OperationAborted if so many replicas reject
         the proposal that it cannot be chosen.
         """
-        if not self.exact:
+        if not self.linearizable:
             raise NotImplementedHere(
                 "Conditional writes need consistency_mode = consistent: two could win otherwise."
             )
         return await self._run(
             register,
-            lambda following: deciding(judge, following, rules_of(register)),
+            lambda next_ballot: decide_steps(change_function, next_ballot, rules_of(register)),
             checks,
             prepared=prepared,
         )
 
-    async def settle(self, register: bytes, holders: Iterable[NodeId] = ()) -> None:
+    async def settle(self, register: bytes, acceptors: Iterable[NodeId] = ()) -> None:
         """Resolve any undecided proposal. On return, a quorum stores the chosen rows.
 
         `acceptors` are known to have an undecided proposal. They are consulted in addition to a
         quorum, which may not know of the proposal and would leave it undecided. Raises
         QuorumNotReached or Unavailable.
         """
-        heard = frozenset(holders)
+        consulted = frozenset(acceptors)
         if self._service.state(register).undecided:
-            heard |= {self._cluster.node}
+            consulted |= {self._cluster.node}
         await self._run(
             register,
-            lambda following: settling(following, rules_of(register)),
+            lambda next_ballot: settle_steps(next_ballot, rules_of(register)),
             (),
-            thorough=True,
-            holders=heard,
+            await_learn=True,
+            acceptors=consulted,
         )
 
-    def left_behind(self) -> set[bytes]:
+    def undecided_registers(self) -> set[bytes]:
         """Return about `BATCH_REGISTERS` registers that have a durable undecided proposal here."""
-        return self._service.left_behind(bytes((Table.UNDECIDED,)), bytes((Table.UNDECIDED + 1,)))
+        return self._service.undecided_registers(
+            bytes((Table.UNDECIDED,)), bytes((Table.UNDECIDED + 1,))
+        )
 
-    async def recall(self, node: NodeId, partition: int) -> None:
+    async def recover_from(self, node: NodeId, partition: int) -> None:
         """Recover a partition's Paxos state from `node`, for a replica that lost its own.
 
         Every register that is undecided on `node` is resolved. If the other replicas are too few
@@ -185,7 +189,7 @@ class Registers:
             else:
                 await self.settle(register)
         ballot = Ballot(await self._stamp(0), self._cluster.node)
-        await self._service.promise_nothing_below(partition, ballot)
+        await self._service.raise_promise_floor(partition, ballot)
 
     def _needs_all(self, register: bytes) -> bool:
         """Return whether a quorum is impossible without this node."""
@@ -203,25 +207,25 @@ class Registers:
                 raise Unavailable("others keep changing this: try again")
             await self._service.take_over(register, ballot, promised.promise)
 
-    async def settle_left_behind(self) -> None:
+    async def settle_all_undecided(self) -> None:
         """Resolve every register that is undecided here. Raises the same errors as `settle`.
 
         The replicas of every active layout version then know the chosen values.
         """
         settled: set[bytes] = set()
-        while left := self.left_behind() - settled:
+        while left := self.undecided_registers() - settled:
             for register in sorted(left):
                 await self.settle(register)
             settled |= left
 
-    def remembered(self, start: bytes = b"") -> list[tuple[bytes, Acceptor]]:
+    def acceptor_states(self, start: bytes = b"") -> list[tuple[bytes, Acceptor]]:
         """Return the BALLOT rows from `start` on, at most slightly more than `BATCH_REGISTERS`."""
         first, end = bytes((Table.BALLOT,)), bytes((Table.BALLOT + 1,))
         found: list[tuple[bytes, Acceptor]] = []
         for keys, values in self._durable.scan(max(first, start), end):
             rows = zip(keys, values, strict=True)
             found += [(key, Acceptor.decode(value)) for key, value in rows]
-            if len(found) >= LOOK_MAX:
+            if len(found) >= BATCH_REGISTERS:
                 break
         return found
 
@@ -248,8 +252,8 @@ class Registers:
             if len(known) < len(nodes):
                 return False
             up_to = max(known)
-            told = [proposer.forget(node, up_to) for node in nodes]
-            failed = await asyncio.gather(*told, return_exceptions=True)
+            calls = [proposer.forget(node, up_to) for node in nodes]
+            failed = await asyncio.gather(*calls, return_exceptions=True)
             return not any(failed)
 
     async def close(self) -> None:
@@ -263,29 +267,31 @@ class Registers:
         self,
         register: bytes,
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
-        checks: Sequence[Check],
+        checks: Sequence[Precondition],
         *,
-        thorough: bool = False,
-        holders: frozenset[NodeId] = frozenset(),
+        await_learn: bool = False,
+        acceptors: frozenset[NodeId] = frozenset(),
         prepared: Prepared | None = None,
     ) -> T:
-        async with self._turn(register):
+        async with self._locked(register):
             try:
-                return await self._once(register, begin, checks, thorough, holders, prepared)
-            except Stale as stale:
+                return await self._run_once(
+                    register, begin, checks, await_learn, acceptors, prepared
+                )
+            except LayoutOutdated as stale:
                 await self._catch_up(stale.node)
             try:
-                return await self._once(register, begin, checks, thorough, holders)
-            except Stale as still:
+                return await self._run_once(register, begin, checks, await_learn, acceptors)
+            except LayoutOutdated as still:
                 raise QuorumNotReached("the cluster layout is changing") from still
 
-    async def _once(
+    async def _run_once(
         self,
         register: bytes,
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
-        checks: Sequence[Check],
-        thorough: bool,
-        holders: frozenset[NodeId],
+        checks: Sequence[Precondition],
+        await_learn: bool,
+        acceptors: frozenset[NodeId],
         prepared: Prepared | None = None,
     ) -> T:
         """Run an operation under one layout. With `await_learn`, a quorum learns the result
@@ -297,40 +303,40 @@ class Registers:
                 prepared = prepared if fits else None
             stamps = [prepared.ballot.clock if prepared else await self._stamp(0)]
 
-            def following(above: Ballot) -> Ballot:
+            def next_ballot(above: Ballot) -> Ballot:
                 return Ballot(stamps.pop(), self._cluster.node)
 
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
-            proposer.checks, proposer.holders = checks, holders
-            steps = begin(following)
+            proposer.checks, proposer.extra_acceptors = checks, acceptors
+            steps = begin(next_ballot)
             until = asyncio.get_running_loop().time() + DECIDE_SECONDS
-            request: Request = next(steps)
+            request: PaxosRequest = next(steps)
             while True:
-                answer: Answer = None
+                response: PaxosResponse = None
                 self.steps.add((type(request).__name__.lower(),))
-                if isinstance(request, Learn) and thorough:
+                if isinstance(request, Learn) and await_learn:
                     await proposer.learn(request.chosen)
                 elif isinstance(request, Learn):
                     self._learn(register, request.chosen)
                 elif isinstance(request, Pause):
                     await self._pause(request.attempt, until, proposer)
-                    stamps[:] = [await self._stamp(proposer.above.clock)]
+                    stamps[:] = [await self._stamp(proposer.highest_competing.clock)]
                 elif isinstance(request, Prepare):
-                    answer = prepared.promises if prepared else await proposer.prepare(request)
+                    response = prepared.promises if prepared else await proposer.prepare(request)
                     prepared = None
                     if not stamps:
                         stamps.append(await self._stamp(0))
                 else:
-                    answer = await proposer.accept(request)
+                    response = await proposer.accept(request)
                 try:
-                    request = steps.send(answer)
+                    request = steps.send(response)
                 except StopIteration as end:
                     result: T = end.value
                     return result
 
     async def _pause(self, attempt: int, until: float, proposer: Proposer) -> None:
         if asyncio.get_running_loop().time() > until:
-            raise proposer.why or Unavailable("others keep changing this: try again")
+            raise proposer.last_error or Unavailable("others keep changing this: try again")
         usual = max(proposer.phase_seconds(), _PAUSE_SECONDS_MIN)
         longest = min(usual * 2 ** min(attempt, 10), _PAUSE_SECONDS_MAX)
         part = int.from_bytes(self._entropy.token(4), "big") / 2**32
@@ -341,29 +347,29 @@ class Registers:
 
         A replica that misses it learns it from the next proposer.
         """
-        task = asyncio.create_task(self._tell(register, chosen))
+        task = asyncio.create_task(self._send_learn(register, chosen))
         self._learning.add(task)
         task.add_done_callback(self._learning.discard)
 
-    async def _tell(self, register: bytes, chosen: Chosen) -> None:
+    async def _send_learn(self, register: bytes, chosen: Chosen) -> None:
         with self._layout.writing() as lookup:
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
             await proposer.learn(chosen)
 
     @contextlib.asynccontextmanager
-    async def _turn(self, register: bytes) -> AsyncIterator[None]:
-        turn = self._turns.setdefault(register, _Turn())
-        turn.waiting += 1
+    async def _locked(self, register: bytes) -> AsyncIterator[None]:
+        register_lock = self._locks.setdefault(register, _RegisterLock())
+        register_lock.waiting += 1
         try:
-            async with turn.lock:
+            async with register_lock.lock:
                 yield
         finally:
-            turn.waiting -= 1
-            if not turn.waiting:
-                del self._turns[register]
+            register_lock.waiting -= 1
+            if not register_lock.waiting:
+                del self._locks[register]
 
 
-class _Turn:
+class _RegisterLock:
     """The lock that serializes this node's proposers on one register."""
 
     def __init__(self) -> None:

@@ -15,7 +15,7 @@ from typing import Final
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.block_lists import decode_part_list
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     SUFFIX_BYTES,
     inline_row,
@@ -32,21 +32,21 @@ _PAGES: Final = 16
 read."""
 
 
-class Along(IntEnum):
+class Prefetch(IntEnum):
     """What a replica returns along with the versions of an object."""
 
     NOTHING = 0
     INLINE = 1
     """The current version's inline data, if it has any."""
-    WAY = 2
+    BLOCK_LIST = 2
     """The inline data, or else the rows that locate the first blocks."""
 
 
-class Carried:
+class PrefetchCache:
     def __init__(self) -> None:
         self._rows = ByteCache[list[Row]](_BYTES_MAX)
 
-    def take(self, rows: Iterable[Row]) -> None:
+    def add(self, rows: Iterable[Row]) -> None:
         runs: dict[bytes, list[Row]] = {}
         for row in sorted(rows):
             runs.setdefault(_start(row[0]), []).append(row)
@@ -57,7 +57,7 @@ class Carried:
     def get(self, key: bytes) -> bytes | None:
         return dict(self._rows.get(_start(key)) or ()).get(key)
 
-    def run(self, prefix: bytes) -> list[Row]:
+    def first_rows(self, prefix: bytes) -> list[Row]:
         """Return the first rows of a multi-row list in ascending order, or none if it is not
         cached.
 
@@ -70,19 +70,19 @@ def _start(key: bytes) -> bytes:
     return key[: len(key) - SUFFIX_BYTES.get(key[0], 0)]
 
 
-def rows_along(
-    view: View, bucket: BucketId, current: ObjectVersion, along: Along
+def rows_to_prefetch(
+    view: View, bucket: BucketId, current: ObjectVersion, prefetch: Prefetch
 ) -> tuple[Row, ...]:
     """Return the local rows to prefetch with a version. Raises StorageFailed."""
-    if current.kind is Kind.INLINE:
+    if current.kind is VersionKind.INLINE:
         key = inline_row(bucket, current.id)
         content = view.get(key)
         return () if content is None else ((key, content),)
-    if along is not Along.WAY:
+    if prefetch is not Prefetch.BLOCK_LIST:
         return ()
     rows: list[Row] = []
     data = DataId(current.id)
-    if current.kind is Kind.MULTIPART:
+    if current.kind is VersionKind.MULTIPART:
         rows = view.with_prefix(part_lists_prefix(bucket, current.id), 1)
         parts = [part for _, value in rows if value for part in decode_part_list(value)]
         if not parts:

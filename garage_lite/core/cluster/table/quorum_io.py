@@ -11,17 +11,17 @@ import asyncio
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
-from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, Round
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
 from garage_lite.core.cluster.table.messages import read_gaps
-from garage_lite.core.cluster.table.prefetch import Along
+from garage_lite.core.cluster.table.prefetch import Prefetch
 from garage_lite.core.cluster.table.service import (
     FIRST,
     READ,
     WRITE,
-    Flags,
-    Late,
-    Question,
+    LateRow,
+    ReadOp,
     RowService,
+    WriteFlags,
 )
 from garage_lite.core.errors import (
     BucketClosing,
@@ -34,26 +34,31 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
-from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_ANSWER_BYTES_MAX, TRANSACTION_BYTES_MAX
-from garage_lite.core.model.rowkeys import Table, stamp_of
+from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_RESPONSE_BYTES_MAX, TRANSACTION_BYTES_MAX
+from garage_lite.core.model.rowkeys import Table, timestamp_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock
-from garage_lite.core.quorum import Verdict
-from garage_lite.core.table.preconditions import Check
-from garage_lite.core.table.read_merge import Answer, Joined, join, rows_of_version
+from garage_lite.core.quorum import QuorumResult
+from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.read_merge import (
+    MergedRead,
+    ReadResponse,
+    merge_responses,
+    rows_of_version,
+)
 from garage_lite.core.table.schema import Change, Removal, Update
 
 _ROW_BYTES: Final = 32
 """Upper bound on a row's overhead in a message, beyond its key and value."""
 _FEW_ROWS: Final = 8
 _REPAIR_BYTES_MAX: Final = TRANSACTION_BYTES_MAX // 2
-_RANGES: Final = (Question.RANGE, Question.FOLD)
+_RANGE_OPS: Final = (ReadOp.RANGE, ReadOp.FOLD)
 """The range reads. Their first argument is the start key."""
-_REPAIR: Final = Flags.MERGE | Flags.REPAIR
-_CARRIED_MAX: Final = 1000
+_REPAIR: Final = WriteFlags.MERGE | WriteFlags.REPAIR
+_COMPANION_ROWS_MAX: Final = 1000
 """Maximum number of rows that accompany a version: one inline row, or the part lists of 10,000
 parts."""
-_INLINE_AT_ONCE: Final = ROWS_ANSWER_BYTES_MAX // INLINE_BYTES_MAX
+_INLINE_AT_ONCE: Final = ROWS_RESPONSE_BYTES_MAX // INLINE_BYTES_MAX
 _LISTS_AT_ONCE: Final = 16
 """Number of versions whose part lists are fetched concurrently. A node may have missed a whole page
 of versions."""
@@ -63,7 +68,7 @@ Offered = Mapping[NodeId, asyncio.Task[bool]]
 core/cluster/block/pipelined_commit.py)."""
 
 
-class Stale(Exception):
+class LayoutOutdated(Exception):
     """`node` rejected the request because it knows a newer layout."""
 
     def __init__(self, node: NodeId) -> None:
@@ -102,8 +107,8 @@ class QuorumRows:
         lookup: Lookup,
         sets: Sequence[NodeSet],
         changes: Sequence[Change],
-        checks: Sequence[Check] = (),
-        flags: int = Flags.NONE,
+        checks: Sequence[Precondition] = (),
+        flags: int = WriteFlags.NONE,
         offered: Offered | None = None,
     ) -> None:
         """Write `changes` durably to a quorum of each set. Each replica applies all of them or
@@ -118,25 +123,25 @@ class QuorumRows:
         if size > TRANSACTION_BYTES_MAX:
             raise ValueError(f"a write of {size} bytes is too big")
         begun_us = self._clock.monotonic_us()
-        payload = [lookup.versions[-1], _sent(changes), int(flags), checks]
+        payload = [lookup.versions[-1], _pack_changes(changes), int(flags), checks]
 
-        async def send(node: NodeId) -> list[Late]:
+        async def send(node: NodeId) -> list[LateRow]:
             if node == self._cluster.node:
                 if len(changes) > _FEW_ROWS:
                     # Yield so that the requests to peers are sent before the local write starts.
                     await asyncio.sleep(0)
                 return await self._rows.write(changes, checks, flags)
             if offered and node in offered:
-                return await _unless_taken(offered[node], self._write_at(node, payload))
+                return await _race_with_offer(offered[node], self._write_at(node, payload))
             return await self._write_at(node, payload)
 
-        asked = await self._calls.write(sets, send, size, _on_time)
-        if asked.verdict() is Verdict.DONE:
+        outcome = await self._calls.write(sets, send, size, _on_time)
+        if outcome.verdict() is QuorumResult.DONE:
             return
         try:
-            _fail(asked, [late for notes in asked.answers.values() for late in notes])
+            _fail(outcome, [late for notes in outcome.responses.values() for late in notes])
         except WrittenLate:
-            if not await self._was_first(lookup, sets, changes, asked, begun_us):
+            if not await self._was_first(lookup, sets, changes, outcome, begun_us):
                 raise
 
     async def _was_first(
@@ -144,7 +149,7 @@ class QuorumRows:
         lookup: Lookup,
         sets: Sequence[NodeSet],
         changes: Sequence[Change],
-        written: Round,
+        written: QuorumRound,
         begun_us: int,
     ) -> bool:
         """Return whether a late write began before any write with a higher timestamp had completed.
@@ -154,10 +159,10 @@ class QuorumRows:
         it, so it is never replaced merely for being slow. Replicas that did not respond to the
         write are queried too, because one of them may have received it on time.
         """
-        if not written.heard():
+        if not written.quorum_responded():
             return False  # Too few replicas have the write.
         keys = [change.key for change in changes if change.key[0] == Table.OBJECT]
-        known = {node: True for node, late in written.answers.items() if not late}
+        known = {node: True for node, late in written.responses.items() if not late}
         elapsed_us = self._clock.monotonic_us() - begun_us
         payload = [lookup.versions[-1], keys, elapsed_us]
 
@@ -167,63 +172,63 @@ class QuorumRows:
             reply = await self._cluster.call(node, FIRST, payload, timeout=DEADLINE_SECONDS)
             return reply.payload is True
 
-        meeting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
-        asked = await self._calls.write(meeting, send, size_of(changes), bool, known)
+        intersecting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
+        outcome = await self._calls.write(intersecting, send, size_of(changes), bool, known)
         # A slow response to the write itself may have completed its quorum in the meantime.
-        return Verdict.DONE in (asked.verdict(), written.verdict())
+        return QuorumResult.DONE in (outcome.verdict(), written.verdict())
 
-    async def _write_at(self, node: NodeId, payload: list[Any]) -> list[Late]:
+    async def _write_at(self, node: NodeId, payload: list[Any]) -> list[LateRow]:
         reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
         match reply.payload:
             case list() as notes:
-                return [Late(*note) for note in notes]
+                return [LateRow(*note) for note in notes]
         raise StorageFailed("a peer answered a write with what is no answer")
 
     # --- reading
 
-    async def tell(self, lookup: Lookup, node: NodeId, rows: Sequence[Update]) -> None:
+    async def push_rows(self, lookup: Lookup, node: NodeId, rows: Sequence[Update]) -> None:
         """Merge rows durably into one node's replica. Raises RPC errors."""
         if node == self._cluster.node:
-            await self._rows.write(rows, (), Flags.MERGE)
+            await self._rows.write(rows, (), WriteFlags.MERGE)
         elif rows:
-            payload = [lookup.versions[-1], _sent(rows), int(Flags.MERGE), ()]
+            payload = [lookup.versions[-1], _pack_changes(rows), int(WriteFlags.MERGE), ()]
             await self._write_at(node, payload)
 
-    async def ask(
+    async def read_responses(
         self,
         lookup: Lookup,
         readers: NodeSet,
-        question: Question,
+        op: ReadOp,
         *arguments: Any,
-        told: Sequence[Update] = (),
-    ) -> dict[NodeId, Answer]:
+        pushed_rows: Sequence[Update] = (),
+    ) -> dict[NodeId, ReadResponse]:
         """Return the responses of a read quorum. Each replica first stores `pushed_rows`.
 
         Raises LayoutOutdated or QuorumNotReached.
         """
-        payload = [lookup.versions[-1], int(question), *arguments]
+        payload = [lookup.versions[-1], int(op), *arguments]
         # Always include local inline data, which is free to return. If the version is being
         # replaced, its data may be deleted by the time the other replicas respond.
-        own = (*arguments[:-1], Along.INLINE) if question is Question.VERSIONS else arguments
+        own = (*arguments[:-1], Prefetch.INLINE) if op is ReadOp.VERSIONS else arguments
 
-        async def send(node: NodeId) -> Answer:
-            if told:
-                await self.tell(lookup, node, told)
+        async def send(node: NodeId) -> ReadResponse:
+            if pushed_rows:
+                await self.push_rows(lookup, node, pushed_rows)
             if node == self._cluster.node:
-                return await self._rows.read(question, *own)
+                return await self._rows.read(op, *own)
             return await self._read_at(node, payload)
 
-        asked = await self._calls.read(readers, send)
-        if asked.verdict() is not Verdict.DONE:
-            _fail(asked)
-        return asked.answers
+        outcome = await self._calls.read(readers, send)
+        if outcome.verdict() is not QuorumResult.DONE:
+            _fail(outcome)
+        return outcome.responses
 
-    async def _read_at(self, node: NodeId, payload: list[Any]) -> Answer:
+    async def _read_at(self, node: NodeId, payload: list[Any]) -> ReadResponse:
         reply = await self._cluster.call(node, READ, payload, timeout=DEADLINE_SECONDS)
         match reply.payload:
             case [
                 list() as flat,
-                bytes() | None as reach,
+                bytes() | None as covered_to,
                 list() as undecided,
                 list() as inline,
                 list() as gaps,
@@ -231,8 +236,10 @@ class QuorumRows:
             ]:
                 keys = flat[::2]
                 rows = dict(zip(keys, flat[1::2], strict=True))
-                carried = tuple((key, value) for key, value in inline)
-                return Answer(rows, reach, tuple(undecided), carried, read_gaps(gaps, keys))
+                companions = tuple((key, value) for key, value in inline)
+                return ReadResponse(
+                    rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys)
+                )
         raise StorageFailed("a peer answered a read with what is no answer")
 
     async def read(
@@ -240,93 +247,97 @@ class QuorumRows:
         lookup: Lookup,
         readers: NodeSet,
         writers: Sequence[NodeSet],
-        question: Question,
+        op: ReadOp,
         *arguments: Any,
-        told: Sequence[Update] = (),
-    ) -> Joined[NodeId]:
+        pushed_rows: Sequence[Update] = (),
+    ) -> MergedRead[NodeId]:
         """Return the merged rows of a read quorum, after repairing them onto a write quorum.
 
         A range ends where the shortest response ends. Raises the same errors as `read_responses`.
         """
-        answers = await self.ask(lookup, readers, question, *arguments, told=told)
-        start = arguments[0] if question in _RANGES else None
+        responses = await self.read_responses(
+            lookup, readers, op, *arguments, pushed_rows=pushed_rows
+        )
+        start = arguments[0] if op in _RANGE_OPS else None
         while True:
-            joined = join(answers, start)
-            if not joined.lacking:
-                return joined
+            merged = merge_responses(responses, start)
+            if not merged.lacking:
+                return merged
             try:
-                carried = await self._repair(lookup, writers, answers, joined)
+                companions = await self._repair(lookup, writers, responses, merged)
             except Fenced:
-                void = await self._void_of(lookup, writers, answers, joined)
-                answers = {node: _without(answer, void) for node, answer in answers.items()}
+                aborted = await self._find_aborted(lookup, writers, responses, merged)
+                responses = {
+                    node: _without(response, aborted) for node, response in responses.items()
+                }
                 continue
-            return joined._replace(inline={**joined.inline, **carried})
+            return merged._replace(inline={**merged.inline, **companions})
 
     # --- read repair
 
-    async def _void_of(
+    async def _find_aborted(
         self,
         lookup: Lookup,
         writers: Sequence[NodeSet],
-        answers: Mapping[NodeId, Answer],
-        joined: Joined[NodeId],
+        responses: Mapping[NodeId, ReadResponse],
+        merged: MergedRead[NodeId],
     ) -> set[bytes]:
         """Repair the rows one at a time, and return the keys of those that a fence rejects.
 
         Those rows were aborted and will never reach a quorum. All others are on a quorum on return.
         """
-        void: set[bytes] = set()
-        for key in {row.key for rows in joined.lacking.values() for row in rows}:
+        aborted: set[bytes] = set()
+        for key in {row.key for rows in merged.lacking.values() for row in rows}:
             lacking = {
                 node: [row for row in rows if row.key == key]
-                for node, rows in joined.lacking.items()
+                for node, rows in merged.lacking.items()
                 if any(row.key == key for row in rows)
             }
             try:
-                await self._repair(lookup, writers, answers, joined._replace(lacking=lacking))
+                await self._repair(lookup, writers, responses, merged._replace(lacking=lacking))
             except Fenced:
-                void.add(key)
-        return void
+                aborted.add(key)
+        return aborted
 
     async def _repair(
         self,
         lookup: Lookup,
         writers: Sequence[NodeSet],
-        answers: Mapping[NodeId, Answer],
-        joined: Joined[NodeId],
+        responses: Mapping[NodeId, ReadResponse],
+        merged: MergedRead[NodeId],
     ) -> dict[bytes, bytes]:
         """Send missing rows to the replicas until a quorum of each set has all of them.
 
         Replicas that were not read are included. Return the inline rows that were sent along.
         """
-        wanted = {row.key: row for rows in joined.lacking.values() for row in rows}
-        carried = await self._carried_by(lookup, wanted.values(), answers)
+        wanted = {row.key: row for rows in merged.lacking.values() for row in rows}
+        companions = await self._fetch_companions(lookup, wanted.values(), responses)
 
-        async def send(node: NodeId) -> list[Late]:
-            for part in _parts(joined.lacking.get(node, wanted.values()), carried):
+        async def send(node: NodeId) -> list[LateRow]:
+            for part in _split_messages(merged.lacking.get(node, wanted.values()), companions):
                 if node == self._cluster.node:
                     await self._rows.write(part, (), _REPAIR)
                 else:
-                    payload = [lookup.versions[-1], _sent(part), int(_REPAIR), ()]
+                    payload = [lookup.versions[-1], _pack_changes(part), int(_REPAIR), ()]
                     await self._write_at(node, payload)
             return []
 
-        known: dict[NodeId, list[Late]] = {
-            node: [] for node in answers if node not in joined.lacking
+        known: dict[NodeId, list[LateRow]] = {
+            node: [] for node in responses if node not in merged.lacking
         }
         size = size_of(wanted.values())
-        asked = await self._calls.write(writers, send, size, _on_time, known)
-        if asked.verdict() is not Verdict.DONE:
-            _fail(asked)
+        outcome = await self._calls.write(writers, send, size, _on_time, known)
+        if outcome.verdict() is not QuorumResult.DONE:
+            _fail(outcome)
         return {
             row.key: row.value
-            for rows in carried.values()
+            for rows in companions.values()
             for row in rows
             if row.key[0] == Table.INLINE
         }
 
-    async def _carried_by(
-        self, lookup: Lookup, rows: Iterable[Update], answers: Mapping[NodeId, Answer]
+    async def _fetch_companions(
+        self, lookup: Lookup, rows: Iterable[Update], responses: Mapping[NodeId, ReadResponse]
     ) -> dict[bytes, list[Update]]:
         """Fetch the rows that must accompany each row (inline data, part lists), by row key.
 
@@ -336,20 +347,20 @@ class QuorumRows:
         ranges = {row.key: rows_of_version(row) for row in rows}
         found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
 
-        async def held(node: NodeId, question: Question, *arguments: Any) -> dict[bytes, bytes]:
-            answer = await self.ask(lookup, NodeSet(0, (node,), 1), question, *arguments)
-            return answer[node].rows
+        async def held(node: NodeId, op: ReadOp, *arguments: Any) -> dict[bytes, bytes]:
+            response = await self.read_responses(lookup, NodeSet(0, (node,), 1), op, *arguments)
+            return response[node].rows
 
         async def fetch_list(node: NodeId, key: bytes) -> None:
-            if lists := await held(node, Question.RANGE, *ranges[key], _CARRIED_MAX):
+            if lists := await held(node, ReadOp.RANGE, *ranges[key], _COMPANION_ROWS_MAX):
                 found[key] = [Update(*each) for each in lists.items()]
 
-        for node, answer in answers.items():
-            missing = [key for key in ranges if key not in found and key in answer.rows]
+        for node, response in responses.items():
+            missing = [key for key in ranges if key not in found and key in response.rows]
             inline = [key for key in missing if ranges[key][0][0] == Table.INLINE]
             for at in range(0, len(inline), _INLINE_AT_ONCE):
                 some = {key: ranges[key][0] for key in inline[at : at + _INLINE_AT_ONCE]}
-                got = await held(node, Question.GET, list(some.values()))
+                got = await held(node, ReadOp.GET, list(some.values()))
                 found.update({k: [Update(row, got[row])] for k, row in some.items() if row in got})
             listed = [key for key in missing if ranges[key][0][0] != Table.INLINE]
             for at in range(0, len(listed), _LISTS_AT_ONCE):
@@ -359,9 +370,9 @@ class QuorumRows:
         return found
 
 
-async def _unless_taken(
-    offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[Late]]
-) -> list[Late]:
+async def _race_with_offer(
+    offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[LateRow]]
+) -> list[LateRow]:
     """Return a node's response to a write, or succeed early if it accepts the pipelined write."""
     written = asyncio.create_task(write)
     try:
@@ -384,43 +395,45 @@ def size_of(changes: Iterable[Change]) -> int:
     )
 
 
-def _without(answer: Answer, void: set[bytes]) -> Answer:
-    rows = {key: value for key, value in answer.rows.items() if key not in void}
-    return answer._replace(rows=rows)
+def _without(response: ReadResponse, aborted: set[bytes]) -> ReadResponse:
+    rows = {key: value for key, value in response.rows.items() if key not in aborted}
+    return response._replace(rows=rows)
 
 
-def _sent(changes: Sequence[Change]) -> list[tuple[bytes, ...]]:
+def _pack_changes(changes: Sequence[Change]) -> list[tuple[bytes, ...]]:
     return [tuple(change) for change in changes]
 
 
-def _on_time(late: list[Late]) -> bool:
+def _on_time(late: list[LateRow]) -> bool:
     return not late
 
 
-def _fail(asked: Round, late: Sequence[Late] = ()) -> NoReturn:
-    error = asked.error()
+def _fail(outcome: QuorumRound, late: Sequence[LateRow] = ()) -> NoReturn:
+    error = outcome.error()
     if isinstance(error, CallerError):
         raise error
-    if asked.failed_with(VersioningChanged):
+    if outcome.failed_with(VersioningChanged):
         raise VersioningChanged
-    for node in asked.failed_with(StaleLayout):
-        raise Stale(node)
+    for node in outcome.failed_with(StaleLayout):
+        raise LayoutOutdated(node)
     for kind in (Undecided, BucketClosing):
-        if asked.failed_with(kind):
+        if outcome.failed_with(kind):
             raise kind
     if late:
-        raise WrittenLate(max(stamp_of(each.newest).clock for each in late))
+        raise WrittenLate(max(timestamp_of(each.newest).clock for each in late))
     raise error
 
 
-def _parts(rows: Iterable[Update], carried: Mapping[bytes, list[Update]]) -> Iterable[list[Update]]:
+def _split_messages(
+    rows: Iterable[Update], companions: Mapping[bytes, list[Update]]
+) -> Iterable[list[Update]]:
     """Split the rows into bounded messages, keeping each row with the rows that accompany it."""
     part: list[Update] = []
     size = 0
     for row in rows:
-        if row.key not in carried:
+        if row.key not in companions:
             continue
-        together = [row, *carried[row.key]]
+        together = [row, *companions[row.key]]
         more = size_of(together)
         if part and size + more > _REPAIR_BYTES_MAX:
             yield part

@@ -14,15 +14,15 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
-from garage_lite.core.table.prefix_skip import Fold, FoldedRows, Run
+from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
 Row = tuple[bytes, bytes]
-Page = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]
+ReadPage = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]
 """Reads one page: (start, end) -> the rows from `start`, and the key to continue at."""
 
 
-class Batches:
+class LocalScan:
     """Adapts an iterator of batches to an asynchronous iterator.
 
     It is not an async generator, because an abandoned generator would keep its SSTables open until
@@ -33,7 +33,7 @@ class Batches:
         self._batches = batches
         self._hides_empty = table in EMPTY_IS_REMOVED
 
-    def __aiter__(self) -> Batches:
+    def __aiter__(self) -> LocalScan:
         return self
 
     async def __anext__(self) -> tuple[list[bytes], list[bytes]]:
@@ -44,16 +44,16 @@ class Batches:
         raise StopAsyncIteration
 
 
-class Pages:
+class QuorumScan:
     """Iterates over a range, one page of merged responses at a time."""
 
-    def __init__(self, page: Page, start: bytes, end: bytes) -> None:
+    def __init__(self, page: ReadPage, start: bytes, end: bytes) -> None:
         self._page = page
         self._start: bytes | None = start
         self._end = end
         self._hides_empty = start[0] in EMPTY_IS_REMOVED
 
-    def __aiter__(self) -> Pages:
+    def __aiter__(self) -> QuorumScan:
         return self
 
     async def __anext__(self) -> tuple[list[bytes], list[bytes]]:
@@ -72,11 +72,11 @@ GAPS_AT_ONCE: Final = 64
 """Maximum number of gaps filled per page. Further gaps are read when the listing reaches them."""
 _ROWS: Final = 64
 """Rows per request for one gap. Longer sequences of removed names are rare."""
-_QUESTIONS: Final = 4
+_REQUESTS_PER_GAP: Final = 4
 _MANY: Final = 1 << 30
 
 
-class LimitedPage(Protocol):
+class ReadLimitedPage(Protocol):
     """Reads up to `most` rows from `start` to `end`, and returns them with the key to continue
     at."""
 
@@ -85,39 +85,39 @@ class LimitedPage(Protocol):
     ) -> Awaitable[tuple[list[Row], bytes | None]]: ...
 
 
-async def with_gaps(runs: Sequence[Run], fold: Fold, page: LimitedPage) -> list[Run]:
+async def fill_gaps(runs: Sequence[RowRun], fold: Delimiter, page: ReadLimitedPage) -> list[RowRun]:
     """Return the runs, with an extra run in each gap that the preceding run does not justify.
 
     A gap is justified if the run proves that the rest of its common prefix can be skipped. Raises
     whatever `page` raises.
     """
-    open_: dict[int, FoldedRows] = {}
-    for place, (run, following) in enumerate(zip(runs, runs[1:], strict=False)):
-        seen = FoldedRows(fold, run.first, _MANY)
+    open_: dict[int, PrefixSkipper] = {}
+    for index, (run, following) in enumerate(zip(runs, runs[1:], strict=False)):
+        seen = PrefixSkipper(fold, run.first, _MANY)
         seen.feed(run.keys, run.values)
         if seen.resume < following.first:
-            open_[place] = seen
+            open_[index] = seen
         if len(open_) == GAPS_AT_ONCE:
             break
     found = await asyncio.gather(
         *(
-            _between(runs[place].past, runs[place + 1].first, seen, page)
-            for place, seen in open_.items()
+            _read_gap(runs[index].past, runs[index + 1].first, seen, page)
+            for index, seen in open_.items()
         )
     )
     more = dict(zip(open_, found, strict=True))
-    filled: list[Run] = []
-    for place, run in enumerate(runs):
-        filled += [run, *([more[place]] if place in more else [])]
+    filled: list[RowRun] = []
+    for index, run in enumerate(runs):
+        filled += [run, *([more[index]] if index in more else [])]
     return filled
 
 
-async def _between(start: bytes, end: bytes, seen: FoldedRows, page: LimitedPage) -> Run:
+async def _read_gap(start: bytes, end: bytes, seen: PrefixSkipper, page: ReadLimitedPage) -> RowRun:
     """Read from `start` until the common prefix is decided or `end` is reached."""
     first = start
     keys: list[bytes] = []
     values: list[bytes] = []
-    for _ in range(_QUESTIONS):
+    for _ in range(_REQUESTS_PER_GAP):
         rows, after = await page(start, end, _ROWS)
         seen.feed([key for key, _ in rows], [value for _, value in rows])
         keys += [key for key, _ in rows]
@@ -125,4 +125,4 @@ async def _between(start: bytes, end: bytes, seen: FoldedRows, page: LimitedPage
         start = end if after is None else after
         if seen.resume >= end or start >= end:
             break
-    return Run(first, keys, values, start)
+    return RowRun(first, keys, values, start)

@@ -30,8 +30,8 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
-from garage_lite.core.cluster.table.quorum_io import QuorumRows, Stale
-from garage_lite.core.cluster.table.service import Flags, Question, RowService
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, QuorumRows
+from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     GarageLiteError,
@@ -50,22 +50,22 @@ from garage_lite.core.lease import (
     NEVER,
     RENEW_US,
     Grants,
-    Lapsing,
     Lease,
+    LeaseExpiry,
     Outstanding,
 )
 from garage_lite.core.limits import (
-    ROWS_ANSWER_BYTES_MAX,
+    ROWS_RESPONSE_BYTES_MAX,
     SETTINGS_FEED_ROWS_MAX,
     TRANSACTION_BYTES_MAX,
 )
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.quorum import Verdict
-from garage_lite.core.table.change_feed import Feed
-from garage_lite.core.table.schema import Change, Update, is_everywhere
+from garage_lite.core.quorum import QuorumResult
+from garage_lite.core.table.change_feed import ChangeFeed
+from garage_lite.core.table.schema import Change, Update, is_catalog
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.settings_lease")
@@ -75,10 +75,10 @@ APPLIED: Final = "settings/applied"
 IDLE_US: Final = 300_000_000
 """A node that serves no request for this long stops renewing its lease. Its next request then costs
 one extra round."""
-LOOKS_APART_SECONDS: Final = 0.05
+REFRESH_INTERVAL_SECONDS: Final = 0.05
 """Minimum interval between on-demand rounds. Unauthenticated clients can request unknown names at
 any rate, so all requests in an interval share one round."""
-_FLAGS: Final = Flags.MERGE | Flags.DELETES
+_FLAGS: Final = WriteFlags.MERGE | WriteFlags.DELETES
 """A node with a full disk must still be able to apply revocations."""
 _PAGE_ROWS: Final = 1_000
 _PART_BYTES: Final = TRANSACTION_BYTES_MAX // 2
@@ -114,39 +114,39 @@ class SettingsLease:
         self._here = cluster.node
         self._calls = QuorumCalls(cluster)
         self._run = entropy.token(8)
-        self._feed = Feed(SETTINGS_FEED_ROWS_MAX)
+        self._feed = ChangeFeed(SETTINGS_FEED_ROWS_MAX)
         self._grants: Grants[NodeId] = Grants(clock.monotonic_us())
         self._lease: Lease[NodeId] = Lease()
         self._known: dict[NodeId, Position] = {}
-        self._alone = False
+        self._single_node = False
         self._until_us = NEVER
         self._used_us = NEVER
-        self._looking: asyncio.Task[None] | None = None
-        self._looked_at = float("-inf")
-        self._keeping: asyncio.Task[None] | None = None
+        self._refresh_task: asyncio.Task[None] | None = None
+        self._refreshed_at = float("-inf")
+        self._renewal_task: asyncio.Task[None] | None = None
         self._started = False
         replica.listen(self._changed)
         cluster.endpoints.serve(RENEW, self._on_renew)
         cluster.endpoints.serve(APPLIED, self._on_applied)
         layout.on_change(self._layout_changed)
-        self._reckon()
+        self._update_expiry()
 
     # --- reading
 
     @property
     def valid(self) -> bool:
         """Whether the local catalog currently contains every acknowledged change."""
-        if self._cluster.is_twin():
+        if self._cluster.has_duplicate_id():
             return False
-        if self._alone:
+        if self._single_node:
             return True
         self._used_us = self._clock.monotonic_us()
         return self._used_us < self._until_us
 
     @property
-    def holds(self) -> bool:
+    def receives_writes(self) -> bool:
         """Whether catalog writes are sent to this node. A node without a role receives none."""
-        return self._alone or self._here in self._layout.lookup.nodes
+        return self._single_node or self._here in self._layout.lookup.nodes
 
     async def fresh(self) -> None:
         """Wait until the local catalog contains every change acknowledged before the call.
@@ -154,38 +154,38 @@ class SettingsLease:
         Raises QuorumNotReached, RunsTwice, NodeStopping or StorageFailed.
         """
         if not self.valid:
-            await self.look()
+            await self.refresh()
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Poll the peers even if the lease is valid.
 
         Unlike `fresh`, this also finds the buckets, aliases and keys that were newly created before
         the call. It raises the same errors.
         """
-        if self._cluster.is_twin():
+        if self._cluster.has_duplicate_id():
             raise RunsTwice
-        if self._alone:
+        if self._single_node:
             return
-        if self._looking is not None:
+        if self._refresh_task is not None:
             # The round in flight began too early to see everything acknowledged by now.
-            await asyncio.wait([self._looking])
-        if self._looking is None:
-            self._looking = asyncio.create_task(self._look())
-            self._looking.add_done_callback(self._looked)
-        looking = self._looking
-        await asyncio.wait([looking])
-        if looking.cancelled():
+            await asyncio.wait([self._refresh_task])
+        if self._refresh_task is None:
+            self._refresh_task = asyncio.create_task(self._paced_renew())
+            self._refresh_task.add_done_callback(self._on_refresh_done)
+        refresh_task = self._refresh_task
+        await asyncio.wait([refresh_task])
+        if refresh_task.cancelled():
             raise NodeStopping
-        looking.result()
+        refresh_task.result()
 
-    async def _look(self) -> None:
+    async def _paced_renew(self) -> None:
         now = asyncio.get_running_loop().time()
-        await asyncio.sleep(max(0.0, self._looked_at + LOOKS_APART_SECONDS - now))
-        self._looked_at = asyncio.get_running_loop().time()
+        await asyncio.sleep(max(0.0, self._refreshed_at + REFRESH_INTERVAL_SECONDS - now))
+        self._refreshed_at = asyncio.get_running_loop().time()
         await self._renew()
 
-    def _looked(self, task: asyncio.Task[None]) -> None:
-        self._looking = None
+    def _on_refresh_done(self, task: asyncio.Task[None]) -> None:
+        self._refresh_task = None
         if not task.cancelled():
             task.exception()
 
@@ -198,35 +198,35 @@ class SettingsLease:
 
     async def stop(self) -> None:
         self._started = False
-        tasks = [task for task in (self._keeping, self._looking) if task is not None]
+        tasks = [task for task in (self._renewal_task, self._refresh_task) if task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         await self._calls.close()
 
     def _layout_changed(self) -> None:
-        self._reckon()
-        if self._started and self._keeping is None and not self._alone:
-            self._keeping = asyncio.create_task(self._keep())
+        self._update_expiry()
+        if self._started and self._renewal_task is None and not self._single_node:
+            self._renewal_task = asyncio.create_task(self._renewal_loop())
 
-    def _reckon(self) -> None:
+    def _update_expiry(self) -> None:
         lookup = self._layout.lookup
-        self._alone = not lookup.ready or lookup.nodes == (self._here,)
+        self._single_node = not lookup.ready or lookup.nodes == (self._here,)
         # Writers do not wait for a node without a role.
         holds = self._here in lookup.nodes
-        readers = map(_quorum, lookup.everywhere_readers())
+        readers = map(_quorum, lookup.catalog_read_sets())
         self._until_us = self._lease.until(readers) if holds else NEVER
 
-    async def _keep(self) -> None:
+    async def _renewal_loop(self) -> None:
         try:
-            while not self._alone:
+            while not self._single_node:
                 idle = self._clock.monotonic_us() - self._used_us > IDLE_US
                 if not idle and self._here in self._layout.lookup.nodes:
                     with contextlib.suppress(GarageLiteError):
                         await self._renew()
                 await asyncio.sleep(RENEW_US / 1_000_000)
         finally:
-            self._keeping = None
+            self._renewal_task = None
 
     async def _renew(self) -> None:
         """Apply everything that a read quorum had applied before the call.
@@ -234,38 +234,38 @@ class SettingsLease:
         Raises QuorumNotReached or StorageFailed.
         """
         lookup = self._layout.lookup
-        stale = await self._ask_all(lookup)
+        stale = await self._poll_all(lookup)
         if stale is not None:
             await self._catch_up(stale)
             lookup = self._layout.lookup
-            if await self._ask_all(lookup) is not None:
+            if await self._poll_all(lookup) is not None:
                 raise QuorumNotReached("the cluster layout is changing")
 
-    async def _ask_all(self, lookup: Lookup) -> NodeId | None:
+    async def _poll_all(self, lookup: Lookup) -> NodeId | None:
         """Poll the peers. Return the node that rejected this node's layout as outdated, if any."""
-        asked_us = self._clock.monotonic_us()
-        readers = lookup.everywhere_readers()
-        own = await self._rows.may_answer_soon(_SETTINGS[0])
+        requested_us = self._clock.monotonic_us()
+        readers = lookup.catalog_read_sets()
+        own = await self._rows.can_serve_soon(_SETTINGS[0])
         if own:
-            self._lease.granted(self._here, asked_us)
-            self._reckon()
+            self._lease.granted(self._here, requested_us)
+            self._update_expiry()
             if all(one.needed == 1 and self._here in one.nodes for one in readers):
                 return None
 
-        async def ask(node: NodeId) -> None:
+        async def request(node: NodeId) -> None:
             if node != self._here:
-                await self._ask(node, lookup, asked_us)
+                await self._poll(node, lookup, requested_us)
             elif not own:
                 raise Recovering
 
-        asked = await self._calls.write(readers, ask, 0)
-        if asked.verdict() is Verdict.DONE:
+        outcome = await self._calls.write(readers, request, 0)
+        if outcome.verdict() is QuorumResult.DONE:
             return None
-        for node in asked.failed_with(StaleLayout):
+        for node in outcome.failed_with(StaleLayout):
             return node
-        raise asked.error()
+        raise outcome.error()
 
-    async def _ask(self, node: NodeId, lookup: Lookup, asked_us: int) -> None:
+    async def _poll(self, node: NodeId, lookup: Lookup, requested_us: int) -> None:
         """Fetch and apply the changes of `node` that this node may lack."""
         known = self._known.get(node)
         payload = [lookup.versions[-1], None if known is None else list(known)]
@@ -275,32 +275,32 @@ class SettingsLease:
         match reply.payload:
             case [bytes() as run, int() as number, list() | None as rows, *_]:
                 if rows is None:
-                    await self._take_all(node, lookup)
+                    await self._fetch_all(node, lookup)
                 else:
-                    await self._take(_settings(zip_longest(rows[::2], rows[1::2])))
+                    await self._apply_rows(_parse_catalog_rows(zip_longest(rows[::2], rows[1::2])))
                 self._known[node] = (run, number)
-                self._lease.granted(node, asked_us)
-                self._reckon()
+                self._lease.granted(node, requested_us)
+                self._update_expiry()
                 return
         raise StorageFailed("a peer answered with what is no lease")
 
-    async def _take_all(self, node: NodeId, lookup: Lookup) -> None:
+    async def _fetch_all(self, node: NodeId, lookup: Lookup) -> None:
         start, end = _SETTINGS
         only = NodeSet(0, (node,), 1)
         while True:
             try:
-                answers = await self._quorum.ask(
-                    lookup, only, Question.RANGE, start, end, _PAGE_ROWS
+                responses = await self._quorum.read_responses(
+                    lookup, only, ReadOp.RANGE, start, end, _PAGE_ROWS
                 )
-            except Stale as stale:
+            except LayoutOutdated as stale:
                 raise StaleLayout from stale  # The same error as for a rejected lease request.
-            await self._take(_settings(answers[node].rows.items()))
-            reach = answers[node].reach
-            if reach is None:
+            await self._apply_rows(_parse_catalog_rows(responses[node].rows.items()))
+            covered_to = responses[node].covered_to
+            if covered_to is None:
                 return
-            start = reach + b"\x00"
+            start = covered_to + b"\x00"
 
-    async def _take(self, rows: Sequence[Update]) -> None:
+    async def _apply_rows(self, rows: Sequence[Update]) -> None:
         part: list[Update] = []
         size = 0
         for row in rows:
@@ -317,7 +317,7 @@ class SettingsLease:
     def _changed(self, key: bytes, value: bytes | None) -> None:
         self._feed.changed(key)
 
-    async def _on_renew(self, request: Request) -> list[Any]:
+    async def _on_renew(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, None, *_]:
                 run, number = b"", 0
@@ -326,25 +326,25 @@ class SettingsLease:
             case _:
                 raise InvalidArgument("a peer asked for what is no lease")
         self._layout.refuse_stale(request.peer, version)
-        if not await self._rows.may_answer_soon(_SETTINGS[0]):
+        if not await self._rows.can_serve_soon(_SETTINGS[0]):
             raise Recovering
         self._grants.grant(request.peer, self._clock.monotonic_us())
         since = self._feed.since(number) if run == self._run else None
-        return [self._run, self._feed.number, self._told(since)]
+        return [self._run, self._feed.number, self._changed_rows(since)]
 
-    def _told(self, keys: list[bytes] | None) -> list[bytes] | None:
+    def _changed_rows(self, keys: list[bytes] | None) -> list[bytes] | None:
         if keys is None:
             return None
-        told: list[bytes] = []
+        flat_rows: list[bytes] = []
         size = 0
         for key in keys:
             value = self._replica.durable.get(key)
             if value is not None:
-                told += (key, value)
+                flat_rows += (key, value)
                 size += len(key) + len(value)
-            if size > ROWS_ANSWER_BYTES_MAX:
+            if size > ROWS_RESPONSE_BYTES_MAX:
                 return None
-        return told
+        return flat_rows
 
     # --- writing
 
@@ -353,34 +353,36 @@ class SettingsLease:
 
         Call this after a write quorum has applied them. It takes at most the duration of a lease.
         """
-        if self._alone:
+        if self._single_node:
             return
         lookup = self._layout.lookup
-        holders = lookup.everywhere_sets()
-        lapsing: Lapsing[NodeId] = Lapsing(map(_quorum, holders), self._clock.monotonic_us())
-        rows = [tuple(change) for change in changes if is_everywhere(change.key)]
+        replica_sets = lookup.catalog_write_sets()
+        lapsing: LeaseExpiry[NodeId] = LeaseExpiry(
+            map(_quorum, replica_sets), self._clock.monotonic_us()
+        )
+        rows = [tuple(change) for change in changes if is_catalog(change.key)]
         payload = [lookup.versions[-1], rows]
 
-        async def tell(node: NodeId) -> None:
-            lapsing.applied(node, await self._tell(node, payload), self._clock.monotonic_us())
+        async def notify(node: NodeId) -> None:
+            lapsing.applied(node, await self._push(node, payload), self._clock.monotonic_us())
 
-        nodes = dict.fromkeys(node for one in holders for node in one.nodes)
-        waiting = {asyncio.create_task(tell(node)) for node in nodes}
+        nodes = dict.fromkeys(node for one in replica_sets for node in one.nodes)
+        waiting = {asyncio.create_task(notify(node)) for node in nodes}
         try:
-            while (left_us := lapsing.over_us() - self._clock.monotonic_us()) > 0:
+            while (left_us := lapsing.complete_at_us() - self._clock.monotonic_us()) > 0:
                 if not waiting:
                     await asyncio.sleep(left_us / 1_000_000)
                     continue
                 done, waiting = await asyncio.wait(
                     waiting, timeout=left_us / 1_000_000, return_when=asyncio.FIRST_COMPLETED
                 )
-                await _ended(done)
+                await _reap(done)
         finally:
             for task in waiting:
                 task.cancel()
-            await _ended(waiting)
+            await _reap(waiting)
 
-    async def _tell(self, node: NodeId, payload: list[Any]) -> Outstanding[NodeId]:
+    async def _push(self, node: NodeId, payload: list[Any]) -> Outstanding[NodeId]:
         reply = await self._cluster.call(
             node, APPLIED, payload, timeout=GRANT_US / 1_000_000, priority=URGENT
         )
@@ -389,22 +391,22 @@ class SettingsLease:
                 return Outstanding(anybody, named)
         raise StorageFailed("a peer answered a change of settings with what is no answer")
 
-    async def _on_applied(self, request: Request) -> list[Any]:
+    async def _on_applied(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, list() as rows, *_]:
                 self._layout.refuse_stale(request.peer, version)
-                await self._rows.write(_settings(rows), (), _FLAGS)
+                await self._rows.write(_parse_catalog_rows(rows), (), _FLAGS)
                 outstanding = self._grants.outstanding(self._clock.monotonic_us())
                 return [outstanding.anybody, dict(outstanding.named)]
         raise InvalidArgument("a peer sent what is no change of settings")
 
 
-def _settings(rows: Iterable[Any]) -> list[Update]:
+def _parse_catalog_rows(rows: Iterable[Any]) -> list[Update]:
     """Parse catalog rows from a peer. Raises StorageFailed."""
     found: list[Update] = []
     for row in rows:
         match row:
-            case [bytes() as key, bytes() as value] if key[1:] and is_everywhere(key):
+            case [bytes() as key, bytes() as value] if key[1:] and is_catalog(key):
                 found.append(Update(key, value))
             case _:
                 raise StorageFailed("a peer sent what is no row of settings")
@@ -419,7 +421,7 @@ def _quorum(nodes: NodeSet) -> tuple[tuple[NodeId, ...], int]:
     return nodes.nodes, nodes.needed
 
 
-async def _ended(tasks: Collection[asyncio.Task[None]]) -> None:
+async def _reap(tasks: Collection[asyncio.Task[None]]) -> None:
     """Await the tasks and raise any unexpected error.
 
     A failure to reach a node is ignored, because the caller waits for that node's lease to expire

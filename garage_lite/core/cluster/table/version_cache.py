@@ -14,7 +14,7 @@ from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.limits import KIB, MEMORY_VERSIONS
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import STAMP_BYTES
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
 
 _ENTRY_BYTES: Final = KIB
 """Memory used by a decoded version and its cache entry, excluding its headers."""
@@ -27,7 +27,7 @@ class Layout(Protocol):
     def lookup(self) -> Lookup: ...
 
 
-class CurrentVersions:
+class VersionCache:
     """Current versions by object prefix.
 
     `invalidate` must be called for each durable change to an object row, at the moment when the
@@ -35,40 +35,43 @@ class CurrentVersions:
     """
 
     def __init__(
-        self, layout: Layout, alone: Callable[[Lookup], bool], bytes_max: int = MEMORY_VERSIONS
+        self,
+        layout: Layout,
+        is_single_node: Callable[[Lookup], bool],
+        bytes_max: int = MEMORY_VERSIONS,
     ) -> None:
         """`is_single_node(lookup)` returns whether this is the only node in that layout."""
         self._layout = layout
-        self._alone = alone
+        self._is_single_node = is_single_node
         self._bytes_max = bytes_max
         self._lookup: Lookup | None = None
-        self._keeps = False
+        self._enabled = False
         self._versions: ByteCache[ObjectVersion] = ByteCache(bytes_max)
-        self.turn = 0
+        self.generation = 0
         """Incremented by every invalidation; see `put`."""
 
     def get(self, prefix: bytes) -> ObjectVersion | None:
         """Return the cached version, or None on a miss."""
         if self._layout.lookup is not self._lookup:
-            self._begin_anew()
+            self._reset()
         return self._versions.get(prefix)
 
-    def put(self, prefix: bytes, version: ObjectVersion, turn: int) -> None:
+    def put(self, prefix: bytes, version: ObjectVersion, generation: int) -> None:
         """Cache a version, unless anything has changed since `generation` was read.
 
         The caller must read `generation` before it reads the version.
         """
-        if turn == self.turn and self._keeps and self._layout.lookup is self._lookup:
+        if generation == self.generation and self._enabled and self._layout.lookup is self._lookup:
             headers = sum([len(name) + len(value) for name, value in version.meta.headers])
             self._versions.put(prefix, version, _ENTRY_BYTES + headers)
 
-    def forget(self, row: bytes) -> None:
+    def invalidate(self, row: bytes) -> None:
         """Drop the entry for an object row that has changed."""
-        self.turn += 1
-        self._versions.drop(row[:-STAMP_BYTES])
+        self.generation += 1
+        self._versions.drop(row[:-TIMESTAMP_BYTES])
 
-    def _begin_anew(self) -> None:
-        self.turn += 1
+    def _reset(self) -> None:
+        self.generation += 1
         self._lookup = self._layout.lookup
-        self._keeps = self._alone(self._lookup)
+        self._enabled = self._is_single_node(self._lookup)
         self._versions = ByteCache(self._bytes_max)

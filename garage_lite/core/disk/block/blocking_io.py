@@ -46,7 +46,7 @@ _STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * 1024
 """Maximum size of a block file. A longer file is read only this far and then found corrupt."""
 
 
-class Copy(NamedTuple):
+class BlockCopy(NamedTuple):
     """The location of one file of a block, whether or not the file exists."""
 
     directory: BlockDirectory
@@ -57,7 +57,7 @@ class Copy(NamedTuple):
         return self.name.path_in(self.directory.path)
 
 
-class Unsynced(NamedTuple):
+class UnsyncedChange(NamedTuple):
     """A change that becomes durable once the directories in `paths` are synced."""
 
     directory: BlockDirectory
@@ -69,7 +69,7 @@ class Unsynced(NamedTuple):
 class CorruptCopy(BlockCorrupt):
     """A file that does not match its name; it is still in its place."""
 
-    def __init__(self, copy: Copy) -> None:
+    def __init__(self, copy: BlockCopy) -> None:
         super().__init__(f"{copy.path} does not match its name")
         self.copy = copy
 
@@ -83,7 +83,7 @@ class UnreadableFolder(StorageFailed):
         """Number of the last leaf within the unreadable directory."""
 
 
-class Shelf:
+class BlockIo:
     """Blocking operations on the block files in several data directories."""
 
     def __init__(
@@ -111,14 +111,14 @@ class Shelf:
 
     # --- lookup
 
-    def candidates(self, block: BlockHash) -> Iterator[Copy]:
+    def candidates(self, block: BlockHash) -> Iterator[BlockCopy]:
         """Yield the possible locations of a block's files, most likely first."""
         for id in self.placement.search_order(block, self.directories):
             directory = self.directories[id]
-            yield Copy(directory, BlockName(block))
-            yield Copy(directory, BlockName(block, compressed=True))
+            yield BlockCopy(directory, BlockName(block))
+            yield BlockCopy(directory, BlockName(block, compressed=True))
 
-    def copies(self, block: BlockHash) -> list[Copy]:
+    def copies(self, block: BlockHash) -> list[BlockCopy]:
         return [copy for copy in self.candidates(block) if self._files.exists(copy.path)]
 
     def check_mounted(self) -> None:
@@ -129,17 +129,19 @@ class Shelf:
 
     # --- reading
 
-    def read(self, copy: Copy) -> bytes:
+    def read(self, copy: BlockCopy) -> bytes:
         """Return the verified content. Raises CorruptCopy, FileNotFoundError, OSError."""
-        return self._verified(copy, self._stored(copy, sync=False))
+        return self._verified(copy, self._read_file(copy, sync=False))
 
-    def read_stored(self, copy: Copy) -> StoredBlock:
+    def read_stored(self, copy: BlockCopy) -> StoredBlock:
         """Return the file's stored bytes after verifying them. Raises the same errors as `read`."""
-        stored = self._stored(copy, sync=False)
+        stored = self._read_file(copy, sync=False)
         self._verified(copy, stored)
         return StoredBlock(copy.name.compressed, [stored])
 
-    def fetch(self, block: BlockHash, read: Callable[[Copy], T], skip: Sequence[Copy] = ()) -> T:
+    def fetch(
+        self, block: BlockHash, read: Callable[[BlockCopy], T], skip: Sequence[BlockCopy] = ()
+    ) -> T:
         """Return the result of `read` for the first readable copy that is not in `skip`.
 
         The search runs twice, because one pass can miss a block that is being moved. Raises
@@ -162,7 +164,7 @@ class Shelf:
         self.check_mounted()
         raise BlockMissing(f"block {block.hex()} is not on this node")
 
-    def _stored(self, copy: Copy, *, sync: bool) -> bytes:
+    def _read_file(self, copy: BlockCopy, *, sync: bool) -> bytes:
         file = self._files.open(copy.path, OpenMode.READ)
         try:
             stored = file.read_at(0, min(file.size(), _STORED_BYTES_MAX))
@@ -173,7 +175,7 @@ class Shelf:
             file.close()
         return stored
 
-    def _verified(self, copy: Copy, stored: bytes) -> bytes:
+    def _verified(self, copy: BlockCopy, stored: bytes) -> bytes:
         try:
             with self._decompressor(copy.name.compressed) as decompressor:
                 return content(copy.name, stored, decompressor)
@@ -204,7 +206,7 @@ class Shelf:
 
     def put(
         self, block: BlockHash, parts: Sequence[Buffer], *, compress: bool, verify: bool
-    ) -> Unsynced:
+    ) -> UnsyncedChange:
         """Ensure that a good, synced copy exists. The caller must still sync its directories.
 
         Raises BlockCorrupt (the parts do not match the hash), DiskFull, StorageFailed, OSError.
@@ -215,9 +217,9 @@ class Shelf:
         if present is not None:
             return self._unsynced(present.directory, block, 0)
         size = sum(len(part) for part in parts)
-        directory = self._roomy(block, size)
+        directory = self._choose_directory(block, size)
         frame = self._compressed(parts, size) if compress else None
-        copy = Copy(directory, BlockName(block, compressed=frame is not None))
+        copy = BlockCopy(directory, BlockName(block, compressed=frame is not None))
         return self.write(copy, parts if frame is None else frame)
 
     def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
@@ -226,7 +228,7 @@ class Shelf:
         frame = self._compressed(parts, sum(map(len, parts))) if compress else None
         return StoredBlock(frame is not None, parts if frame is None else frame)
 
-    def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> Unsynced:
+    def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> UnsyncedChange:
         """Like `put`, for a block that was prepared on this or another node."""
         if verify and stored.compressed:
             self.expand(block, stored)
@@ -235,12 +237,12 @@ class Shelf:
         present = self._good_copy(block)
         if present is not None:
             return self._unsynced(present.directory, block, 0)
-        directory = self._roomy(block, stored.size)
+        directory = self._choose_directory(block, stored.size)
         return self.write(
-            Copy(directory, BlockName(block, compressed=stored.compressed)), stored.buffers
+            BlockCopy(directory, BlockName(block, compressed=stored.compressed)), stored.buffers
         )
 
-    def write(self, copy: Copy, buffers: Sequence[Buffer]) -> Unsynced:
+    def write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
         """Write the stored bytes to a temporary file and rename it into place."""
         block = copy.name.block
         leaf = leaf_of(block)
@@ -256,7 +258,7 @@ class Shelf:
             copy.directory.make_leaf(leaf)
             self._files.rename(temporary, copy.path)
         except OSError:
-            copy.directory.doubt(leaf)
+            copy.directory.invalidate_leaf(leaf)
             self._discard(temporary)
             raise
         if self._fsync:
@@ -285,23 +287,23 @@ class Shelf:
         except OSError as error:
             log.warning("%s stays until the next start: %s", temporary, error.strerror)
 
-    def _unsynced(self, directory: BlockDirectory, block: BlockHash, stored: int) -> Unsynced:
+    def _unsynced(self, directory: BlockDirectory, block: BlockHash, stored: int) -> UnsyncedChange:
         leaf = leaf_of(block)
         if not self._fsync:
-            return Unsynced(directory, [], leaf, stored)
+            return UnsyncedChange(directory, [], leaf, stored)
         paths = [leaf_path(directory.path, leaf), *directory.unsynced_parents(leaf)]
-        return Unsynced(directory, paths, leaf, stored)
+        return UnsyncedChange(directory, paths, leaf, stored)
 
-    def _good_copy(self, block: BlockHash) -> Copy | None:
+    def _good_copy(self, block: BlockHash) -> BlockCopy | None:
         """Return a copy that has just been read, verified and synced, or None. Quarantine corrupt
         copies."""
         for copy in self.copies(block):
             if copy.directory.failed is not None:
                 continue
             try:
-                self._verified(copy, self._stored(copy, sync=self._fsync))
+                self._verified(copy, self._read_file(copy, sync=self._fsync))
             except CorruptCopy:
-                self.set_aside(copy)
+                self.quarantine(copy)
             except OSError:
                 # The copy cannot be read or synced, so the new write replaces it.
                 continue
@@ -309,7 +311,7 @@ class Shelf:
                 return copy
         return None
 
-    def _roomy(self, block: BlockHash, size: int) -> BlockDirectory:
+    def _choose_directory(self, block: BlockHash, size: int) -> BlockDirectory:
         """Return the directory for a new block: its home, or another one while the home is full."""
         full: BlockDirectory | None = None
         broken: str | None = None
@@ -342,7 +344,7 @@ class Shelf:
 
     # --- quarantining, moving, removing
 
-    def set_aside(self, copy: Copy) -> bool:
+    def quarantine(self, copy: BlockCopy) -> bool:
         """Read a copy again and quarantine it if it is still corrupt.
 
         Return False if it is good, missing or in a read-only directory.
@@ -357,11 +359,11 @@ class Shelf:
             return False
         if copy.directory.read_only:
             return False
-        aside = Copy(copy.directory, copy.name._replace(corrupted=True))
-        self._files.rename(copy.path, aside.path)
+        quarantined = BlockCopy(copy.directory, copy.name._replace(corrupted=True))
+        self._files.rename(copy.path, quarantined.path)
         return True
 
-    def restore(self, copy: Copy) -> bool:
+    def restore(self, copy: BlockCopy) -> bool:
         """Read a quarantined file again and restore it if it matches its hash. Return whether it
         did."""
         try:
@@ -369,17 +371,17 @@ class Shelf:
         except CorruptCopy:
             return False
         self._files.rename(
-            copy.path, Copy(copy.directory, copy.name._replace(corrupted=False)).path
+            copy.path, BlockCopy(copy.directory, copy.name._replace(corrupted=False)).path
         )
         return True
 
-    def copy_to(self, source: Copy, target: BlockDirectory) -> Unsynced:
+    def copy_to(self, source: BlockCopy, target: BlockDirectory) -> UnsyncedChange:
         """Verify a copy and write its stored bytes to another directory."""
-        stored = self._stored(source, sync=False)
+        stored = self._read_file(source, sync=False)
         self._verified(source, stored)
-        return self.write(Copy(target, source.name), [stored])
+        return self.write(BlockCopy(target, source.name), [stored])
 
-    def remove(self, copy: Copy) -> Unsynced:
+    def remove(self, copy: BlockCopy) -> UnsyncedChange:
         """Remove the file if it exists.
 
         Its directory must be synced either way, because an earlier removal may have stopped before
@@ -391,9 +393,9 @@ class Shelf:
             log.debug("%s was removed before", copy.path)
         leaf = leaf_of(copy.name.block)
         paths = [leaf_path(copy.directory.path, leaf)] if self._fsync else []
-        return Unsynced(copy.directory, paths, leaf)
+        return UnsyncedChange(copy.directory, paths, leaf)
 
-    def remove_all(self, block: BlockHash) -> list[Unsynced]:
+    def remove_all(self, block: BlockHash) -> list[UnsyncedChange]:
         """Remove every file of a block, including quarantined ones, except in read-only
         directories."""
         self.check_mounted()
@@ -404,33 +406,35 @@ class Shelf:
                 leaf_path(directory.path, leaf_of(block))
             ):
                 continue
-            self.remove(Copy(directory, copy.name._replace(corrupted=True)))
+            self.remove(BlockCopy(directory, copy.name._replace(corrupted=True)))
             changed.append(self.remove(copy))
         return changed
 
     # --- walking
 
-    def next_leaf(self, directory: BlockDirectory, leaf: int) -> tuple[int, list[Copy]] | None:
+    def next_leaf(self, directory: BlockDirectory, leaf: int) -> tuple[int, list[BlockCopy]] | None:
         """Return the number and block files of the first leaf directory at or after `leaf`.
 
         Raises UnreadableFolder, StorageFailed (the data directory is unmounted), OSError.
         """
         directory.check_mounted()
-        for folder in self._numbered(directory.path, leaf // LEAVES_PER_FOLDER):
+        for folder in self._subdirectory_numbers(directory.path, leaf // LEAVES_PER_FOLDER):
             first = folder * LEAVES_PER_FOLDER
             number = first + LEAVES_PER_FOLDER - 1
             path = folder_path(directory.path, first)
             try:
-                for last in self._numbered(path, max(leaf - first, 0)):
+                for last in self._subdirectory_numbers(path, max(leaf - first, 0)):
                     number = first + last
                     path = leaf_path(directory.path, number)
                     parsed = [parse_name(text) for text in self._files.names(path)]
-                    return number, [Copy(directory, name) for name in parsed if name is not None]
+                    return number, [
+                        BlockCopy(directory, name) for name in parsed if name is not None
+                    ]
             except OSError as error:
                 raise UnreadableFolder(path, number) from error
         return None
 
-    def _numbered(self, path: str, least: int) -> list[int]:
+    def _subdirectory_numbers(self, path: str, least: int) -> list[int]:
         """Return the numbers of the two-digit hexadecimal subdirectories of `path`, from `least`
         on."""
         folders = [name[:2] for name in self._files.names(path) if len(name) == 3]

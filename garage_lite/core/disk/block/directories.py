@@ -24,18 +24,18 @@ from garage_lite.core.block.format import LEAVES, LEAVES_PER_FOLDER, folder_path
 from garage_lite.core.block.markers import (
     MARKER_NAME,
     DataDirectory,
-    Decision,
-    Found,
-    any_given_up,
+    IdentifiedDirectory,
+    PathState,
+    any_removed,
     decode_remembered,
     encode_remembered,
-    made,
+    identify_directories,
+    mark_created,
     marker_text,
-    recognise,
     remember,
 )
-from garage_lite.core.block.placement import ID_BYTES, Placement, Share, place
-from garage_lite.core.disk.fs.atomic import make_durably
+from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
+from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode
@@ -50,7 +50,7 @@ for resync."""
 _REMEMBERED = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
-NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 _NOT_ALLOWED = {errno.EACCES, errno.EPERM, errno.EROFS}
 
 
@@ -109,20 +109,20 @@ class BlockDirectory:
         if self._durable_leaves[leaf]:
             return []
         folder = folder_path(self.path, leaf)
-        return [folder] if 1 in self._durable_leaves[_neighbours(leaf)] else [folder, self.path]
+        return [folder] if 1 in self._durable_leaves[_sibling_leaves(leaf)] else [folder, self.path]
 
-    def leaf_is_durable(self, leaf: int) -> None:
+    def mark_leaf_durable(self, leaf: int) -> None:
         self._durable_leaves[leaf] = 1
 
-    def doubt(self, leaf: int) -> None:
+    def invalidate_leaf(self, leaf: int) -> None:
         """Forget that a leaf and its siblings are durable, after a write to the leaf failed.
 
         The leaf directory or its parent may have been removed.
         """
-        self._durable_leaves[_neighbours(leaf)] = bytes(LEAVES_PER_FOLDER)
+        self._durable_leaves[_sibling_leaves(leaf)] = bytes(LEAVES_PER_FOLDER)
 
 
-def _neighbours(leaf: int) -> slice:
+def _sibling_leaves(leaf: int) -> slice:
     """Return the range of all leaves that have the same parent directory as this one."""
     first = leaf - leaf % LEAVES_PER_FOLDER
     return slice(first, first + LEAVES_PER_FOLDER)
@@ -143,18 +143,18 @@ async def open_directories(
     """
     wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
     before = decode_remembered(state.get(_REMEMBERED))
-    found = [_look(files, directory) for directory in wanted]
-    decisions = recognise(wanted, found, before, lambda: entropy.token(ID_BYTES))
+    found = [_read_marker(files, directory) for directory in wanted]
+    decisions = identify_directories(wanted, found, before, lambda: entropy.token(ID_BYTES))
     now = remember(decisions, before)
-    if any_given_up(decisions, before):
+    if any_removed(decisions, before):
         await state.set(BLOCKS_LOST, b"\x01")
     if now != before:
         await state.set(_REMEMBERED, encode_remembered(now))
     for decision in decisions:
         _prepare(files, decision, node)
-    if made(now) != now:
-        await state.set(_REMEMBERED, encode_remembered(made(now)))
-    placement = await _placed(decisions, state)
+    if mark_created(now) != now:
+        await state.set(_REMEMBERED, encode_remembered(mark_created(now)))
+    placement = await _update_placement(decisions, state)
     directories = [
         BlockDirectory(files, d.id, d.directory, _reserve(files, d.directory.path, reserve_bytes))
         for d in decisions
@@ -162,9 +162,12 @@ async def open_directories(
     return directories, placement
 
 
-async def _placed(decisions: Sequence[Decision], state: SmallState) -> Placement:
+async def _update_placement(
+    decisions: Sequence[IdentifiedDirectory], state: SmallState
+) -> Placement:
     shares = [
-        Share(d.id, 0 if d.directory.read_only else d.directory.capacity or 1) for d in decisions
+        DirectoryWeight(d.id, 0 if d.directory.read_only else d.directory.capacity or 1)
+        for d in decisions
     ]
     stored = state.get(_PLACEMENT)
     present = Placement.decode(stored) if stored is not None else None
@@ -173,11 +176,11 @@ async def _placed(decisions: Sequence[Decision], state: SmallState) -> Placement
     except ValueError as error:
         raise DataDirError(f"data_dir: {error}") from error
     if placement != present:
-        await keep_placement(state, placement)
+        await save_placement(state, placement)
     return placement
 
 
-async def keep_placement(state: SmallState, placement: Placement) -> None:
+async def save_placement(state: SmallState, placement: Placement) -> None:
     await state.set(_PLACEMENT, placement.encode())
 
 
@@ -187,26 +190,26 @@ def _reserve(files: Files, path: str, configured: int | None) -> int:
     return min(RESERVE_BYTES_MAX, files.total_bytes(path) // RESERVE_PART)
 
 
-def _look(files: Files, directory: DataDirectory) -> Found:
+def _read_marker(files: Files, directory: DataDirectory) -> PathState:
     path = directory.path
     marker = f"{path}/{MARKER_NAME}"
 
-    def look() -> Found:
+    def inspect() -> PathState:
         if not files.exists(path):
-            return Found(False, None)
+            return PathState(False, None)
         if not files.exists(marker):
-            return Found(True, None)
+            return PathState(True, None)
         file = files.open(marker, OpenMode.READ)
         try:
             text = file.read_at(0, 4096).decode("utf-8", "replace")
         finally:
             file.close()
-        return Found(True, text)
+        return PathState(True, text)
 
-    return _plainly(path, "read", look)
+    return _with_advice(path, "read", inspect)
 
 
-def _prepare(files: Files, decision: Decision, node: str) -> None:
+def _prepare(files: Files, decision: IdentifiedDirectory, node: str) -> None:
     """Create the directory if it is new, check that it is writable, and remove leftover temporary
     files."""
     path = decision.directory.path
@@ -215,7 +218,7 @@ def _prepare(files: Files, decision: Decision, node: str) -> None:
 
     def prepare() -> None:
         if decision.new:
-            make_durably(files, path)
+            make_directory_durably(files, path)
             _write_marker(files, decision, node)
         temporary = f"{path}/{TEMPORARY}"
         files.make_directory(temporary)
@@ -223,7 +226,7 @@ def _prepare(files: Files, decision: Decision, node: str) -> None:
             files.remove(f"{temporary}/{name}")
         _probe(files, f"{temporary}/probe")
 
-    _plainly(path, "written to", prepare)
+    _with_advice(path, "written to", prepare)
 
 
 def _probe(files: Files, path: str) -> None:
@@ -232,13 +235,13 @@ def _probe(files: Files, path: str) -> None:
     try:
         files.open(path, OpenMode.CREATE).close()
     except OSError as error:
-        if error.errno not in NO_ROOM:
+        if error.errno not in NO_SPACE_ERRNOS:
             raise
     else:
         files.remove(path)
 
 
-def _write_marker(files: Files, decision: Decision, node: str) -> None:
+def _write_marker(files: Files, decision: IdentifiedDirectory, node: str) -> None:
     path = decision.directory.path
     temporary = f"{path}/{MARKER_NAME}.new"
     if files.exists(temporary):
@@ -253,7 +256,7 @@ def _write_marker(files: Files, decision: Decision, node: str) -> None:
     files.sync_directory(path)
 
 
-def _plainly(path: str, verb: str, action: Callable[[], T]) -> T:
+def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
     """Run `action`, converting an OSError to a DataDirError that suggests a remedy."""
     try:
         return action()
@@ -261,14 +264,14 @@ def _plainly(path: str, verb: str, action: Callable[[], T]) -> T:
         if error.errno in _NOT_ALLOWED:
             advice = (
                 "give the user who runs the node that right, or mark the directory read_only"
-                if verb == "written to"
+                if operation == "written to"
                 else "give the user who runs the node that right"
             )
         elif error.errno == errno.ENOSPC:
             advice = "its disk is full: make some room"
         else:
             advice = "check its disk"
-        raise DataDirError(f"{path} can't be {verb} ({error.strerror}): {advice}") from error
+        raise DataDirError(f"{path} can't be {operation} ({error.strerror}): {advice}") from error
 
 
 Failures = dict[str, OSError]

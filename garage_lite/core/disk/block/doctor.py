@@ -24,9 +24,9 @@ from garage_lite.core.block.format import (
 from garage_lite.core.block.markers import (
     MARKER_NAME,
     DataDirectory,
-    Found,
-    Remembered,
-    recognise,
+    KnownDirectory,
+    PathState,
+    identify_directories,
 )
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.disk.block.directories import TEMPORARY
@@ -61,21 +61,23 @@ class BlockCheck:
         self.counted = 0
         self.verified_bytes = 0
 
-    def check_markers(self, remembered: Mapping[bytes, Remembered]) -> None:
+    def check_markers(self, remembered: Mapping[bytes, KnownDirectory]) -> None:
         """Check that each directory is the one that this node has on record."""
         try:
-            recognise(self._wanted, [self._look(p) for p in self._paths], remembered, _no_id)
+            identify_directories(
+                self._wanted, [self._read_marker(p) for p in self._paths], remembered, _no_id
+            )
         except DataDirError as error:
             self._findings.damage("data directory", ", ".join(self._paths), error.message)
 
-    def _look(self, path: str) -> Found:
+    def _read_marker(self, path: str) -> PathState:
         marker = f"{path}/{MARKER_NAME}"
         try:
             if not self._files.exists(marker):
-                return Found(self._files.exists(path), None)
+                return PathState(self._files.exists(path), None)
             file = self._files.open(marker, OpenMode.READ)
             try:
-                return Found(True, file.read_at(0, _MARKER_BYTES_MAX).decode(errors="replace"))
+                return PathState(True, file.read_at(0, _MARKER_BYTES_MAX).decode(errors="replace"))
             finally:
                 file.close()
         except OSError as error:
@@ -113,18 +115,18 @@ class BlockCheck:
         `needed(block)` says whether this node needs a block. `progress` receives the number of
         files checked so far. Return the blocks that have an unneeded file or a corrupt one.
         """
-        look_again: dict[BlockHash, None] = {}
+        to_resync: dict[BlockHash, None] = {}
         for directory in self._paths:
             try:
                 for path, name in self._block_files(directory):
-                    if self._check(path, name, needed, verify) and len(look_again) < CORRUPT_MAX:
-                        look_again[name.block] = None
+                    if self._check(path, name, needed, verify) and len(to_resync) < CORRUPT_MAX:
+                        to_resync[name.block] = None
                     self.counted += 1
                     progress(self.counted)
                 self._check_temporary(directory)
             except OSError as error:
                 self._findings.damage("data directory", directory, f"it can't be read: {error}")
-        return list(look_again)
+        return list(to_resync)
 
     def _check(
         self, path: str, name: BlockName, needed: Callable[[BlockHash], bool], verify: bool
@@ -179,7 +181,7 @@ class BlockCheck:
         names = self._files.names(path) if self._files.exists(path) else []
         return [int(n[:2], 16) for n in names if len(n) == 3 and _HEX.issuperset(n[:2])]
 
-    def set_aside(self) -> list[str]:
+    def quarantine(self) -> list[str]:
         """Rename the corrupt files to `.corrupted`, except those in read-only directories.
 
         Return descriptions of the actions taken. Raises OSError.

@@ -29,18 +29,18 @@ from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.disk.block.blocking_io import Copy, CorruptCopy, Shelf, Unsynced
+from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy, UnsyncedChange
 from garage_lite.core.disk.block.directories import (
-    NO_ROOM,
+    NO_SPACE_ERRNOS,
     BlockDirectory,
     DirectorySyncs,
     SmallState,
-    keep_placement,
     open_directories,
+    save_placement,
 )
 from garage_lite.core.disk.block.locks import BlockLocks
 from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, StorageFailed
-from garage_lite.core.executor import Threads
+from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.ports import Buffer, Entropy, Files
@@ -48,16 +48,16 @@ from garage_lite.core.tracing import current, step
 
 log = logging.getLogger("garage_lite.core.disk.block_files")
 
-BLOCK_BYTES_MAX: Final = 64 * 1024
+SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
 
 
-class SmallBlocks:
+class SmallBlockCache:
     """An LRU cache of at most `most` bytes. Blocks are content-addressed, so entries are never
     stale."""
 
     def __init__(self, most: int = 0) -> None:
-        self._most = most
-        self._held = 0
+        self._capacity_bytes = most
+        self._used_bytes = 0
         self._blocks: dict[BlockHash, bytes] = {}
         """Ordered from least to most recently used."""
 
@@ -69,17 +69,17 @@ class SmallBlocks:
 
     def put(self, block: BlockHash, content: bytes) -> None:
         """Cache a block if it is small and does not exceed the cache's capacity."""
-        if len(content) > min(BLOCK_BYTES_MAX, self._most):
+        if len(content) > min(SMALL_BLOCK_BYTES_MAX, self._capacity_bytes):
             return
         self.drop(block)
         self._blocks[block] = content
-        self._held += len(content)
-        while self._held > self._most:
+        self._used_bytes += len(content)
+        while self._used_bytes > self._capacity_bytes:
             self.drop(next(iter(self._blocks)))
 
     def drop(self, block: BlockHash) -> None:
         """Evict a block whose file is being removed."""
-        self._held -= len(self._blocks.pop(block, b""))
+        self._used_bytes -= len(self._blocks.pop(block, b""))
 
 
 T = TypeVar("T")
@@ -133,14 +133,14 @@ class BlockCounts:
     corrupted: int = 0
 
 
-class Checked(Enum):
+class FileCheckResult(Enum):
     """Result of scrubbing one file."""
 
     GOOD = "good"
     GONE = "gone"
     CORRUPT = "corrupt"
     """The file was quarantined by this check."""
-    ASIDE = "aside"
+    QUARANTINED = "aside"
     """The file was quarantined earlier and is still the only copy."""
     HEALED = "healed"
     """The file was quarantined earlier. It now matches and was restored, or a good copy made it
@@ -154,7 +154,7 @@ class BlockFiles:
     def __init__(
         self,
         files: Files,
-        shelf: Shelf,
+        block_io: BlockIo,
         state: SmallState,
         options: BlockOptions,
         pool: Executor | None,
@@ -168,14 +168,14 @@ class BlockFiles:
         self._unreadable: set[BlockHash] = set()
         """Blocks whose files could not be read. The files are kept, since the error may be
         transient, but the blocks count as missing until they are read or written successfully."""
-        self.small = SmallBlocks()
+        self.small_cache = SmallBlockCache()
         """The cache is disabled unless the server enables it, so that simulated nodes always read
         their disks."""
         self._files = files
-        self._shelf = shelf
+        self._io = block_io
         self._state = state
         self._owned = (
-            [] if pool else [Threads(threads, "block-write"), Threads(threads, "block-read")]
+            [] if pool else [ThreadPool(threads, "block-write"), ThreadPool(threads, "block-read")]
         )
         self._writers: Executor = pool or self._owned[0]
         self._readers: Executor = pool or self._owned[1]
@@ -202,8 +202,8 @@ class BlockFiles:
         opened, placement = await open_directories(
             files, directories, state, entropy, options.node, options.reserve_bytes
         )
-        shelf = Shelf(files, opened, placement, fsync=options.fsync, level=options.level)
-        return cls(files, shelf, state, options, pool)
+        block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
+        return cls(files, block_io, state, options, pool)
 
     async def close(self) -> None:
         """Wait for the operations in flight. No method may be called afterwards."""
@@ -223,26 +223,26 @@ class BlockFiles:
         caller that has just computed the hash can skip. Raises BlockCorrupt (hash mismatch),
         DiskFull, StorageFailed.
         """
-        put = partial(self._shelf.put, block, parts, compress=compress, verify=verify)
+        put = partial(self._io.put, block, parts, compress=compress, verify=verify)
         await self._put(block, put, sum(len(part) for part in parts))
 
     async def prepare(self, parts: Sequence[Buffer], *, compress: bool) -> StoredBlock:
         """Convert a block's content to its stored form, for `put_stored` here and on other
         nodes."""
         return await self._write(
-            partial(self._shelf.prepare, parts, compress=compress), "a block was not compressed"
+            partial(self._io.prepare, parts, compress=compress), "a block was not compressed"
         )
 
     async def put_stored(self, block: BlockHash, stored: StoredBlock, *, verify: bool) -> None:
         """Like `put`, for a block that came from `prepare` or from another node."""
-        put = partial(self._shelf.put_stored, block, stored, verify=verify)
+        put = partial(self._io.put_stored, block, stored, verify=verify)
         await self._put(block, put, stored.size)
 
-    async def _put(self, block: BlockHash, put: Callable[[], Unsynced], size: int) -> None:
+    async def _put(self, block: BlockHash, put: Callable[[], UnsyncedChange], size: int) -> None:
         with _timed(self.write_times, "block write"):
             async with self._busy.hold(block):
                 done = await self._write(put, f"block {block.hex()} was not stored")
-                await self._settle([done])
+                await self._sync_changes([done])
         self._unreadable.discard(block)
         self.counts.written += 1
         self.counts.written_bytes += size
@@ -251,7 +251,7 @@ class BlockFiles:
     async def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
         """Return the verified, uncompressed content of a block from another node. Raises
         BlockCorrupt."""
-        return await self._read(partial(self._shelf.expand, block, stored))
+        return await self._read(partial(self._io.expand, block, stored))
 
     async def get(self, block: BlockHash) -> bytes:
         """Return a block's verified, uncompressed content.
@@ -265,16 +265,16 @@ class BlockFiles:
     async def get_range(self, block: BlockHash, start: int, end: int | None) -> bytes:
         """Return the bytes [start, end) of a block, after verifying all of it. Raises the same
         errors as `get`."""
-        known = self.small.get(block)
+        known = self.small_cache.get(block)
         if known is None:
 
-            def read(copy: Copy) -> tuple[bytes, bytes]:
-                whole = self._shelf.read(copy)
-                return whole[start:end], whole if len(whole) <= BLOCK_BYTES_MAX else b""
+            def read(copy: BlockCopy) -> tuple[bytes, bytes]:
+                whole = self._io.read(copy)
+                return whole[start:end], whole if len(whole) <= SMALL_BLOCK_BYTES_MAX else b""
 
             content, small = await self._from_good_copy(block, read)
             if small:
-                self.small.put(block, small)
+                self.small_cache.put(block, small)
         else:
             content = known[start:end]
         self.counts.read += 1
@@ -284,23 +284,23 @@ class BlockFiles:
     async def get_stored(self, block: BlockHash) -> StoredBlock:
         """Return a block in its stored form, verified, for sending to a peer. Raises the same
         errors as `get`."""
-        stored = await self._from_good_copy(block, self._shelf.read_stored)
+        stored = await self._from_good_copy(block, self._io.read_stored)
         self.counts.read += 1
         self.counts.read_bytes += stored.size
         return stored
 
-    async def _from_good_copy(self, block: BlockHash, read: Callable[[Copy], T]) -> T:
-        bad: list[Copy] = []
+    async def _from_good_copy(self, block: BlockHash, read: Callable[[BlockCopy], T]) -> T:
+        bad: list[BlockCopy] = []
         for _ in range(_READ_ATTEMPTS):
             try:
                 with _timed(self.read_times, "block read"):
                     async with self._reads:
-                        job = partial(self._shelf.fetch, block, read, tuple(bad))
+                        job = partial(self._io.fetch, block, read, tuple(bad))
                         content = await self._read(job)
                 self._unreadable.discard(block)
                 return content
             except CorruptCopy as error:
-                if await self._set_aside(error.copy) or error.copy.directory.read_only:
+                if await self._quarantine(error.copy) or error.copy.directory.read_only:
                     bad.append(error.copy)
                 continue
             except NodeError as error:
@@ -313,7 +313,7 @@ class BlockFiles:
     @property
     def disk_read_bytes(self) -> int:
         """Bytes read from files since startup, counted as stored."""
-        return self._shelf.read_bytes
+        return self._io.read_bytes
 
     def has(self, block: BlockHash) -> bool:
         """Return whether a file of this block exists and no read of it has failed.
@@ -321,7 +321,7 @@ class BlockFiles:
         The content is not checked. Raises StorageFailed if the lookup fails.
         """
         try:
-            return block not in self._unreadable and bool(self._shelf.copies(block))
+            return block not in self._unreadable and bool(self._io.copies(block))
         except OSError as error:
             raise _failure(error, f"block {block.hex()} can't be looked for") from error
 
@@ -329,9 +329,7 @@ class BlockFiles:
         """Return the size of a file of this block, or None if there is none. Raises
         StorageFailed."""
         try:
-            return next(
-                (self._files.file_size(copy.path) for copy in self._shelf.copies(block)), None
-            )
+            return next((self._files.file_size(copy.path) for copy in self._io.copies(block)), None)
         except OSError as error:
             raise _failure(error, f"block {block.hex()} can't be looked for") from error
 
@@ -341,13 +339,13 @@ class BlockFiles:
         A block without files is not an error. Raises StorageFailed, including when a disk is
         unmounted.
         """
-        self.small.drop(block)
+        self.small_cache.drop(block)
         async with self._busy.hold(block):
             present = self.has(block)
             done = await self._write(
-                partial(self._shelf.remove_all, block), f"block {block.hex()} was not deleted"
+                partial(self._io.remove_all, block), f"block {block.hex()} was not deleted"
             )
-            await self._settle(done)
+            await self._sync_changes(done)
         self.counts.deleted += present
 
     # --- scrub and rebalance
@@ -355,53 +353,57 @@ class BlockFiles:
     @property
     def directories(self) -> list[BlockDirectory]:
         """The data directories, in the order in which they are walked."""
-        return [directory for _, directory in sorted(self._shelf.directories.items())]
+        return [directory for _, directory in sorted(self._io.directories.items())]
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int
-    ) -> tuple[int, list[Copy]] | None:
+    ) -> tuple[int, list[BlockCopy]] | None:
         """Return the number and block files of the first leaf directory at or after `leaf`.
 
         Return None after the last one. Raises UnreadableFolder, StorageFailed.
         """
-        return await self._read(partial(self._shelf.next_leaf, directory, leaf))
+        return await self._read(partial(self._io.next_leaf, directory, leaf))
 
-    async def check(self, copy: Copy) -> Checked:
+    async def check(self, copy: BlockCopy) -> FileCheckResult:
         """Read and verify one file. Quarantine it if it is corrupt, or restore it if it is good
         again."""
         if copy.name.corrupted:
-            return await self._check_aside(copy)
+            return await self._check_quarantined(copy)
         try:
             async with self._reads:
-                await self._read(partial(self._shelf.read, copy))
+                await self._read(partial(self._io.read, copy))
         except CorruptCopy:
-            aside = await self._set_aside(copy)
-            return Checked.CORRUPT if aside or copy.directory.read_only else Checked.GOOD
+            quarantined = await self._quarantine(copy)
+            return (
+                FileCheckResult.CORRUPT
+                if quarantined or copy.directory.read_only
+                else FileCheckResult.GOOD
+            )
         except StorageFailed as error:
             if isinstance(error.__cause__, FileNotFoundError):
-                return Checked.GONE
+                return FileCheckResult.GONE
             await self._note_unreadable(copy.name.block, error)
             raise
         self._unreadable.discard(copy.name.block)
-        return Checked.GOOD
+        return FileCheckResult.GOOD
 
-    async def _check_aside(self, copy: Copy) -> Checked:
+    async def _check_quarantined(self, copy: BlockCopy) -> FileCheckResult:
         block = copy.name.block
         if copy.directory.read_only:
-            return Checked.ASIDE
+            return FileCheckResult.QUARANTINED
         async with self._busy.hold(block):
             if self.has(block):
-                done = await self._write(partial(self._shelf.remove, copy), "not removed")
-                await self._settle([done])
-                return Checked.HEALED
-            restored = await self._write(partial(self._shelf.restore, copy), "not taken back")
-        return Checked.HEALED if restored else Checked.ASIDE
+                done = await self._write(partial(self._io.remove, copy), "not removed")
+                await self._sync_changes([done])
+                return FileCheckResult.HEALED
+            restored = await self._write(partial(self._io.restore, copy), "not taken back")
+        return FileCheckResult.HEALED if restored else FileCheckResult.QUARANTINED
 
     def home(self, block: BlockHash) -> BlockDirectory:
         """Return the data directory that the placement assigns to a block."""
-        return self._shelf.directories[self._shelf.placement.home(block)]
+        return self._io.directories[self._io.placement.primary_for(block)]
 
-    async def move_home(self, copy: Copy) -> bool:
+    async def move_home(self, copy: BlockCopy) -> bool:
         """Move a block file to its home directory, and return True once it is no longer misplaced.
 
         Return False if it cannot be moved because of a full or read-only directory. The new file is
@@ -418,30 +420,30 @@ class BlockFiles:
                 moved = await self._write(partial(self._move, copy, home), f"{copy.path} stays")
                 if isinstance(moved, bool):
                     return moved
-                await self._settle([moved])
-                removed = await self._write(partial(self._shelf.remove, copy), "not removed")
-                await self._settle([removed])
+                await self._sync_changes([moved])
+                removed = await self._write(partial(self._io.remove, copy), "not removed")
+                await self._sync_changes([removed])
         except CorruptCopy:
-            await self._set_aside(copy)
+            await self._quarantine(copy)
             raise
         self.counts.moved += 1
         return True
 
-    def _move(self, copy: Copy, home: BlockDirectory) -> Unsynced | bool:
+    def _move(self, copy: BlockCopy, home: BlockDirectory) -> UnsyncedChange | bool:
         if not self._files.exists(copy.path):
             return True
         if not home.mounted() or not home.has_room(self._files.file_size(copy.path)):
             return False
-        return self._shelf.copy_to(copy, home)
+        return self._io.copy_to(copy, home)
 
-    async def rebalanced(self) -> None:
+    async def finish_rebalance(self) -> None:
         """Forget the previous placement, after `move_home` has been applied to every file."""
-        self._shelf.placement = self._shelf.placement.settled()
-        await keep_placement(self._state, self._shelf.placement)
+        self._io.placement = self._io.placement.rebalanced()
+        await save_placement(self._state, self._io.placement)
 
     def status(self) -> tuple[list[DirectoryStatus], BlockCounts]:
         """Return each directory's status and the counters since startup. Raises StorageFailed."""
-        slices = self._shelf.placement.shares()
+        slices = self._io.placement.shares()
         try:
             directories = [
                 DirectoryStatus(
@@ -461,18 +463,20 @@ class BlockFiles:
 
     # --- internals
 
-    async def _set_aside(self, copy: Copy) -> bool:
+    async def _quarantine(self, copy: BlockCopy) -> bool:
         """Quarantine a corrupt file and report it. Return False if it turns out to be good or
         missing."""
-        self.small.drop(copy.name.block)
+        self.small_cache.drop(copy.name.block)
         async with self._busy.hold(copy.name.block):
-            aside = await self._write(partial(self._shelf.set_aside, copy), f"{copy.path} stays")
-        if aside:
+            quarantined = await self._write(
+                partial(self._io.quarantine, copy), f"{copy.path} stays"
+            )
+        if quarantined:
             self.counts.corrupted += 1
             log.error("%s does not match its name; it was set aside as .corrupted", copy.path)
             if self.on_corrupt is not None:
-                await self._tell(copy.name.block)
-        return aside
+                await self._report_corrupt(copy.name.block)
+        return quarantined
 
     async def _note_unreadable(self, block: BlockHash, error: NodeError) -> None:
         """If a read failed because of a media error, have the block rewritten from another node's
@@ -483,9 +487,9 @@ class BlockFiles:
         if block not in self._unreadable and len(self._unreadable) < _UNREADABLE_MAX:
             self._unreadable.add(block)
             log.error("the disk can't read block %s", block.hex())
-            await self._tell(block)
+            await self._report_corrupt(block)
 
-    async def _tell(self, block: BlockHash) -> None:
+    async def _report_corrupt(self, block: BlockHash) -> None:
         if self.on_corrupt is None:
             return
         try:
@@ -493,7 +497,7 @@ class BlockFiles:
         except NodeError as error:
             log.error("block %s could not be queued for healing: %s", block.hex(), error.message)
 
-    async def _settle(self, changes: Iterable[Unsynced]) -> None:
+    async def _sync_changes(self, changes: Iterable[UnsyncedChange]) -> None:
         """Sync the changed directories. A data directory whose sync fails accepts no more
         blocks."""
         for change in {change.directory.id: change for change in changes}.values():
@@ -504,7 +508,7 @@ class BlockFiles:
                 log.error("%s; it takes no more blocks", change.directory.failed)
                 raise _failure(error, f"{change.directory.path} could not be synced") from error
             if change.paths:
-                change.directory.leaf_is_durable(change.leaf)
+                change.directory.mark_leaf_durable(change.leaf)
 
     async def _write(self, job: Callable[[], T], what: str) -> T:
         return await _run(self._writers, job, what)
@@ -527,7 +531,7 @@ def _timed(times: Histogram, name: str) -> Iterator[None]:
 
 
 def _failure(error: OSError, what: str) -> NodeError:
-    if error.errno in NO_ROOM:
+    if error.errno in NO_SPACE_ERRNOS:
         return DiskFull(f"disk full: {what}")
     return StorageFailed(f"{what}: {error.strerror or error}")
 
@@ -542,13 +546,13 @@ async def _run(pool: Executor, job: Callable[[], T], what: str) -> T:
     try:
         return await asyncio.shield(future)
     except asyncio.CancelledError:
-        await _ended(future)
+        await _wait_until_done(future)
         raise
     except OSError as error:
         raise _failure(error, what) from error
 
 
-async def _ended(future: asyncio.Future[T]) -> None:
+async def _wait_until_done(future: asyncio.Future[T]) -> None:
     """Wait for a job whose result is no longer needed, ignoring further cancellations."""
     while not future.done():
         try:

@@ -40,16 +40,16 @@ class BlockLocks:
         The locks are not reentrant. Each block's waiters are served in FIFO order.
         """
         if len(blocks) == 1:
-            async with self._one(blocks[0]):
+            async with self._hold_one(blocks[0]):
                 yield
             return
         async with AsyncExitStack() as stack:
             for block in sorted(set(blocks)):
-                await stack.enter_async_context(self._one(block))
+                await stack.enter_async_context(self._hold_one(block))
             yield
 
     @asynccontextmanager
-    async def _one(self, block: BlockHash) -> AsyncIterator[None]:
+    async def _hold_one(self, block: BlockHash) -> AsyncIterator[None]:
         entry = self._entries.get(block)
         if entry is None:
             entry = self._entries[block] = _Entry()

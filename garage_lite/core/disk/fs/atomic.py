@@ -43,7 +43,7 @@ def replace_whole(files: Files, directory: str, name: str, content: bytes) -> No
     files.sync_directory(directory)
 
 
-def make_durably(files: Files, path: str) -> None:
+def make_directory_durably(files: Files, path: str) -> None:
     """Create a directory and any missing parents so that they survive a power cut.
 
     Every ancestor is synced, even if it already existed, because an earlier attempt may have

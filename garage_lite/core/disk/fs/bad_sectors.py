@@ -16,7 +16,7 @@ from garage_lite.core.ports import Buffer, File, Files, OpenMode
 _PIECE_BYTES: Final = MIB
 
 
-def read_around(files: Files, path: str) -> tuple[Buffer, list[int]]:
+def read_skipping_bad_pages(files: Files, path: str) -> tuple[Buffer, list[int]]:
     """Return the content of a file and the numbers of its unreadable pages.
 
     Unreadable pages are replaced by zeros. A file without any is memory-mapped rather than copied
@@ -24,13 +24,17 @@ def read_around(files: Files, path: str) -> tuple[Buffer, list[int]]:
     """
     file = files.open(path, OpenMode.READ)
     try:
-        return _read_around(file)
+        return _read_skipping_bad_pages(file)
     finally:
         file.close()
 
 
-def _read_around(file: File) -> tuple[Buffer, list[int]]:
-    holes = [page for start in range(0, file.size(), _PIECE_BYTES) for page in _holes(file, start)]
+def _read_skipping_bad_pages(file: File) -> tuple[Buffer, list[int]]:
+    holes = [
+        page
+        for start in range(0, file.size(), _PIECE_BYTES)
+        for page in _unreadable_pages(file, start)
+    ]
     if not holes:
         return file.map(0, file.size()), holes
     content = bytearray(file.size())
@@ -42,7 +46,7 @@ def _read_around(file: File) -> tuple[Buffer, list[int]]:
     return content, holes
 
 
-def _holes(file: File, start: int) -> Iterator[int]:
+def _unreadable_pages(file: File, start: int) -> Iterator[int]:
     """Yield the numbers of the unreadable pages in the chunk that begins at `start`."""
     if _is_readable(file, start, _PIECE_BYTES):
         return

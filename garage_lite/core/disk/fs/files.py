@@ -124,10 +124,10 @@ class JournalFile(LocalFile):
             except OSError as error:
                 if error.errno != errno.EINVAL or not self._direct:
                     raise
-                self._leave_direct()
+                self._disable_direct()
                 _write_all(self._descriptor, offset, [pages])
 
-    def _leave_direct(self) -> None:
+    def _disable_direct(self) -> None:
         flags = fcntl.fcntl(self._descriptor, fcntl.F_GETFL)
         fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~_DIRECT)
         self._direct = False

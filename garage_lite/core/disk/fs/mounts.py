@@ -13,7 +13,7 @@ from typing import Final
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 
-_REAL: Final = frozenset(
+_DISK_FILE_SYSTEMS: Final = frozenset(
     {
         "btrfs",
         "exfat",
@@ -53,7 +53,7 @@ def parse_mounts(text: str) -> list[Mount]:
     for line in text.splitlines():
         before, dash, after = line.partition(" - ")
         fields, source = before.split(), after.split()
-        if not dash or len(fields) < 6 or len(source) < 2 or source[0] not in _REAL:
+        if not dash or len(fields) < 6 or len(source) < 2 or source[0] not in _DISK_FILE_SYSTEMS:
             continue
         path = _OCTAL.sub(lambda match: chr(int(match[1], 8)), fields[4])
         read_only = "ro" in fields[5].split(",")

@@ -27,24 +27,29 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
-from garage_lite.core.disk.lsm.live_files import Entries, Tiers
-from garage_lite.core.disk.lsm.memtables import Memory
+from garage_lite.core.disk.lsm.live_files import Entries, LiveFiles
+from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.sstable_files import (
-    SEGMENT_PREFIX,
-    Access,
-    OpenSegment,
-    SegmentLimits,
-    SegmentSet,
-    write_segment,
+    SSTABLE_PREFIX,
+    ReadContext,
+    SSTableFile,
+    SSTableLimits,
+    SSTableSet,
+    write_sstable,
 )
-from garage_lite.core.disk.lsm.wal_writer import NO_ROOM, SPARES_WANTED, LogFiles, numbered
+from garage_lite.core.disk.lsm.wal_writer import (
+    NO_SPACE_ERRNOS,
+    SPARES_WANTED,
+    WalWriter,
+    numbered_path,
+)
 from garage_lite.core.errors import DamagedRow, DiskFull
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.compaction import Run, after_merge_step, choose, drops_since
-from garage_lite.core.lsm.manifest import SegmentEntry
+from garage_lite.core.lsm.compaction import SortedRun, after_merge_step, choose, drops_since
+from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import merge, reblock, without_deletions, without_ranges
-from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SegmentBuilder
+from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 
 _log: Final = logging.getLogger("garage_lite.core.disk.metadata_background")
 
@@ -54,14 +59,14 @@ DELAY_SECONDS_MAX: Final = 3600.0
 
 @dataclass(frozen=True, slots=True)
 class _Attempt:
-    worth_bytes: int
+    retry_free_bytes: int
     """Free space at or above which the job is retried immediately."""
-    again: float
+    retry_at: float
     delay: float
 
 
 @dataclass(slots=True)
-class Shortage:
+class DiskFullBackoff:
     """Retry state of the jobs that failed on a full disk, by job name. Times are in seconds, sizes
     in bytes."""
 
@@ -79,7 +84,7 @@ class Shortage:
         reported free space.
         """
         last = self._failed.get(job)
-        return last is None or free >= last.worth_bytes or now >= last.again
+        return last is None or free >= last.retry_free_bytes or now >= last.retry_at
 
     def failed(self, job: str, free: int, now: float) -> None:
         """Record that a job ran out of space. `free` is the free space when it began."""
@@ -114,21 +119,21 @@ class _Stopped(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class BackgroundOptions:
-    limits: SegmentLimits
+class CompactorOptions:
+    limits: SSTableLimits
     pause: Callable[[float], None] | None
     memtable_bytes: int
     fan_in: int
 
 
 @dataclass(frozen=True, slots=True)
-class _Made:
-    opened: OpenSegment | None
-    entry: SegmentEntry | None
+class _WrittenSSTable:
+    opened: SSTableFile | None
+    entry: SSTableEntry | None
     exhausted: bool
 
 
-class Background:
+class Compactor:
     """The background task that keeps the memtables, the WAL and the SSTables within bounds.
 
     `on_change` is called whenever it makes progress. `on_failure` is called when the store must
@@ -137,17 +142,17 @@ class Background:
 
     def __init__(
         self,
-        tiers: Tiers,
-        memory: Memory,
-        log: LogFiles,
+        live_files: LiveFiles,
+        memtables: Memtables,
+        log: WalWriter,
         pool: Executor,
-        options: BackgroundOptions,
+        options: CompactorOptions,
         on_change: Callable[[], None],
         on_failure: Callable[[str], None],
     ) -> None:
-        self._tiers = tiers
-        self._memory = memory
-        self._log = log
+        self._live_files = live_files
+        self._memtables = memtables
+        self._wal = log
         self._pool = pool
         self._options = options
         self._on_change = on_change
@@ -156,13 +161,13 @@ class Background:
         self._work = asyncio.Event()
         self._stopping = False
         self._flushing = False
-        self._shortage = Shortage()
+        self._backoff = DiskFullBackoff()
         kept = len(log.spares) + len(log.closed)
-        self.owed = 0 < kept <= SPARES_WANTED and self._free() < 2 * log.file_bytes
+        self.spare_owed = 0 < kept <= SPARES_WANTED and self._free_bytes() < 2 * log.file_bytes
         """Whether a spare file was released so that deletions can continue, possibly before the
         last restart. The disk counts as full until the spare is replaced, because other writes
         would otherwise use up the freed space."""
-        self.disk_full = self.owed
+        self.disk_full = self.spare_owed
         """Whether a lack of space prevents flushing the memtable or creating a WAL file."""
         self._waiting = False
         self._reads = 0
@@ -170,7 +175,7 @@ class Background:
         """Number of rows in the runs being merged; 0 if no compaction is running."""
         self.written_bytes = 0
         """Bytes written to SSTables since startup."""
-        self.trouble = ""
+        self.error = ""
         """Reason why compaction has stopped until the store is reopened, or ""."""
         self._task = self._loop.create_task(self._run())
 
@@ -181,14 +186,14 @@ class Background:
     @property
     def behind(self) -> bool:
         """Whether writers should wait for compaction to catch up."""
-        segments = self._tiers.manifest.segments
-        late = len(segments) > 2 * _RUNS_BEHIND and segments[2 * _RUNS_BEHIND].tier == 0
+        sstables = self._live_files.manifest.sstables
+        late = len(sstables) > 2 * _RUNS_BEHIND and sstables[2 * _RUNS_BEHIND].tier == 0
         return late and bool(self._mergeable())
 
     @property
     def stuck(self) -> bool:
         """Whether the compactor cannot make progress, so that waiting for it is pointless."""
-        return bool(self.trouble) or _FLUSH in self._shortage
+        return bool(self.error) or _FLUSH in self._backoff
 
     async def stop(self) -> None:
         self._stopping = True
@@ -199,7 +204,7 @@ class Background:
         while not self._stopping:
             self._work.clear()
             try:
-                worked = await self._one_job()
+                worked = await self._run_next_job()
             except _Stopped:
                 return
             except Exception as error:
@@ -209,74 +214,74 @@ class Background:
             if not worked:
                 await self._work.wait()
 
-    async def _one_job(self) -> bool:
+    async def _run_next_job(self) -> bool:
         """Run the most urgent job, and return whether there was one."""
-        due = self._memory.frozen is not None
-        in_vain = self._waiting and (not due or _FLUSH in self._shortage)
+        due = self._memtables.frozen is not None
+        in_vain = self._waiting and (not due or _FLUSH in self._backoff)
         if self._stopping or in_vain:
             return False
-        few_spares = self.owed or len(self._log.spares) < SPARES_WANTED
-        if due and self._may(_FLUSH):
-            await self._try(_FLUSH, self._flush())
-        elif few_spares and (self.owed or not self.disk_full) and self._may(_SPARE):
-            await self._try(_SPARE, self._prepare_spare())
+        few_spares = self.spare_owed or len(self._wal.spares) < SPARES_WANTED
+        if due and self._may_attempt(_FLUSH):
+            await self._attempt(_FLUSH, self._flush())
+        elif few_spares and (self.spare_owed or not self.disk_full) and self._may_attempt(_SPARE):
+            await self._attempt(_SPARE, self._prepare_spare())
         elif runs := self._mergeable():
-            await self._try(_MERGE, self._merge_or_leave(runs))
-        elif few_spares and self._may(_SPARE):
-            await self._try(_SPARE, self._prepare_spare())
+            await self._attempt(_MERGE, self._merge_unless_damaged(runs))
+        elif few_spares and self._may_attempt(_SPARE):
+            await self._attempt(_SPARE, self._prepare_spare())
         else:
-            self._look_at_room(short=due or few_spares)
+            self._set_disk_full(short=due or few_spares)
             return False
         self._on_change()
         return True
 
     async def _prepare_spare(self) -> None:
-        await self._loop.run_in_executor(self._pool, self._log.prepare_spare)
-        self.owed = False
+        await self._loop.run_in_executor(self._pool, self._wal.prepare_spare)
+        self.spare_owed = False
 
-    def _mergeable(self) -> list[Run]:
-        if self.trouble or not self._may(_MERGE):
+    def _mergeable(self) -> list[SortedRun]:
+        if self.error or not self._may_attempt(_MERGE):
             return []
-        damaged = {n for n, segment in self._tiers.opened.items() if segment.damage}
-        return choose(self._tiers.manifest.segments, damaged, self._options.fan_in)
+        damaged = {n for n, sstable in self._live_files.opened.items() if sstable.damage}
+        return choose(self._live_files.manifest.sstables, damaged, self._options.fan_in)
 
     # --- disk space
 
-    def _may(self, job: str) -> bool:
+    def _may_attempt(self, job: str) -> bool:
         """Return whether to attempt a job: its last attempt had enough space, or a retry is due."""
-        short = self._shortage
-        return job not in short or short.may_try(job, self._free(), self._loop.time())
+        short = self._backoff
+        return job not in short or short.may_try(job, self._free_bytes(), self._loop.time())
 
-    async def _try(self, job: str, work: Coroutine[None, None, None]) -> None:
+    async def _attempt(self, job: str, work: Coroutine[None, None, None]) -> None:
         """Run a job, and postpone it if the disk is full. All other errors propagate."""
-        free = self._free()
+        free = self._free_bytes()
         try:
             await work
         except (OSError, DiskFull) as error:
-            if isinstance(error, OSError) and error.errno not in NO_ROOM:
+            if isinstance(error, OSError) and error.errno not in NO_SPACE_ERRNOS:
                 raise
-            if job == _FLUSH and await self._give_up_spare():
+            if job == _FLUSH and await self._release_spare():
                 return  # retry the flush immediately
-            self._shortage.failed(job, free, self._loop.time())
+            self._backoff.failed(job, free, self._loop.time())
             if job != _MERGE:
-                self._look_at_room(short=True)
+                self._set_disk_full(short=True)
         else:
-            self._shortage.succeeded(job)
-            self.disk_full = self.disk_full and (job == _MERGE or self.owed)
+            self._backoff.succeeded(job)
+            self.disk_full = self.disk_full and (job == _MERGE or self.spare_owed)
 
-    async def _give_up_spare(self) -> bool:
-        given = await self._loop.run_in_executor(self._pool, self._log.give_up_spare)
-        self.owed = self.owed or given
+    async def _release_spare(self) -> bool:
+        given = await self._loop.run_in_executor(self._pool, self._wal.release_spare)
+        self.spare_owed = self.spare_owed or given
         self.disk_full = self.disk_full or given
         return given
 
-    def _free(self) -> int:
+    def _free_bytes(self) -> int:
         try:
-            return self._tiers.files.free_bytes(self._tiers.directory)
+            return self._live_files.files.free_bytes(self._live_files.directory)
         except OSError:
             return 0  # unknown, so only the backoff delay triggers the next attempt
 
-    def _look_at_room(self, *, short: bool) -> None:
+    def _set_disk_full(self, *, short: bool) -> None:
         """Record whether the disk is full, and if so schedule another check."""
         if short and not self.disk_full:
             _log.error("the disk of the metadata is full")
@@ -298,51 +303,51 @@ class Background:
     # --- jobs
 
     async def _flush(self) -> None:
-        frozen = self._memory.frozen
+        frozen = self._memtables.frozen
         assert frozen is not None
         self._flushing = True
         try:
             known = len(frozen.drops)
             rows = without_ranges(frozen.table.blocks(b"", None), tuple(frozen.drops))
-            kept = without_deletions(rows, self._tiers.view.may_hold)
+            kept = without_deletions(rows, self._live_files.view.may_hold)
             batches = reblock(kept, BLOCK_ROWS, BLOCK_BYTES)
-            endless = SegmentLimits(1 << 62, 1 << 62)
-            run = next(self._tiers.numbers)
+            endless = SSTableLimits(1 << 62, 1 << 62)
+            run = next(self._live_files.numbers)
             made = await self._drive(self._write(batches, endless, run, 0))
 
-            def edit(segments: Entries) -> Entries:
+            def edit(sstables: Entries) -> Entries:
                 if made.entry is None:
-                    return segments
-                return (replace(made.entry, drops=tuple(frozen.drops[known:])), *segments)
+                    return sstables
+                return (replace(made.entry, drops=tuple(frozen.drops[known:])), *sstables)
 
             def then() -> None:
-                self._log.recycle(frozen.sequence)
+                self._wal.recycle(frozen.sequence)
 
-            await self._tiers.change(edit, made.opened, frozen.sequence, then)
-            self._memory.frozen = None
+            await self._live_files.change(edit, made.opened, frozen.sequence, then)
+            self._memtables.frozen = None
         finally:
             self._flushing = False
 
-    async def _merge_or_leave(self, runs: list[Run]) -> None:
+    async def _merge_unless_damaged(self, runs: list[SortedRun]) -> None:
         """Merge the runs. A damaged input is left in place, and reads of it keep reporting the
         damage."""
         self.merging = sum([entry.rows for run in runs for entry in run])
         try:
             await self._merge(runs)
         except DamagedRow:
-            _log.error("damaged metadata: %s", "; ".join(self._tiers.damage()))
+            _log.error("damaged metadata: %s", "; ".join(self._live_files.damage()))
         except OSError as error:
-            if error.errno in NO_ROOM:
+            if error.errno in NO_SPACE_ERRNOS:
                 raise
-            self.trouble = f"compaction stopped: {error}"
-            _log.error("%s", self.trouble)
+            self.error = f"compaction stopped: {error}"
+            _log.error("%s", self.error)
         finally:
             self.merging = 0
 
-    async def _merge(self, runs: list[Run]) -> None:
+    async def _merge(self, runs: list[SortedRun]) -> None:
         planned = [entry for run in runs for entry in run]
         inputs = {entry.number for entry in planned}
-        run, tier = next(self._tiers.numbers), planned[-1].tier + 1
+        run, tier = next(self._live_files.numbers), planned[-1].tier + 1
         batches = self._merged_rows(runs)
         finished = False
         while not finished:
@@ -350,72 +355,76 @@ class Background:
             low = None if made.exhausted or made.entry is None else made.entry.last + b"\x00"
             finished = low is None
 
-            def edit(segments: Entries, made: _Made = made, low: bytes | None = low) -> Entries:
+            def edit(
+                sstables: Entries, made: _WrittenSSTable = made, low: bytes | None = low
+            ) -> Entries:
                 entry = made.entry
                 if entry is not None:
-                    entry = replace(entry, drops=drops_since(planned, segments))
-                return after_merge_step(segments, inputs, entry, run, low)
+                    entry = replace(entry, drops=drops_since(planned, sstables))
+                return after_merge_step(sstables, inputs, entry, run, low)
 
             await self._commit_merge(edit, made.opened)
 
     async def _commit_merge(
-        self, edit: Callable[[Entries], Entries], opened: OpenSegment | None
+        self, edit: Callable[[Entries], Entries], opened: SSTableFile | None
     ) -> None:
         try:
-            await self._tiers.change(edit, opened, 0, lambda: None)
+            await self._live_files.change(edit, opened, 0, lambda: None)
         except OSError as error:
-            if error.errno in NO_ROOM:
+            if error.errno in NO_SPACE_ERRNOS:
                 raise
             raise RuntimeError(f"the manifest can't be written: {error}") from error
         self._on_change()
 
-    def _merged_rows(self, runs: list[Run]) -> Iterator[Batch]:
+    def _merged_rows(self, runs: list[SortedRun]) -> Iterator[Batch]:
         """Return the merged rows of the runs, in blocks.
 
         Only the source iterators refer to the SSTables, so each can be freed once it has been
         consumed.
         """
-        tiers = self._tiers
-        segments = tiers.manifest.segments
-        below = segments[segments.index(runs[-1][-1]) + 1 :]
-        older = SegmentSet(below, tiers.opened, tiers.suffix_bytes)
+        live_files = self._live_files
+        sstables = live_files.manifest.sstables
+        below = sstables[sstables.index(runs[-1][-1]) + 1 :]
+        older = SSTableSet(below, live_files.opened, live_files.suffix_bytes)
         planned = [entry for run in runs for entry in run]
-        access = Access(on_read=self._pause_between_reads)
-        sources = SegmentSet(planned, tiers.opened, tiers.suffix_bytes).sources(b"", None, access)
+        access = ReadContext(on_read=self._pause_between_reads)
+        sources = SSTableSet(planned, live_files.opened, live_files.suffix_bytes).sources(
+            b"", None, access
+        )
         return reblock(without_deletions(merge(sources), older.may_hold), BLOCK_ROWS, BLOCK_BYTES)
 
     def _write(
-        self, batches: Iterator[Batch], limits: SegmentLimits, run: int, tier: int
-    ) -> Generator[None, None, _Made]:
+        self, batches: Iterator[Batch], limits: SSTableLimits, run: int, tier: int
+    ) -> Generator[None, None, _WrittenSSTable]:
         """Write one SSTable and make its content and name durable. Raises OSError, DamagedRow."""
-        tiers = self._tiers
-        number = next(tiers.numbers)
-        builder = SegmentBuilder(number, tiers.suffix_bytes)
+        live_files = self._live_files
+        number = next(live_files.numbers)
+        builder = SSTableBuilder(number, live_files.suffix_bytes)
         try:
-            made = yield from write_segment(
-                tiers.files, tiers.directory, builder, number, batches, limits
+            made = yield from write_sstable(
+                live_files.files, live_files.directory, builder, number, batches, limits
             )
         except OSError as error:
-            if error.errno in NO_ROOM:
+            if error.errno in NO_SPACE_ERRNOS:
                 self._discard(number)
             raise
         if not made:
-            return _Made(None, None, exhausted=True)
-        tiers.files.sync_directory(tiers.directory)
-        opened = OpenSegment(tiers.files, tiers.directory, number)
+            return _WrittenSSTable(None, None, exhausted=True)
+        live_files.files.sync_directory(live_files.directory)
+        opened = SSTableFile(live_files.files, live_files.directory, number)
         if opened.damage:
             raise OSError(errno.EIO, f"what was just written can't be read: {opened.damage}")
-        entry = SegmentEntry(
+        entry = SSTableEntry(
             number, run, tier, builder.rows, builder.size, builder.first, builder.last
         )
         self.written_bytes += builder.size
         exhausted = builder.rows < limits.rows and builder.size < limits.bytes
-        return _Made(opened, entry, exhausted)
+        return _WrittenSSTable(opened, entry, exhausted)
 
     def _discard(self, number: int) -> None:
-        path = numbered(self._tiers.directory, SEGMENT_PREFIX, number)
-        if self._tiers.files.exists(path):
-            self._tiers.files.remove(path)
+        path = numbered_path(self._live_files.directory, SSTABLE_PREFIX, number)
+        if self._live_files.files.exists(path):
+            self._live_files.files.remove(path)
 
     # --- pacing
 
@@ -428,8 +437,12 @@ class Background:
                 return done[0]
             if self._stopping:
                 raise _Stopped
-            if self._memory.frozen is not None and not self._flushing and self._may(_FLUSH):
-                await self._try(_FLUSH, self._flush())
+            if (
+                self._memtables.frozen is not None
+                and not self._flushing
+                and self._may_attempt(_FLUSH)
+            ):
+                await self._attempt(_FLUSH, self._flush())
                 self._on_change()
 
     def _slice(self, steps: Generator[None, None, T]) -> tuple[T] | None:
@@ -443,7 +456,7 @@ class Background:
 
     def _pause(self) -> None:
         self._reads = 0
-        if self._options.pause is not None and not self._hurry():
+        if self._options.pause is not None and not self._should_skip_pause():
             self._options.pause(PAUSE_SECONDS)
 
     def _pause_between_reads(self) -> None:
@@ -451,7 +464,7 @@ class Background:
         if self._reads >= _READS_PER_PAUSE:
             self._pause()
 
-    def _hurry(self) -> bool:
-        segments = self._tiers.manifest.segments
-        late = len(segments) > _RUNS_BEHIND and segments[_RUNS_BEHIND].tier == 0
-        return late or self._memory.active.bytes > self._options.memtable_bytes
+    def _should_skip_pause(self) -> bool:
+        sstables = self._live_files.manifest.sstables
+        late = len(sstables) > _RUNS_BEHIND and sstables[_RUNS_BEHIND].tier == 0
+        return late or self._memtables.active.bytes > self._options.memtable_bytes

@@ -11,45 +11,50 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from garage_lite.core.disk.fs.bad_sectors import read_around
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_NEW, read_whole
 from garage_lite.core.disk.lsm.sstable_files import (
     ABSENT,
-    SEGMENT_PREFIX,
-    Access,
-    OpenSegment,
-    SegmentSet,
+    SSTABLE_PREFIX,
+    ReadContext,
+    SSTableFile,
+    SSTableSet,
 )
 from garage_lite.core.disk.lsm.wal_writer import (
     DAMAGED_SUFFIX,
     LOG_PREFIX,
     SPARE_PREFIX,
-    number_of,
-    numbered,
+    numbered_path,
+    parse_file_number,
 )
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.limits import MIB
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.compaction import with_drop
-from garage_lite.core.lsm.doctor import Gap, SegmentCheck, torn_at
-from garage_lite.core.lsm.manifest import Manifest, SegmentEntry, decode_manifest, with_right_bit
+from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, torn_at
+from garage_lite.core.lsm.manifest import (
+    LsmManifest,
+    SSTableEntry,
+    correct_bit_flip,
+    decode_manifest,
+)
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import live_rows, without_ranges
-from garage_lite.core.lsm.wal import DROP, LogReader
+from garage_lite.core.lsm.wal import DROP, WalReader
 from garage_lite.core.ports import Files
 
 _CACHE_BYTES: Final = 8 * MIB
 
 
 @dataclass
-class Examined:
+class ExaminedStore:
     """The content of an examined metadata directory. The caller must `close` it."""
 
     files: Files
     directory: str
     suffix_bytes: Mapping[int, int]
-    manifest: Manifest
+    manifest: LsmManifest
     """The manifest after WAL replay, including the WAL's range drops."""
     rewrite: bool = False
     """Whether the manifest on disk is unusable and must be replaced by this one."""
@@ -59,18 +64,18 @@ class Examined:
     """Names of the WAL files that cannot be read completely."""
     damage: list[str] = field(default_factory=list)
     """Descriptions of the damage to the WAL."""
-    gaps: dict[int, list[Gap]] = field(default_factory=dict)
+    gaps: dict[int, list[LostRange]] = field(default_factory=dict)
     """Unreadable key ranges, by the number of each damaged SSTable."""
-    unsure: list[str] = field(default_factory=list)
+    possible_losses: list[str] = field(default_factory=list)
     """Descriptions of other possible losses."""
     lost: dict[int, str] = field(default_factory=dict)
     """Descriptions of the lost rows, by the number of each SSTable that lost any."""
     next_number: int = 1
-    _opened: dict[int, OpenSegment] = field(default_factory=dict)
-    _access: Access = field(
-        default_factory=lambda: Access(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
+    _opened: dict[int, SSTableFile] = field(default_factory=dict)
+    _access: ReadContext = field(
+        default_factory=lambda: ReadContext(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
     )
-    _view: SegmentSet | None = None
+    _view: SSTableSet | None = None
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value of a row, or None. Raises DamagedRow if damage makes the value
@@ -98,14 +103,14 @@ class Examined:
 
         If the newest value of a row is unreadable, an older value may be returned.
         """
-        segments = [
+        sstables = [
             self.rows_of(entry, start, end)
-            for entry in self.manifest.segments
+            for entry in self.manifest.sstables
             if entry.last >= start and (end is None or entry.first < end)
         ]
-        return live_rows([self.memtable.blocks(start, end), *segments])
+        return live_rows([self.memtable.blocks(start, end), *sstables])
 
-    def rows_of(self, entry: SegmentEntry, start: bytes, end: bytes | None) -> Iterator[Batch]:
+    def rows_of(self, entry: SSTableEntry, start: bytes, end: bytes | None) -> Iterator[Batch]:
         """Iterate over the rows of an SSTable that are still valid and readable."""
         start = max(start, entry.low)
         if entry.number not in self.gaps:
@@ -115,20 +120,20 @@ class Examined:
         return without_ranges(batches, entry.drops) if entry.drops else batches
 
     def _salvaged(self, number: int) -> Iterator[Batch]:
-        path = numbered(self.directory, SEGMENT_PREFIX, number)
+        path = numbered_path(self.directory, SSTABLE_PREFIX, number)
         try:
-            content, _ = read_around(self.files, path)
+            content, _ = read_skipping_bad_pages(self.files, path)
         except OSError:
             return
-        yield from SegmentCheck(content, number, self.suffix_bytes).rows()
+        yield from SSTableCheck(content, number, self.suffix_bytes).rows()
 
-    def look_up(self) -> None:
+    def open_sstables(self) -> None:
         """Open the SSTables, so that `get` and `scan` can read their rows."""
-        entries = self.manifest.segments
+        entries = self.manifest.sstables
         self._opened = {
-            e.number: OpenSegment(self.files, self.directory, e.number) for e in entries
+            e.number: SSTableFile(self.files, self.directory, e.number) for e in entries
         }
-        self._view = SegmentSet(entries, self._opened, self.suffix_bytes)
+        self._view = SSTableSet(entries, self._opened, self.suffix_bytes)
 
     def close(self) -> None:
         for opened in self._opened.values():
@@ -148,7 +153,7 @@ def _within(batches: Iterator[Batch], start: bytes, end: bytes | None) -> Iterat
 
 def examine(
     files: Files, directory: str, suffix_bytes: Mapping[int, int], new_id: bytes, findings: Findings
-) -> Examined:
+) -> ExaminedStore:
     """Check every file of a metadata directory.
 
     `new_id` becomes the store id if the manifest is lost. Raises DataDirError if this is not a
@@ -159,33 +164,35 @@ def examine(
     except OSError as error:
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
     manifest, rewrite = _manifest(files, directory, names, new_id, findings)
-    found = Examined(files, directory, suffix_bytes, manifest, rewrite, manifest.sequence)
+    found = ExaminedStore(files, directory, suffix_bytes, manifest, rewrite, manifest.sequence)
     if manifest.store_id == new_id and rewrite:
-        found.unsure = [f"{directory}/{MANIFEST} was lost; the order of the segments was guessed"]
+        found.possible_losses = [
+            f"{directory}/{MANIFEST} was lost; the order of the segments was guessed"
+        ]
     found.next_number = _next_number(names, manifest)
     for line in manifest.damage:
         findings.note("manifest", f"{directory}/{MANIFEST}", f"known before: {line}")
     _replay(found, names, findings)
-    for entry in found.manifest.segments:
-        _check_segment(found, entry, names, findings)
-    _leftovers(found, names, findings)
-    found.look_up()
+    for entry in found.manifest.sstables:
+        _check_sstable(found, entry, names, findings)
+    _report_leftovers(found, names, findings)
+    found.open_sstables()
     return found
 
 
-def _next_number(names: list[str], manifest: Manifest) -> int:
+def _next_number(names: list[str], manifest: LsmManifest) -> int:
     numbers = [
         number
         for name in names
-        for prefix in (LOG_PREFIX, SPARE_PREFIX, SEGMENT_PREFIX)
-        if (number := number_of(name.removesuffix(DAMAGED_SUFFIX), prefix)) is not None
+        for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX)
+        if (number := parse_file_number(name.removesuffix(DAMAGED_SUFFIX), prefix)) is not None
     ]
     return max([manifest.next_number, *[number + 1 for number in numbers]])
 
 
 def _manifest(
     files: Files, directory: str, names: list[str], new_id: bytes, findings: Findings
-) -> tuple[Manifest, bool]:
+) -> tuple[LsmManifest, bool]:
     path = f"{directory}/{MANIFEST}"
     if MANIFEST in names:
         try:
@@ -193,25 +200,28 @@ def _manifest(
             try:
                 return decode_manifest(data), False
             except StorageFailed:
-                mended = with_right_bit(data)
-                if mended is not None:
-                    manifest = decode_manifest(mended)
+                corrected = correct_bit_flip(data)
+                if corrected is not None:
+                    manifest = decode_manifest(corrected)
                     findings.damage("manifest", path, "one bit of it has flipped; it can be mended")
                     return manifest, True
         except (OSError, StorageFailed, ValueError, TypeError, LookupError) as error:
             findings.damage("manifest", path, f"it can't be read ({error})")
         else:
             findings.damage("manifest", path, "it is damaged")
-    elif any(number_of(name, SEGMENT_PREFIX) or number_of(name, LOG_PREFIX) for name in names):
+    elif any(
+        parse_file_number(name, SSTABLE_PREFIX) or parse_file_number(name, LOG_PREFIX)
+        for name in names
+    ):
         findings.damage("manifest", path, "it is missing")
     elif any(name != MANIFEST_NEW for name in names):
         raise DataDirError(f"{directory} holds files but no metadata: it is no metadata directory")
     else:
-        return Manifest(new_id), False
-    return _rebuilt(files, directory, names, new_id), True
+        return LsmManifest(new_id), False
+    return _rebuild_manifest(files, directory, names, new_id), True
 
 
-def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> Manifest:
+def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: bytes) -> LsmManifest:
     """Rebuild a manifest from all SSTables whose footer is readable.
 
     SSTables do not record their age. Compaction merges older SSTables into larger ones, so larger
@@ -220,8 +230,8 @@ def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> M
     """
     entries = []
     for name in names:
-        number = number_of(name, SEGMENT_PREFIX)
-        opened = None if number is None else OpenSegment(files, directory, number)
+        number = parse_file_number(name, SSTABLE_PREFIX)
+        opened = None if number is None else SSTableFile(files, directory, number)
         if opened is None or number is None:
             continue
         footer = opened.footer
@@ -230,18 +240,18 @@ def _rebuilt(files: Files, directory: str, names: list[str], new_id: bytes) -> M
             size = files.file_size(f"{directory}/{name}")
             tier = max(0, (size // MIB).bit_length() // 2)
             entries.append(
-                SegmentEntry(number, number, tier, footer.rows, size, footer.first, footer.last)
+                SSTableEntry(number, number, tier, footer.rows, size, footer.first, footer.last)
             )
     entries.sort(key=lambda entry: (entry.tier, -entry.number))
-    return Manifest(new_id, segments=tuple(entries))
+    return LsmManifest(new_id, sstables=tuple(entries))
 
 
-def _replay(found: Examined, names: list[str], findings: Findings) -> None:
+def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:
     """Replay the readable part of the WAL, as the store does when it opens."""
-    uses = [use for name in names if (use := number_of(name, LOG_PREFIX)) is not None]
+    uses = [use for name in names if (use := parse_file_number(name, LOG_PREFIX)) is not None]
     before = ""
     for use in uses:
-        path = numbered(found.directory, LOG_PREFIX, use)
+        path = numbered_path(found.directory, LOG_PREFIX, use)
         name = path.rpartition("/")[2]
         damage = _replay_one(found, path, use, findings)
         for line in damage:
@@ -252,17 +262,17 @@ def _replay(found: Examined, names: list[str], findings: Findings) -> None:
     found.damaged_logs = list(dict.fromkeys(found.damaged_logs))
 
 
-def _replay_one(found: Examined, path: str, use: int, findings: Findings) -> list[str]:
+def _replay_one(found: ExaminedStore, path: str, use: int, findings: Findings) -> list[str]:
     damage: list[str] = []
     try:
-        content, holes = read_around(found.files, path)
+        content, holes = read_skipping_bad_pages(found.files, path)
     except OSError as error:
         return [f"it can't be opened ({error})"]
-    reader = LogReader(content, use, holes, found.manifest.sequence)
+    reader = WalReader(content, use, holes, found.manifest.sequence)
     for record in reader:
         if record.sequence <= found.manifest.sequence:
             continue
-        if found.unsure and not found.sequence:
+        if found.possible_losses and not found.sequence:
             found.sequence = record.sequence - 1  # the WAL's first sequence number is unknown too
         if record.sequence > found.sequence + 1 and not reader.damage:
             missing = f"{found.sequence + 1} to {record.sequence - 1}"
@@ -278,13 +288,13 @@ def _replay_one(found: Examined, path: str, use: int, findings: Findings) -> lis
     return damage
 
 
-def _apply(found: Examined, kind: int, rows: list[Any]) -> bool:
+def _apply(found: ExaminedStore, kind: int, rows: list[Any]) -> bool:
     try:
         if kind == DROP:
             for start, end in rows:
                 found.memtable.drop(start, end)
-                segments = with_drop(found.manifest.segments, (start, end))
-                found.manifest = replace(found.manifest, segments=segments)
+                sstables = with_drop(found.manifest.sstables, (start, end))
+                found.manifest = replace(found.manifest, sstables=sstables)
         else:
             size = sum([len(k) + len(v or b"") + ROW_OVERHEAD_BYTES for k, v in rows])
             found.memtable.update(dict(rows), size)
@@ -293,23 +303,23 @@ def _apply(found: Examined, kind: int, rows: list[Any]) -> bool:
     return True
 
 
-def _check_segment(
-    found: Examined, entry: SegmentEntry, names: list[str], findings: Findings
+def _check_sstable(
+    found: ExaminedStore, entry: SSTableEntry, names: list[str], findings: Findings
 ) -> None:
-    path = numbered(found.directory, SEGMENT_PREFIX, entry.number)
+    path = numbered_path(found.directory, SSTABLE_PREFIX, entry.number)
     if path.rpartition("/")[2] not in names:
         findings.damage("segment", path, f"it is missing, with {entry.rows} rows")
-        found.gaps[entry.number] = [Gap(None, None)]
+        found.gaps[entry.number] = [LostRange(None, None)]
         found.lost[entry.number] = f"{path}: its {entry.rows} rows are lost"
         return
     try:
-        content, _ = read_around(found.files, path)
+        content, _ = read_skipping_bad_pages(found.files, path)
     except OSError as error:
         findings.damage("segment", path, f"it can't be read ({error})")
-        found.gaps[entry.number] = [Gap(None, None)]
+        found.gaps[entry.number] = [LostRange(None, None)]
         found.lost[entry.number] = f"{path}: its {entry.rows} rows are lost"
         return
-    check = SegmentCheck(content, entry.number, found.suffix_bytes)
+    check = SSTableCheck(content, entry.number, found.suffix_bytes)
     for _ in check.rows():
         pass
     problems = list(check.problems)
@@ -322,17 +332,17 @@ def _check_segment(
     if check.rows_found == entry.rows:
         check.gaps.clear()
     lost = max(0, entry.rows - check.rows_found)
-    told = f"{lost} of its {entry.rows} rows are lost" if lost else "all its rows can be read"
-    findings.damage("segment", path, f"{'; '.join(problems[:4])}: {told}")
+    summary = f"{lost} of its {entry.rows} rows are lost" if lost else "all its rows can be read"
+    findings.damage("segment", path, f"{'; '.join(problems[:4])}: {summary}")
     found.gaps[entry.number] = check.gaps
     if lost:
-        found.lost[entry.number] = f"{path}: {told}"
+        found.lost[entry.number] = f"{path}: {summary}"
 
 
-def _leftovers(found: Examined, names: list[str], findings: Findings) -> None:
-    live = {entry.number for entry in found.manifest.segments}
+def _report_leftovers(found: ExaminedStore, names: list[str], findings: Findings) -> None:
+    live = {entry.number for entry in found.manifest.sstables}
     for name in names:
-        number = number_of(name, SEGMENT_PREFIX)
+        number = parse_file_number(name, SSTABLE_PREFIX)
         where = f"{found.directory}/{name}"
         if name == MANIFEST_NEW or (number is not None and number not in live):
             findings.note("leftover", where, "no manifest names it: the next start removes it")

@@ -16,25 +16,25 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.disk.lsm.recovery import write_manifest
-from garage_lite.core.disk.lsm.sstable_files import OpenSegment, SegmentSet
+from garage_lite.core.disk.lsm.sstable_files import SSTableFile, SSTableSet
 from garage_lite.core.lsm.compaction import with_drop
-from garage_lite.core.lsm.manifest import Manifest, Range, SegmentEntry
+from garage_lite.core.lsm.manifest import LsmManifest, Range, SSTableEntry
 from garage_lite.core.ports import Files
 
 _log: Final = logging.getLogger("garage_lite.core.disk.metadata_tiers")
 
-Entries = tuple[SegmentEntry, ...]
+Entries = tuple[SSTableEntry, ...]
 
 
-class Tiers:
+class LiveFiles:
     """The live SSTables and their manifest."""
 
     def __init__(
         self,
         files: Files,
         directory: str,
-        manifest: Manifest,
-        opened: dict[int, OpenSegment],
+        manifest: LsmManifest,
+        opened: dict[int, SSTableFile],
         suffix_bytes: Mapping[int, int],
         numbers: Iterator[int],
         pool: Executor,
@@ -45,14 +45,14 @@ class Tiers:
         self.opened = opened
         self.suffix_bytes = suffix_bytes
         self.numbers = numbers
-        self.turn = asyncio.Lock()
+        self.lock = asyncio.Lock()
         """Lock held while the files on disk change, and while a snapshot is taken."""
         self._pool = pool
-        self.view = SegmentSet(manifest.segments, opened, suffix_bytes)
+        self.view = SSTableSet(manifest.sstables, opened, suffix_bytes)
 
     def drop(self, dropped: Range) -> None:
         """Hide the rows of a range from now on. The drop's WAL record must already be durable."""
-        self._publish(replace(self.manifest, segments=with_drop(self.manifest.segments, dropped)))
+        self._publish(replace(self.manifest, sstables=with_drop(self.manifest.sstables, dropped)))
 
     def damage(self) -> tuple[str, ...]:
         """Return descriptions of all known damage."""
@@ -61,7 +61,7 @@ class Tiers:
     async def change(
         self,
         edit: Callable[[Entries], Entries],
-        made: OpenSegment | None,
+        made: SSTableFile | None,
         sequence: int,
         then: Callable[[], None],
     ) -> None:
@@ -72,23 +72,23 @@ class Tiers:
         on disk, so no file listed by either may be touched.
         """
 
-        def edited() -> Manifest:
+        def edited() -> LsmManifest:
             floor = max(sequence, self.manifest.sequence)
             return replace(
                 self.manifest,
                 sequence=floor,
                 next_number=next(self.numbers),
-                segments=edit(self.manifest.segments),
+                sstables=edit(self.manifest.sstables),
             )
 
-        async with self.turn:
+        async with self.lock:
             loop = asyncio.get_running_loop()
             if made is not None:
                 self.opened[made.number] = made
             manifest = edited()
             await loop.run_in_executor(self._pool, self._write, manifest, then)
             self._publish(edited())  # edit again: ranges may have been dropped during the write
-            live = {entry.number for entry in self.manifest.segments}
+            live = {entry.number for entry in self.manifest.sstables}
             retired = [self.opened.pop(number).path for number in set(self.opened) - live]
             if retired:
                 await loop.run_in_executor(self._pool, self._remove, retired)
@@ -98,17 +98,17 @@ class Tiers:
 
         Raises OSError, after which it is unknown which manifest is on disk.
         """
-        async with self.turn:
+        async with self.lock:
             loop = asyncio.get_running_loop()
             manifest = replace(self.manifest, damage=(), next_number=next(self.numbers))
             await loop.run_in_executor(self._pool, self._write, manifest, then)
             self._publish(replace(self.manifest, damage=()))
 
-    def _publish(self, manifest: Manifest) -> None:
+    def _publish(self, manifest: LsmManifest) -> None:
         self.manifest = manifest
-        self.view = SegmentSet(manifest.segments, self.opened, self.suffix_bytes)
+        self.view = SSTableSet(manifest.sstables, self.opened, self.suffix_bytes)
 
-    def _write(self, manifest: Manifest, then: Callable[[], None]) -> None:
+    def _write(self, manifest: LsmManifest, then: Callable[[], None]) -> None:
         write_manifest(self.files, self.directory, manifest)
         then()
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from garage_lite.core.disk.lsm.sstable_files import ABSENT, lesser
+from garage_lite.core.disk.lsm.sstable_files import ABSENT, min_bound
 from garage_lite.core.lsm.manifest import Range
 from garage_lite.core.lsm.memtable import Batch, Memtable
 from garage_lite.core.lsm.merge import in_ranges, without_ranges
 
 
 @dataclass(slots=True)
-class Frozen:
+class FrozenMemtable:
     """An immutable memtable that is being flushed."""
 
     table: Memtable
@@ -22,12 +22,12 @@ class Frozen:
     """Ranges dropped since it was frozen."""
 
 
-class Memory:
+class Memtables:
     """The active memtable and, during a flush, the frozen one."""
 
     def __init__(self, active: Memtable) -> None:
         self.active = active
-        self.frozen: Frozen | None = None
+        self.frozen: FrozenMemtable | None = None
 
     def freeze(self, sequence: int) -> None:
         """Freeze the active memtable and start a new one.
@@ -37,7 +37,7 @@ class Memory:
         """
         assert self.frozen is None
         self.active.keys()
-        self.frozen = Frozen(self.active, sequence)
+        self.frozen = FrozenMemtable(self.active, sequence)
         self.active = Memtable()
 
     def drop(self, dropped: Range) -> None:
@@ -73,7 +73,7 @@ class Memory:
         keys = self.active.with_prefix(prefix, most)
         for key in keys:
             rows[key] = self.active.rows[key]
-        return lesser(known, keys[-1]) if len(keys) == most else known
+        return min_bound(known, keys[-1]) if len(keys) == most else known
 
     def any_within(self, start: bytes, end: bytes) -> bool:
         """Return whether there is a row or a deletion with start <= key < end."""

@@ -11,7 +11,7 @@ from garage_lite.core.limits import (
     MEMORY_INDEX_CACHE,
     MEMORY_MEMTABLE,
 )
-from garage_lite.core.lsm.compaction import FAN_IN, SEGMENT_BYTES_MAX, SEGMENT_ROWS_MAX
+from garage_lite.core.lsm.compaction import FAN_IN, SSTABLE_BYTES_MAX, SSTABLE_ROWS_MAX
 
 
 @dataclass(frozen=True)
@@ -35,8 +35,8 @@ class MetadataOptions:
     """Number of full WAL files that forces a flush, however few rows they hold."""
     block_cache_bytes: int = MEMORY_BLOCK_CACHE
     index_cache_bytes: int = MEMORY_INDEX_CACHE
-    segment_rows_max: int = SEGMENT_ROWS_MAX
-    segment_bytes_max: int = SEGMENT_BYTES_MAX
+    sstable_rows_max: int = SSTABLE_ROWS_MAX
+    sstable_bytes_max: int = SSTABLE_BYTES_MAX
     fan_in: int = FAN_IN
 
 
@@ -48,8 +48,8 @@ class MetadataStatus:
     rows_by_table: Mapping[int, int]
     """Estimated row counts by first key byte. They cover SSTables and memtables, and include
     superseded rows."""
-    segments: int
-    segment_bytes: int
+    sstables: int
+    sstable_bytes: int
     log_bytes: int
     sync_p50_us: int
     sync_p99_us: int
@@ -67,9 +67,9 @@ class MetadataStatus:
     recovering."""
     failed: str
     """Reason why the store rejects writes until it is reopened, or ""."""
-    trouble: str
+    compaction_error: str
     """Reason why compaction has stopped, or ""."""
-    set_aside: tuple[str, ...] = ()
+    quarantined: tuple[str, ...] = ()
     """Names of the damaged WAL files that are kept until `forget_damage`, oldest first."""
 
     @property

@@ -9,21 +9,21 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from garage_lite.core.disk.fs.atomic import make_durably
-from garage_lite.core.disk.fs.bad_sectors import read_around
-from garage_lite.core.disk.lsm.sstable_files import SEGMENT_PREFIX, OpenSegment
+from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile
 from garage_lite.core.disk.lsm.wal_writer import (
     DAMAGED_SUFFIX,
     LOG_PREFIX,
     SPARE_PREFIX,
-    number_of,
-    numbered,
+    numbered_path,
+    parse_file_number,
 )
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.lsm.compaction import with_drop
-from garage_lite.core.lsm.manifest import Manifest, decode_manifest, encode_manifest
+from garage_lite.core.lsm.manifest import LsmManifest, decode_manifest, encode_manifest
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
-from garage_lite.core.lsm.wal import DROP, LogReader
+from garage_lite.core.lsm.wal import DROP, WalReader
 from garage_lite.core.ports import Files, OpenMode
 
 MANIFEST: Final = "manifest"
@@ -33,20 +33,20 @@ SNAPSHOTS: Final = "snapshots"
 
 @dataclass
 class Recovered:
-    manifest: Manifest
+    manifest: LsmManifest
     sequence: int
     """Sequence number of the newest record found."""
     next_number: int
     memtable: Memtable = field(default_factory=Memtable)
-    opened: dict[int, OpenSegment] = field(default_factory=dict)
+    opened: dict[int, SSTableFile] = field(default_factory=dict)
     closed: list[tuple[int, int]] = field(default_factory=list)
     spares: list[int] = field(default_factory=list)
     damaged: set[int] = field(default_factory=set)
     """Uses of the closed WAL files that could not be read completely."""
-    set_aside: list[str] = field(default_factory=list)
+    quarantined: list[str] = field(default_factory=list)
 
 
-def write_manifest(files: Files, directory: str, manifest: Manifest) -> None:
+def write_manifest(files: Files, directory: str, manifest: LsmManifest) -> None:
     """Replace the manifest and return once it is durable."""
     new = f"{directory}/{MANIFEST_NEW}"
     if files.exists(new):
@@ -80,15 +80,15 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
         manifest = _read_manifest(files, directory, new_id)
         found = Recovered(manifest, manifest.sequence, manifest.next_number)
         names = files.names(directory)
-        for prefix in (LOG_PREFIX, SPARE_PREFIX, SEGMENT_PREFIX):
-            numbers = [n for name in names if (n := number_of(name, prefix)) is not None]
+        for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX):
+            numbers = [n for name in names if (n := parse_file_number(name, prefix)) is not None]
             found.next_number = max(found.next_number, *[n + 1 for n in numbers], 1)
         _find_spares(files, directory, names, found, log_file_bytes)
-        found.set_aside += [name for name in names if name.endswith(DAMAGED_SUFFIX)]
+        found.quarantined += [name for name in names if name.endswith(DAMAGED_SUFFIX)]
         _replay(files, directory, names, found)
         _remove_garbage(files, directory, names, found)
-        for entry in found.manifest.segments:
-            found.opened[entry.number] = OpenSegment(files, directory, entry.number)
+        for entry in found.manifest.sstables:
+            found.opened[entry.number] = SSTableFile(files, directory, entry.number)
     except (PermissionError, NotADirectoryError, FileNotFoundError) as error:
         raise DataDirError(f"the metadata directory {directory} can't be used: {error}") from error
     except OSError as error:
@@ -96,19 +96,19 @@ def recover(files: Files, directory: str, new_id: bytes, log_file_bytes: int) ->
     return found
 
 
-def _read_manifest(files: Files, directory: str, new_id: bytes) -> Manifest:
+def _read_manifest(files: Files, directory: str, new_id: bytes) -> LsmManifest:
     path = f"{directory}/{MANIFEST}"
     if files.exists(path):
         return decode_manifest(read_whole(files, path))
-    make_durably(files, directory)
-    strangers = [n for n in files.names(directory) if n != MANIFEST_NEW]
-    if strangers:
+    make_directory_durably(files, directory)
+    unexpected = [n for n in files.names(directory) if n != MANIFEST_NEW]
+    if unexpected:
         raise DataDirError(
-            f"{directory} holds files but no metadata manifest (for example {strangers[0]}): it is"
+            f"{directory} holds files but no metadata manifest (for example {unexpected[0]}): it is"
             " not a metadata directory, or its manifest was lost. Name an empty directory, or"
             " restore a snapshot"
         )
-    manifest = Manifest(new_id)
+    manifest = LsmManifest(new_id)
     write_manifest(files, directory, manifest)
     return manifest
 
@@ -117,7 +117,7 @@ def _find_spares(
     files: Files, directory: str, names: list[str], found: Recovered, log_file_bytes: int
 ) -> None:
     for name in names:
-        number = number_of(name, SPARE_PREFIX)
+        number = parse_file_number(name, SPARE_PREFIX)
         if number is None:
             continue
         if files.file_size(f"{directory}/{name}") == log_file_bytes:
@@ -127,12 +127,12 @@ def _find_spares(
 
 
 def _replay(files: Files, directory: str, names: list[str], found: Recovered) -> None:
-    uses = [use for name in names if (use := number_of(name, LOG_PREFIX)) is not None]
+    uses = [use for name in names if (use := parse_file_number(name, LOG_PREFIX)) is not None]
     damage = list(found.manifest.damage)
     for place, use in enumerate(uses):
-        path = numbered(directory, LOG_PREFIX, use)
-        content, holes = read_around(files, path)
-        reader = LogReader(content, use, holes, found.manifest.sequence)
+        path = numbered_path(directory, LOG_PREFIX, use)
+        content, holes = read_skipping_bad_pages(files, path)
+        reader = WalReader(content, use, holes, found.manifest.sequence)
         last = 0
         for record in reader:
             last = record.sequence
@@ -163,8 +163,8 @@ def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:
     if kind == DROP:
         for start, end in rows:
             found.memtable.drop(start, end)
-            segments = with_drop(found.manifest.segments, (start, end))
-            found.manifest = replace(found.manifest, segments=segments)
+            sstables = with_drop(found.manifest.sstables, (start, end))
+            found.manifest = replace(found.manifest, sstables=sstables)
         return
     size = sum([len(k) + len(v or b"") + ROW_OVERHEAD_BYTES for k, v in rows])
     found.memtable.update(dict(rows), size)
@@ -172,9 +172,9 @@ def _apply(found: Recovered, kind: int, rows: list[Any]) -> None:
 
 def _remove_garbage(files: Files, directory: str, names: list[str], found: Recovered) -> None:
     """Remove unfinished snapshots and the SSTables that the manifest does not list."""
-    live = {entry.number for entry in found.manifest.segments}
+    live = {entry.number for entry in found.manifest.sstables}
     for name in names:
-        number = number_of(name, SEGMENT_PREFIX)
+        number = parse_file_number(name, SSTABLE_PREFIX)
         if (number is not None and number not in live) or name == MANIFEST_NEW:
             files.remove(f"{directory}/{name}")
     if SNAPSHOTS + "/" in names:
@@ -188,8 +188,8 @@ def is_unfinished(names: Sequence[str]) -> bool:
     """Return whether the names are exclusively files of a snapshot that has no manifest yet."""
     return bool(names) and all(
         name == MANIFEST_NEW
-        or number_of(name, SEGMENT_PREFIX) is not None
-        or number_of(name, LOG_PREFIX) is not None
+        or parse_file_number(name, SSTABLE_PREFIX) is not None
+        or parse_file_number(name, LOG_PREFIX) is not None
         for name in names
     )
 

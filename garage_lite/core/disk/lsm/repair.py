@@ -17,39 +17,39 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably
-from garage_lite.core.disk.fs.bad_sectors import read_around
-from garage_lite.core.disk.lsm.doctor import Examined
+from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.doctor import ExaminedStore
 from garage_lite.core.disk.lsm.recovery import MANIFEST, write_manifest
 from garage_lite.core.disk.lsm.sstable_files import (
-    SEGMENT_PREFIX,
-    OpenSegment,
-    SegmentLimits,
-    write_segment,
+    SSTABLE_PREFIX,
+    SSTableFile,
+    SSTableLimits,
+    write_sstable,
 )
-from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered
+from garage_lite.core.disk.lsm.wal_writer import DAMAGED_SUFFIX, numbered_path
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.lsm.manifest import Manifest, SegmentEntry
+from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
 from garage_lite.core.lsm.merge import reblock
-from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SegmentBuilder
+from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
 
-SET_ASIDE: Final = "damaged"
+QUARANTINE_DIRECTORY: Final = "damaged"
 """Subdirectory of the metadata directory that holds quarantined files."""
 _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPNOTSUPP})
-_UNBOUNDED: Final = SegmentLimits(1 << 40, 1 << 60)
+_UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
 
 
-def repair(found: Examined, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[str]:
+def repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[str]:
     """Repair the damage that `examine` found, and write `rows` as the newest rows.
 
     Return descriptions of the actions taken, which are durable by then; the list is empty if
     nothing needed doing. Raises StorageFailed. The directory is then either unchanged, or repaired
     except for files that have not been quarantined.
     """
-    flushed = bool(rows or found.damaged_logs or found.unsure)
+    flushed = bool(rows or found.damaged_logs or found.possible_losses)
     if not (found.rewrite or found.gaps or flushed):
         return []
     try:
@@ -58,77 +58,77 @@ def repair(found: Examined, rows: Sequence[tuple[bytes, bytes]] = ()) -> list[st
         raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
 
 
-def _repair(found: Examined, rows: Sequence[tuple[bytes, bytes]], flushed: bool) -> list[str]:
+def _repair(found: ExaminedStore, rows: Sequence[tuple[bytes, bytes]], flushed: bool) -> list[str]:
     files, directory = found.files, found.directory
     numbers = itertools.count(found.next_number)
     done: list[str] = []
-    segments: list[SegmentEntry] = []
-    for entry in found.manifest.segments:
+    sstables: list[SSTableEntry] = []
+    for entry in found.manifest.sstables:
         if entry.number not in found.gaps:
-            segments.append(entry)
+            sstables.append(entry)
             continue
-        made = _segment(found, next(numbers), entry, found.rows_of(entry, b"", None))
-        done.append(_told(entry, made))
-        segments += [made] if made is not None else []
+        made = _write_replacement(found, next(numbers), entry, found.rows_of(entry, b"", None))
+        done.append(_describe_replacement(entry, made))
+        sstables += [made] if made is not None else []
     sequence = found.manifest.sequence
     if flushed:
         size = sum([len(k) + len(v) + ROW_OVERHEAD_BYTES for k, v in rows])
         found.memtable.update(dict(rows), size)
         number = next(numbers)
-        new = SegmentEntry(number, number, 0, 0, 0, b"", b"")
-        made = _segment(found, number, new, found.memtable.blocks(b"", None))
-        segments = [*([made] if made is not None else []), *segments]
+        new = SSTableEntry(number, number, 0, 0, 0, b"", b"")
+        made = _write_replacement(found, number, new, found.memtable.blocks(b"", None))
+        sstables = [*([made] if made is not None else []), *sstables]
         sequence = found.sequence + bool(rows)
         done.append(f"the {len(found.memtable)} rows of the log were written to a segment")
     files.sync_directory(directory)
-    damage = [*found.manifest.damage, *found.damage, *found.lost.values(), *found.unsure]
+    damage = [*found.manifest.damage, *found.damage, *found.lost.values(), *found.possible_losses]
     if found.rewrite and MANIFEST in files.names(directory):
         _copy_manifest(found, next(numbers))
-    manifest = Manifest(
+    manifest = LsmManifest(
         found.manifest.store_id,
         sequence,
         next(numbers),
         tuple(dict.fromkeys(damage)),
-        tuple(segments),
+        tuple(sstables),
     )
-    bad = [numbered("", SEGMENT_PREFIX, number)[1:] for number in found.gaps]
+    bad = [numbered_path("", SSTABLE_PREFIX, number)[1:] for number in found.gaps]
     bad = [name for name in (*bad, *found.damaged_logs) if files.exists(f"{directory}/{name}")]
-    linked = [name for name in bad if _link_aside(files, directory, name)]
+    linked = [name for name in bad if _link_into_quarantine(files, directory, name)]
     write_manifest(files, directory, manifest)
     done.append("a new manifest was written")
     for name in bad:
         if name in linked:
             files.remove(f"{directory}/{name}")
         else:
-            files.rename(f"{directory}/{name}", _aside(directory, name))
-        done.append(f"{name} was set aside in {directory}/{SET_ASIDE}")
+            files.rename(f"{directory}/{name}", _quarantine_path(directory, name))
+        done.append(f"{name} was set aside in {directory}/{QUARANTINE_DIRECTORY}")
     if bad:
-        files.sync_directory(f"{directory}/{SET_ASIDE}")
+        files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
         files.sync_directory(directory)
     return done
 
 
-def _told(entry: SegmentEntry, made: SegmentEntry | None) -> str:
+def _describe_replacement(entry: SSTableEntry, made: SSTableEntry | None) -> str:
     kept = 0 if made is None else made.rows
     return f"{kept} rows of segment {entry.number:016x} that count were written to a new one"
 
 
-def _segment(
-    found: Examined, number: int, model: SegmentEntry, batches: Iterator[Batch]
-) -> SegmentEntry | None:
+def _write_replacement(
+    found: ExaminedStore, number: int, model: SSTableEntry, batches: Iterator[Batch]
+) -> SSTableEntry | None:
     """Write the rows to a durable SSTable that takes the position of `model`.
 
     Return its manifest entry, or None if there were no rows.
     """
     files, directory = found.files, found.directory
-    builder = SegmentBuilder(number, found.suffix_bytes)
+    builder = SSTableBuilder(number, found.suffix_bytes)
     blocks = reblock(batches, BLOCK_ROWS, BLOCK_BYTES)
-    steps = write_segment(files, directory, builder, number, blocks, _UNBOUNDED)
+    steps = write_sstable(files, directory, builder, number, blocks, _UNBOUNDED)
     for _ in steps:
         pass
     if not builder.rows:
         return None
-    opened = OpenSegment(files, directory, number)
+    opened = SSTableFile(files, directory, number)
     opened.close()
     if opened.damage:
         raise OSError(errno.EIO, f"what was just written can't be read: {opened.damage}")
@@ -142,36 +142,36 @@ def _segment(
     )
 
 
-def _copy_manifest(found: Examined, number: int) -> None:
+def _copy_manifest(found: ExaminedStore, number: int) -> None:
     """Save a copy of the damaged manifest."""
     files, directory = found.files, found.directory
-    data, _ = read_around(files, f"{directory}/{MANIFEST}")
-    make_durably(files, f"{directory}/{SET_ASIDE}")
-    file = files.open(_aside(directory, f"{MANIFEST}-{number:016x}"), OpenMode.CREATE)
+    data, _ = read_skipping_bad_pages(files, f"{directory}/{MANIFEST}")
+    make_directory_durably(files, f"{directory}/{QUARANTINE_DIRECTORY}")
+    file = files.open(_quarantine_path(directory, f"{MANIFEST}-{number:016x}"), OpenMode.CREATE)
     try:
         file.write_at(0, [data])
         file.sync()
     finally:
         file.close()
-    files.sync_directory(f"{directory}/{SET_ASIDE}")
+    files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
 
 
-def _aside(directory: str, name: str) -> str:
-    return f"{directory}/{SET_ASIDE}/{name}{DAMAGED_SUFFIX}"
+def _quarantine_path(directory: str, name: str) -> str:
+    return f"{directory}/{QUARANTINE_DIRECTORY}/{name}{DAMAGED_SUFFIX}"
 
 
-def _link_aside(files: Files, directory: str, name: str) -> bool:
+def _link_into_quarantine(files: Files, directory: str, name: str) -> bool:
     """Hard-link a file into the quarantine directory, so that it has a name at every moment.
 
     Return False if the file system does not support hard links.
     """
-    make_durably(files, f"{directory}/{SET_ASIDE}")
-    target = _aside(directory, name)
+    make_directory_durably(files, f"{directory}/{QUARANTINE_DIRECTORY}")
+    target = _quarantine_path(directory, name)
     try:
         if files.exists(target):  # left by an interrupted repair
             files.remove(target)
         files.link(f"{directory}/{name}", target)
-        files.sync_directory(f"{directory}/{SET_ASIDE}")
+        files.sync_directory(f"{directory}/{QUARANTINE_DIRECTORY}")
     except OSError as error:
         if error.errno not in _NO_LINKS:
             raise

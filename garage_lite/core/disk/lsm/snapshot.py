@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably
+from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.lsm.recovery import (
     MANIFEST,
     is_unfinished,
@@ -23,11 +23,11 @@ from garage_lite.core.disk.lsm.recovery import (
     remove_snapshot,
     write_manifest,
 )
-from garage_lite.core.disk.lsm.sstable_files import SEGMENT_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, number_of, numbered
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, parse_file_number
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.manifest import Manifest, decode_manifest
+from garage_lite.core.lsm.manifest import LsmManifest, decode_manifest
 from garage_lite.core.ports import Files, OpenMode
 
 _COPY_BYTES: Final = MIB
@@ -35,14 +35,14 @@ _NO_LINKS: Final = frozenset({errno.EXDEV, errno.EPERM, errno.EMLINK, errno.EOPN
 
 
 @dataclass(frozen=True, slots=True)
-class LogPart:
+class WalPart:
     use: int
     length: int | None
     """Number of leading bytes to copy, or None for the whole file."""
 
 
 def take_snapshot(
-    files: Files, source: str, target: str, manifest: Manifest, log: Sequence[LogPart]
+    files: Files, source: str, target: str, manifest: LsmManifest, log: Sequence[WalPart]
 ) -> None:
     """Create a durable store in `target` from the files of `source` that `manifest` and `log` list.
 
@@ -51,17 +51,17 @@ def take_snapshot(
     """
     if files.exists(target) and files.names(target):
         raise DataDirError(f"{target} is there already")
-    make_durably(files, target)
+    make_directory_durably(files, target)
     try:
-        for entry in manifest.segments:
+        for entry in manifest.sstables:
             _link(
                 files,
-                numbered(source, SEGMENT_PREFIX, entry.number),
-                numbered(target, SEGMENT_PREFIX, entry.number),
+                numbered_path(source, SSTABLE_PREFIX, entry.number),
+                numbered_path(target, SSTABLE_PREFIX, entry.number),
             )
         for part in log:
-            path = numbered(source, LOG_PREFIX, part.use)
-            _copy(files, path, numbered(target, LOG_PREFIX, part.use), part.length)
+            path = numbered_path(source, LOG_PREFIX, part.use)
+            _copy(files, path, numbered_path(target, LOG_PREFIX, part.use), part.length)
         files.sync_directory(target)
         write_manifest(files, target, manifest)
     except OSError:
@@ -104,8 +104,12 @@ def restore_snapshot(files: Files, snapshot: str, directory: str, new_id: bytes)
         raise DataDirError(
             f"{directory} is not empty: move the old metadata away before a snapshot is restored"
         )
-    uses = [u for name in files.names(snapshot) if (u := number_of(name, LOG_PREFIX)) is not None]
-    log = [LogPart(use, None) for use in uses]
+    uses = [
+        u
+        for name in files.names(snapshot)
+        if (u := parse_file_number(name, LOG_PREFIX)) is not None
+    ]
+    log = [WalPart(use, None) for use in uses]
     take_snapshot(files, snapshot, directory, replace(manifest, store_id=new_id), log)
 
 

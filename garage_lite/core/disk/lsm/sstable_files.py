@@ -20,21 +20,21 @@ from zlib import crc32
 
 import zstandard
 
-from garage_lite.core.disk.lsm.wal_writer import numbered
+from garage_lite.core.disk.lsm.wal_writer import numbered_path
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import KIB, MEMORY_ROW_CACHE, MIB
 from garage_lite.core.lsm.bloom import key_hash, probe
 from garage_lite.core.lsm.cache import ByteCache
-from garage_lite.core.lsm.manifest import SegmentEntry
+from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import in_ranges, without_ranges
 from garage_lite.core.lsm.sstable import (
+    BLOCK_HANDLE,
     INDEX_BLOCKS,
-    PLACE,
     TRAILER_BYTES,
     Block,
     Footer,
-    SegmentBuilder,
+    SSTableBuilder,
     decode_block,
     decode_footer,
     decode_trailer,
@@ -43,7 +43,7 @@ from garage_lite.core.ports import File, Files, OpenMode
 
 _log: Final = logging.getLogger("garage_lite.core.disk.segment_files")
 
-SEGMENT_PREFIX: Final = "segment-"
+SSTABLE_PREFIX: Final = "segment-"
 ABSENT: Final[Any] = object()
 """Sentinel for a key that has neither a row nor a deletion at this level."""
 
@@ -56,10 +56,10 @@ _SMALL_ROW_BYTES_MAX: Final = KIB
 _CACHED_ROW_OVERHEAD_BYTES: Final = 150
 """Memory overhead of one cached row: two byte strings and a dict entry. A row with its own dict
 costs twice as much."""
-_ALWAYS: Final = memoryview(array("Q", [(1 << 64) - 1]))
+_MATCH_ALL_FILTER: Final = memoryview(array("Q", [(1 << 64) - 1]))
 
 
-class Access:
+class ReadContext:
     """Per-thread state for reading blocks. The event loop's has caches; the background thread's has
     none."""
 
@@ -76,16 +76,16 @@ class Access:
         self.decompressor = zstandard.ZstdDecompressor()
 
 
-class OpenSegment:
+class SSTableFile:
     """An open SSTable file. It is closed when the last reference is dropped, so it stays readable
     after removal."""
 
     def __init__(self, files: Files, directory: str, number: int) -> None:
         self.number = number
         self.damage = ""
-        self.path = numbered(directory, SEGMENT_PREFIX, number)
+        self.path = numbered_path(directory, SSTABLE_PREFIX, number)
         self.footer: Footer | None = None
-        self.words = _ALWAYS
+        self.words = _MATCH_ALL_FILTER
         self._base = number << 40
         self._file: File | None = None
         self._closer: weakref.finalize[..., Any] | None = None
@@ -94,7 +94,7 @@ class OpenSegment:
             self._closer = weakref.finalize(self, _close, self._file, self.path)
             self._read_footer(self._file)
         except (DamagedRow, OSError) as error:
-            self._spoil(f"its footer can't be read ({error})")
+            self._mark_damaged(f"its footer can't be read ({error})")
         self.word_count = len(self.words)
 
     def _read_footer(self, file: File) -> None:
@@ -106,17 +106,19 @@ class OpenSegment:
         if _crc(file, *bloom) == footer.bloom_crc:
             self.words = file.map(*bloom).cast("Q")
         else:
-            self._spoil("its bloom filter is damaged")
+            self._mark_damaged("its bloom filter is damaged")
         self.footer = footer
 
     def close(self) -> None:
         if self._closer is not None:
             self._closer()
 
-    def _spoil(self, what: str) -> None:
+    def _mark_damaged(self, what: str) -> None:
         self.damage = f"{self.path}: {what}"
 
-    def _block(self, offset: int, length: int, cache: ByteCache[Block] | None, by: Access) -> Block:
+    def _block(
+        self, offset: int, length: int, cache: ByteCache[Block] | None, context: ReadContext
+    ) -> Block:
         if cache is not None:
             block = cache.get(self._base + offset)
             if block is not None:
@@ -124,68 +126,74 @@ class OpenSegment:
         assert self._file is not None
         try:
             data = self._file.read_at(offset, length)
-            block = decode_block(data, offset, by.decompressor)
+            block = decode_block(data, offset, context.decompressor)
         except (DamagedRow, OSError) as error:
-            self._spoil(f"the block at byte {offset} can't be read")
+            self._mark_damaged(f"the block at byte {offset} can't be read")
             raise DamagedRow from error
-        if by.on_read is not None:
-            by.on_read()
+        if context.on_read is not None:
+            context.on_read()
         if cache is not None:
             strings = block[1]
-            values = sum([len(v) for v in block[2] if v is not None]) if cache is by.blocks else 0
+            values = (
+                sum([len(v) for v in block[2] if v is not None]) if cache is context.blocks else 0
+            )
             size = len(strings) * 2 * _ENTRY_OVERHEAD_BYTES + sum(map(len, strings)) + values
             cache.put(self._base + offset, block, size + 300)
         return block
 
-    def _index(self, which: int, by: Access) -> Block:
-        offset, length = PLACE.unpack_from(self.known.places, which * PLACE.size)
-        return self._block(offset, length, by.indexes, by)
+    def _index(self, which: int, context: ReadContext) -> Block:
+        offset, length = BLOCK_HANDLE.unpack_from(
+            self.checked_footer.index_handles, which * BLOCK_HANDLE.size
+        )
+        return self._block(offset, length, context.indexes, context)
 
     @property
-    def known(self) -> Footer:
+    def checked_footer(self) -> Footer:
         """The footer. Raises DamagedRow if it could not be read."""
         if self.footer is None:
             raise DamagedRow
         return self.footer
 
-    def find(self, key: bytes, by: Access) -> Block:
+    def find(self, key: bytes, context: ReadContext) -> Block:
         """Return the data block that would contain `key`, which must not be below the first key."""
-        which = bisect_right(self.known.tops, key) - 1
-        index = self._index(max(which, 0), by)
-        offset, length = PLACE.unpack_from(index[2], _position(index, key) * PLACE.size)
-        return self._block(offset, length, by.blocks, by)
+        which = bisect_right(self.checked_footer.index_keys, key) - 1
+        index = self._index(max(which, 0), context)
+        offset, length = BLOCK_HANDLE.unpack_from(
+            index[2], _position(index, key) * BLOCK_HANDLE.size
+        )
+        return self._block(offset, length, context.blocks, context)
 
-    def rows_below(self, key: bytes, by: Access) -> int:
+    def rows_below(self, key: bytes, context: ReadContext) -> int:
         """Estimate the number of rows before `key`, assuming equally many rows per block.
 
         Raises DamagedRow.
         """
-        footer = self.known
+        footer = self.checked_footer
         if key <= footer.first or key > footer.last:
             return 0 if key <= footer.first else footer.rows
-        last = len(footer.tops) - 1
-        blocks = last * INDEX_BLOCKS + len(self._index(last, by)[1])
-        which = max(bisect_right(footer.tops, key) - 1, 0)
-        place = which * INDEX_BLOCKS + _position(self._index(which, by), key)
-        shared, suffixes, _ = self.find(key, by)
+        last = len(footer.index_keys) - 1
+        blocks = last * INDEX_BLOCKS + len(self._index(last, context)[1])
+        which = max(bisect_right(footer.index_keys, key) - 1, 0)
+        place = which * INDEX_BLOCKS + _position(self._index(which, context), key)
+        shared, suffixes, _ = self.find(key, context)
         before = place * footer.rows // blocks + _below(shared, suffixes, key)
         return min(footer.rows, before)
 
-    def blocks(self, start: bytes, end: bytes | None, by: Access) -> Iterator[Batch]:
+    def blocks(self, start: bytes, end: bytes | None, context: ReadContext) -> Iterator[Batch]:
         """Yield the rows with start <= key < end in batches. An `end` of None means no upper
         bound."""
-        tops = self.known.tops
+        tops = self.checked_footer.index_keys
         first = max(0, bisect_right(tops, start) - 1)
         for which in range(first, len(tops)):
             if end is not None and tops[which] >= end:
                 return
-            index = self._index(which, by)
+            index = self._index(which, context)
             prefix, strings, places = index
             for place in range(_position(index, start), len(strings)):
                 if end is not None and prefix + strings[place] >= end:
                     return
-                offset, length = PLACE.unpack_from(places, place * PLACE.size)
-                shared, suffixes, values = self._block(offset, length, by.blocks, by)
+                offset, length = BLOCK_HANDLE.unpack_from(places, place * BLOCK_HANDLE.size)
+                shared, suffixes, values = self._block(offset, length, context.blocks, context)
                 low = _below(shared, suffixes, start)
                 high = len(suffixes) if end is None else _below(shared, suffixes, end)
                 if low < high:
@@ -227,31 +235,31 @@ def _position(index: Block, key: bytes) -> int:
     return 0 if key < prefix else len(strings) - 1
 
 
-def lesser(one: bytes | None, other: bytes | None) -> bytes | None:
+def min_bound(one: bytes | None, other: bytes | None) -> bytes | None:
     """Return the smaller of two upper bounds, where None means unbounded."""
     if one is None or other is None:
         return other if one is None else one
     return min(one, other)
 
 
-class Segment:
+class LiveSSTable:
     """A live SSTable: its file, and the manifest entry that says which of its rows are still
     valid."""
 
     __slots__ = ("_drops", "_low", "entry", "opened")
 
-    def __init__(self, opened: OpenSegment, entry: SegmentEntry) -> None:
+    def __init__(self, opened: SSTableFile, entry: SSTableEntry) -> None:
         self.opened = opened
         self.entry = entry
         self._low = max(entry.low, entry.first)
         self._drops = entry.drops
 
-    def get(self, key: bytes, by: Access) -> bytes | None:
+    def get(self, key: bytes, context: ReadContext) -> bytes | None:
         """Return the value, None for a deletion, or ABSENT. Raises DamagedRow."""
         absent: bytes | None = ABSENT
         if not self._low <= key <= self.entry.last or in_ranges(key, self._drops):
             return absent
-        prefix, suffixes, values = self.opened.find(key, by)
+        prefix, suffixes, values = self.opened.find(key, context)
         if not key.startswith(prefix):
             return absent
         suffix = key[len(prefix) :]
@@ -261,18 +269,18 @@ class Segment:
             return found
         return absent
 
-    def blocks(self, start: bytes, end: bytes | None, by: Access) -> Iterator[Batch]:
+    def blocks(self, start: bytes, end: bytes | None, context: ReadContext) -> Iterator[Batch]:
         if end is not None and any(low <= start and end <= high for low, high in self._drops):
             return iter(())  # skip the read: damage within a dropped range is harmless
-        batches = self.opened.blocks(max(start, self._low), end, by)
+        batches = self.opened.blocks(max(start, self._low), end, context)
         return without_ranges(batches, self._drops) if self._drops else batches
 
-    def lay_over(
+    def read_into(
         self,
         prefix: bytes,
         end: bytes,
         rows: dict[bytes, bytes | None],
-        by: Access,
+        context: ReadContext,
         most: int | None,
     ) -> bytes | None:
         """Update `rows` with the rows with prefix <= key < end.
@@ -282,7 +290,7 @@ class Segment:
         within one block, and that case needs no iterator. Raises DamagedRow.
         """
         if prefix >= self._low and not self._drops:
-            shared, suffixes, values = self.opened.find(prefix, by)
+            shared, suffixes, values = self.opened.find(prefix, context)
             low, high = _below(shared, suffixes, prefix), _below(shared, suffixes, end)
             full = most is not None and high - low >= most
             if high < len(suffixes) or full:
@@ -290,7 +298,7 @@ class Segment:
                     rows[shared + suffixes[place]] = values[place]
                 return None if high < len(suffixes) else shared + suffixes[-1]
         taken = 0
-        for keys, found in self.blocks(prefix, end, by):
+        for keys, found in self.blocks(prefix, end, context):
             rows.update(zip(keys, found, strict=True))
             taken += len(keys)
             if most is not None and taken >= most:
@@ -301,25 +309,25 @@ class Segment:
         return self.entry.last >= start and (end is None or self._low < end)
 
 
-class SegmentSet:
+class SSTableSet:
     """An immutable view of all live SSTables at one moment, which a scan may keep using."""
 
     def __init__(
         self,
-        entries: Sequence[SegmentEntry],
-        opened: Mapping[int, OpenSegment],
+        entries: Sequence[SSTableEntry],
+        opened: Mapping[int, SSTableFile],
         suffix_bytes: Mapping[int, int],
     ) -> None:
         self._suffix_bytes = suffix_bytes
-        runs: dict[int, list[Segment]] = {}
+        runs: dict[int, list[LiveSSTable]] = {}
         for entry in entries:
-            runs.setdefault(entry.run, []).append(Segment(opened[entry.number], entry))
-        self.runs = [(segments, [s.entry.first for s in segments]) for segments in runs.values()]
+            runs.setdefault(entry.run, []).append(LiveSSTable(opened[entry.number], entry))
+        self.runs = [(sstables, [s.entry.first for s in sstables]) for sstables in runs.values()]
         """The sorted runs, newest first. Each is its SSTables in ascending order and their first
         keys."""
         self._filters = [
-            (segments[0].opened.words, segments[0].opened.word_count, segments, firsts)
-            for segments, firsts in self.runs
+            (sstables[0].opened.words, sstables[0].opened.word_count, sstables, firsts)
+            for sstables, firsts in self.runs
         ]
         """The bloom filter of each run's first SSTable. Most runs have only one, and the lookup
         loop is hot."""
@@ -328,9 +336,9 @@ class SegmentSet:
         self._groups: dict[bytes, dict[bytes, bytes | None]] = {}
         """Cache of all rows of recently read prefixes. A replica reads an object's rows to detect a
         late write, to plan the write, and to update its digests."""
-        self._remembered_bytes = 0
+        self._cached_bytes = 0
 
-    def get(self, key: bytes, by: Access) -> bytes | None:
+    def get(self, key: bytes, context: ReadContext) -> bytes | None:
         """Return the newest value, None for a deletion, or ABSENT. Raises DamagedRow."""
         if key in self._rows:
             return self._rows[key]
@@ -338,31 +346,31 @@ class SegmentSet:
         prefix = key[:-suffix] if suffix else key
         if prefix in self._groups:
             return self._groups[prefix].get(key, ABSENT)
-        found = self._search(key, prefix, by)
+        found = self._search(key, prefix, context)
         size = 0 if found is None or found is ABSENT else len(found)
         if size <= _SMALL_ROW_BYTES_MAX:
-            self._make_room(len(key) + size + _CACHED_ROW_OVERHEAD_BYTES)
+            self._charge_cache(len(key) + size + _CACHED_ROW_OVERHEAD_BYTES)
             self._rows[key] = found
         return found
 
-    def _make_room(self, size: int) -> None:
+    def _charge_cache(self, size: int) -> None:
         """Account for a new cache entry, and clear both caches if they are full.
 
         Maintaining an eviction order would cost more than repeating the lookups.
         """
-        self._remembered_bytes += size
-        if self._remembered_bytes > MEMORY_ROW_CACHE:
-            self._rows, self._groups, self._remembered_bytes = {}, {}, size
+        self._cached_bytes += size
+        if self._cached_bytes > MEMORY_ROW_CACHE:
+            self._rows, self._groups, self._cached_bytes = {}, {}, size
 
-    def _search(self, key: bytes, prefix: bytes, by: Access) -> bytes | None:
+    def _search(self, key: bytes, prefix: bytes, context: ReadContext) -> bytes | None:
         position, mask = probe(crc32(prefix))
-        for words, count, segments, firsts in self._filters:
+        for words, count, sstables, firsts in self._filters:
             which = 0
-            if len(segments) > 1:
+            if len(sstables) > 1:
                 which = max(0, bisect_right(firsts, key) - 1)
-                words, count = segments[which].opened.words, segments[which].opened.word_count
+                words, count = sstables[which].opened.words, sstables[which].opened.word_count
             if words[position * count >> 32] & mask == mask:
-                value = segments[which].get(key, by)
+                value = sstables[which].get(key, context)
                 if value is not ABSENT:
                     return value
         absent: bytes | None = ABSENT
@@ -371,8 +379,8 @@ class SegmentSet:
     def may_hold(self, key: bytes) -> bool:
         """Return False if there is certainly no row or deletion with this key."""
         position, mask = probe(key_hash(key, self._suffix_bytes))
-        for segments, firsts in self.runs:
-            opened = segments[bisect_right(firsts, key) - 1].opened
+        for sstables, firsts in self.runs:
+            opened = sstables[bisect_right(firsts, key) - 1].opened
             if opened.words[position * opened.word_count >> 32] & mask == mask:
                 return True
         return False
@@ -380,7 +388,7 @@ class SegmentSet:
     def with_prefix(
         self,
         prefix: bytes,
-        by: Access,
+        context: ReadContext,
         rows: dict[bytes, bytes | None],
         most: int | None = None,
     ) -> bytes | None:
@@ -394,70 +402,72 @@ class SegmentSet:
             rows.update(self._groups[prefix])
             return None
         position, mask = probe(crc32(prefix))
-        for words, count, segments, _ in self._filters:
-            if words[position * count >> 32] & mask == mask or len(segments) > 1:
+        for words, count, sstables, _ in self._filters:
+            if words[position * count >> 32] & mask == mask or len(sstables) > 1:
                 break
         else:
             return None
         end = prefix + b"\xff" * (self._suffix_bytes.get(prefix[0], 0) + 1)
         known: bytes | None = None
         group: dict[bytes, bytes | None] = {}
-        for segments, _ in reversed(self.runs):
-            for segment in segments:
-                opened = segment.opened
+        for sstables, _ in reversed(self.runs):
+            for sstable in sstables:
+                opened = sstable.opened
                 if opened.words[
                     position * opened.word_count >> 32
-                ] & mask == mask and segment.overlaps(prefix, end):
-                    reached = segment.lay_over(prefix, end, group, by, most)
+                ] & mask == mask and sstable.overlaps(prefix, end):
+                    reached = sstable.read_into(prefix, end, group, context, most)
                     if reached is not None:
-                        known = lesser(known, reached)
+                        known = min_bound(known, reached)
                         break  # the rest of this run has greater keys
         rows.update(group)
         if known is None and len(group) == 1:
             ((key, value),) = group.items()
             if (size := len(value or b"")) <= _SMALL_ROW_BYTES_MAX:
-                self._make_room(2 * len(key) + size + 3 * _CACHED_ROW_OVERHEAD_BYTES)
+                self._charge_cache(2 * len(key) + size + 3 * _CACHED_ROW_OVERHEAD_BYTES)
                 self._groups[prefix] = group
         return known
 
-    def sources(self, start: bytes, end: bytes | None, by: Access) -> list[Iterator[Batch]]:
+    def sources(
+        self, start: bytes, end: bytes | None, context: ReadContext
+    ) -> list[Iterator[Batch]]:
         """Return an iterator over the rows with start <= key < end for each overlapping run, newest
         run first."""
         found = []
-        for segments, _ in self.runs:
-            within = [segment for segment in segments if segment.overlaps(start, end)]
+        for sstables, _ in self.runs:
+            within = [sstable for sstable in sstables if sstable.overlaps(start, end)]
             if within:
-                found.append(_chain(within, start, end, by))
+                found.append(_chain(within, start, end, context))
                 del within
         return found
 
 
 def _chain(
-    segments: Sequence[Segment], start: bytes, end: bytes | None, by: Access
+    sstables: Sequence[LiveSSTable], start: bytes, end: bytes | None, context: ReadContext
 ) -> Iterator[Batch]:
     """Yield the rows of disjoint SSTables, releasing each when done so that its disk space can be
     freed."""
-    waiting = deque(segments)
-    del segments
+    waiting = deque(sstables)
+    del sstables
     while waiting:
-        yield from waiting.popleft().blocks(start, end, by)
+        yield from waiting.popleft().blocks(start, end, context)
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentLimits:
+class SSTableLimits:
     """Size limits of one SSTable."""
 
     rows: int
     bytes: int
 
 
-def write_segment(
+def write_sstable(
     files: Files,
     directory: str,
-    builder: SegmentBuilder,
+    builder: SSTableBuilder,
     number: int,
     batches: Iterator[Batch],
-    limits: SegmentLimits,
+    limits: SSTableLimits,
 ) -> Generator[None, None, bool]:
     """Write an SSTable from `batches` until they end or a limit is reached.
 
@@ -468,21 +478,21 @@ def write_segment(
     batch = next(batches, None)
     if batch is None:
         return False
-    path = numbered(directory, SEGMENT_PREFIX, number)
+    path = numbered_path(directory, SSTABLE_PREFIX, number)
     file = files.open(path, OpenMode.CREATE)
     try:
         sink = _Sink(file)
         while batch is not None:
             builder.add(*batch)
-            sink.pass_on(builder, _WRITE_BYTES)
+            sink.write_ready(builder, _WRITE_BYTES)
             yield
             if builder.rows >= limits.rows or builder.size >= limits.bytes:
                 break
             batch = next(batches, None)
         for _ in builder.finish():
-            sink.pass_on(builder, _WRITE_BYTES)
+            sink.write_ready(builder, _WRITE_BYTES)
             yield
-        sink.pass_on(builder, 0)
+        sink.write_ready(builder, 0)
         file.sync()
     finally:
         file.close()
@@ -500,7 +510,7 @@ class _Sink:
         self._offset = 0
         self._unsynced = 0
 
-    def pass_on(self, builder: SegmentBuilder, least: int) -> None:
+    def write_ready(self, builder: SSTableBuilder, least: int) -> None:
         if builder.ready_bytes <= least:
             return
         size = builder.ready_bytes

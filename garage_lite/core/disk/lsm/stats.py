@@ -11,14 +11,14 @@ from bisect import bisect_left
 from collections import Counter, deque
 from typing import Final
 
-from garage_lite.core.disk.lsm.live_files import Tiers
-from garage_lite.core.disk.lsm.memtables import Memory
-from garage_lite.core.disk.lsm.sstable_files import Access, OpenSegment
+from garage_lite.core.disk.lsm.live_files import LiveFiles
+from garage_lite.core.disk.lsm.memtables import Memtables
+from garage_lite.core.disk.lsm.sstable_files import ReadContext, SSTableFile
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.lsm.memtable import Memtable
 from garage_lite.core.metrics import Histogram
 
-_KEPT: Final = 512
+_SAMPLES_MAX: Final = 512
 
 
 class CommitTimes:
@@ -28,7 +28,7 @@ class CommitTimes:
         self.times = Histogram()
         """Time from the start of each WAL write until its records are durable."""
         self.records = 0
-        self._last: deque[tuple[int, int]] = deque(maxlen=_KEPT)
+        self._last: deque[tuple[int, int]] = deque(maxlen=_SAMPLES_MAX)
 
     def written(self, took_us: int, records: int) -> None:
         self.times.observe(took_us)
@@ -41,7 +41,7 @@ class CommitTimes:
         return times[len(times) * percent // 100]
 
     @property
-    def records_a_write(self) -> float:
+    def records_per_write(self) -> float:
         """Average number of records in the recent writes."""
         last = self._copied()
         return sum([records for _, records in last]) / max(1, len(last))
@@ -54,31 +54,31 @@ class CommitTimes:
 class RowEstimate:
     """An estimator of the row counts of one store."""
 
-    def __init__(self, memory: Memory, tiers: Tiers, access: Access) -> None:
-        self._memory = memory
-        self._tiers = tiers
+    def __init__(self, memtables: Memtables, live_files: LiveFiles, access: ReadContext) -> None:
+        self._memtables = memtables
+        self._live_files = live_files
         self._access = access
-        self._segments: dict[int, Counter[int]] = {}
+        self._sstables: dict[int, Counter[int]] = {}
         """Cached estimates by SSTable number."""
 
     def by_table(self) -> Counter[int]:
         """Return the estimated row counts by first key byte. Damaged SSTables are skipped."""
-        found = _in_memory(self._memory.active)
-        if self._memory.frozen is not None:
-            found += _in_memory(self._memory.frozen.table)
-        opened = self._tiers.opened
-        self._segments = {n: c for n, c in self._segments.items() if n in opened}
-        for number, segment in list(opened.items()):
-            if number not in self._segments:
+        found = _count_memtable(self._memtables.active)
+        if self._memtables.frozen is not None:
+            found += _count_memtable(self._memtables.frozen.table)
+        opened = self._live_files.opened
+        self._sstables = {n: c for n, c in self._sstables.items() if n in opened}
+        for number, sstable in list(opened.items()):
+            if number not in self._sstables:
                 try:
-                    self._segments[number] = _in_segment(segment, self._access)
+                    self._sstables[number] = _count_sstable(sstable, self._access)
                 except DamagedRow:
                     continue
-            found += self._segments[number]
+            found += self._sstables[number]
         return found
 
 
-def _in_memory(table: Memtable) -> Counter[int]:
+def _count_memtable(table: Memtable) -> Counter[int]:
     keys = table.keys()
     found: Counter[int] = Counter()
     at = 0
@@ -90,12 +90,12 @@ def _in_memory(table: Memtable) -> Counter[int]:
     return found
 
 
-def _in_segment(segment: OpenSegment, access: Access) -> Counter[int]:
-    footer = segment.known
+def _count_sstable(sstable: SSTableFile, access: ReadContext) -> Counter[int]:
+    footer = sstable.checked_footer
     found: Counter[int] = Counter()
     below = 0
     for first in range(footer.first[0], footer.last[0] + 1):
-        end = segment.rows_below(bytes((first + 1,)), access) if first < 0xFF else footer.rows
+        end = sstable.rows_below(bytes((first + 1,)), access) if first < 0xFF else footer.rows
         if end > below:
             found[first] = end - below
             below = end

@@ -23,17 +23,17 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from garage_lite.core.disk.lsm.compactor import Background, BackgroundOptions
-from garage_lite.core.disk.lsm.live_files import Tiers
-from garage_lite.core.disk.lsm.memtables import Memory
+from garage_lite.core.disk.lsm.compactor import Compactor, CompactorOptions
+from garage_lite.core.disk.lsm.live_files import LiveFiles
+from garage_lite.core.disk.lsm.memtables import Memtables
 from garage_lite.core.disk.lsm.options import MetadataOptions, MetadataStatus
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS, Recovered, recover
-from garage_lite.core.disk.lsm.snapshot import LogPart, prune_snapshots, take_snapshot
-from garage_lite.core.disk.lsm.sstable_files import ABSENT, Access, SegmentLimits, lesser
+from garage_lite.core.disk.lsm.snapshot import WalPart, prune_snapshots, take_snapshot
+from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, SSTableLimits, min_bound
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
-from garage_lite.core.disk.lsm.wal_writer import LogFiles
+from garage_lite.core.disk.lsm.wal_writer import WalWriter
 from garage_lite.core.errors import DataDirError, DiskFull, NodeError, StorageFailed, Unavailable
-from garage_lite.core.executor import Threads
+from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.manifest import Range
@@ -48,7 +48,7 @@ _log: Final = logging.getLogger("garage_lite.core.disk.metadata")
 
 
 @dataclass(slots=True)
-class Waiting:
+class PendingRecord:
     payload: bytes
     kind: int
     rows: Sequence[tuple[bytes, bytes | None]]
@@ -57,7 +57,7 @@ class Waiting:
     then: Callable[[], None] | None = None
     """Callback to run once the record is durable, even if no caller still awaits `future`."""
 
-    def end(self) -> None:
+    def complete(self) -> None:
         """Run the callback and resolve the future, now that the record is durable."""
         if self.then is not None:
             try:
@@ -68,7 +68,7 @@ class Waiting:
             self.future.set_result(None)
 
 
-def replayed(batch: Sequence[Waiting], suffix_bytes: Mapping[int, int]) -> Overlay:
+def overlay_of(batch: Sequence[PendingRecord], suffix_bytes: Mapping[int, int]) -> Overlay:
     """Return an overlay with the net rows of some records and the ranges dropped beneath them."""
     left = Overlay(suffix_bytes)
     for waiting in batch:
@@ -78,7 +78,7 @@ def replayed(batch: Sequence[Waiting], suffix_bytes: Mapping[int, int]) -> Overl
     return left
 
 
-class Watcher(Protocol):
+class RowObserver(Protocol):
     """An observer that is called for each batch of records just before readers can see it.
 
     No other code runs between the call and the batch becoming visible.
@@ -116,7 +116,7 @@ class MetadataStore:
         options: MetadataOptions,
         found: Recovered,
     ) -> None:
-        self.watcher: Watcher | None = None
+        self.observer: RowObserver | None = None
         self._loop = asyncio.get_running_loop()
         self._files = files
         self._directory = directory
@@ -125,21 +125,21 @@ class MetadataStore:
         self._options = options
         self._sequence = found.sequence
         self.opened_at: Final = found.sequence  # sequence number of the newest recovered record
-        self._memory = Memory(found.memtable)
+        self._memtables = Memtables(found.memtable)
         self._queued = Overlay(options.suffix_bytes)
         self._writing = Overlay(options.suffix_bytes)
-        self._waiting: list[Waiting] = []
+        self._waiting: list[PendingRecord] = []
         self._waiting_bytes = 0
         self.busy = False  # whether any record is queued for the WAL or being written
         self._failed = ""
         self._closed = False
-        self._room: list[asyncio.Future[None]] = []
+        self._waiters: list[asyncio.Future[None]] = []
         self.commits = CommitTimes()
-        self._access = Access(
+        self._access = ReadContext(
             ByteCache(options.block_cache_bytes), ByteCache(options.index_cache_bytes)
         )
         numbers = itertools.count(found.next_number)
-        self._log = LogFiles(
+        self._wal = WalWriter(
             files,
             directory,
             file_bytes=options.log_file_bytes,
@@ -147,13 +147,13 @@ class MetadataStore:
             numbers=numbers,
             next_sequence=found.sequence + 1,
         )
-        self._log.closed.extend(found.closed)
-        self._log.spares.extend(found.spares)
-        self._log.damaged.update(found.damaged)
-        self._log.set_aside.extend(found.set_aside)
-        self._writer = Threads(1, "metadata-log")
-        self._pool = Threads(1, "metadata-background")
-        self._tiers = Tiers(
+        self._wal.closed.extend(found.closed)
+        self._wal.spares.extend(found.spares)
+        self._wal.damaged.update(found.damaged)
+        self._wal.quarantined.extend(found.quarantined)
+        self._writer = ThreadPool(1, "metadata-log")
+        self._pool = ThreadPool(1, "metadata-background")
+        self._live_files = LiveFiles(
             files,
             directory,
             found.manifest,
@@ -162,19 +162,19 @@ class MetadataStore:
             numbers,
             self._pool,
         )
-        self._estimate = RowEstimate(self._memory, self._tiers, self._access)
-        self._background = Background(
-            self._tiers,
-            self._memory,
-            self._log,
+        self._estimate = RowEstimate(self._memtables, self._live_files, self._access)
+        self._compactor = Compactor(
+            self._live_files,
+            self._memtables,
+            self._wal,
             self._pool,
-            BackgroundOptions(
-                SegmentLimits(options.segment_rows_max, options.segment_bytes_max),
+            CompactorOptions(
+                SSTableLimits(options.sstable_rows_max, options.sstable_bytes_max),
                 options.pause,
                 options.memtable_bytes,
                 options.fan_in,
             ),
-            self._moved_on,
+            self._on_compactor_progress,
             self._stop_writing,
         )
         self._freeze_if_due()
@@ -213,9 +213,9 @@ class MetadataStore:
             for overlay in (self._queued, self._writing):
                 if key in overlay.rows or (overlay.drops and in_ranges(key, overlay.drops)):
                     return overlay.rows.get(key)
-        value = self._memory.get(key)
+        value = self._memtables.get(key)
         if value is ABSENT:
-            value = self._tiers.view.get(key, self._access)
+            value = self._live_files.view.get(key, self._access)
         return None if value is ABSENT else value
 
     def with_prefix(
@@ -232,8 +232,8 @@ class MetadataStore:
         if changing and bound is not None:
             bound += len(self._queued.lay_over(prefix, self._writing.lay_over(prefix, {})))
         rows: dict[bytes, bytes | None] = {}
-        known = self._tiers.view.with_prefix(prefix, self._access, rows, bound)
-        known = lesser(known, self._memory.with_prefix(prefix, rows, bound))
+        known = self._live_files.view.with_prefix(prefix, self._access, rows, bound)
+        known = min_bound(known, self._memtables.with_prefix(prefix, rows, bound))
         if changing:
             rows = self._queued.lay_over(prefix, self._writing.lay_over(prefix, rows))
         if known is None and not rows:
@@ -268,20 +268,20 @@ class MetadataStore:
         new value. A long run of deletions yields an empty batch, so that the caller can let other
         tasks run. Raises DamagedRow on reaching a block that cannot be read.
         """
-        if not latest and self.is_bare(start, end):
+        if not latest and self.is_surely_empty(start, end):
             return iter(())  # common on a new node, where many empty partitions are scanned
-        older = self._tiers.view.sources(start, end, self._access)
-        sources = [*self._memory.sources(start, end), *older]
+        older = self._live_files.view.sources(start, end, self._access)
+        sources = [*self._memtables.sources(start, end), *older]
         if latest:
             for overlay in (self._writing, self._queued):
-                sources = overlay.before(sources, start, end)
+                sources = overlay.prepend_to(sources, start, end)
         return live_rows(sources)
 
-    def is_bare(self, start: bytes, end: bytes) -> bool:
+    def is_surely_empty(self, start: bytes, end: bytes) -> bool:
         """Return whether readers certainly see no row with start <= key < end, without disk I/O."""
-        if self._memory.any_within(start, end):
+        if self._memtables.any_within(start, end):
             return False
-        return not self._tiers.view.sources(start, end, self._access)
+        return not self._live_files.view.sources(start, end, self._access)
 
     # --- writing
 
@@ -312,17 +312,17 @@ class MetadataStore:
         if self._closed or self._failed:
             raise Unavailable(self._failed or "the metadata store is closed")
         payload = pack_rows(rows)
-        if len(payload) > min(TRANSACTION_BYTES_MAX, self._log.record_bytes_max):
+        if len(payload) > min(TRANSACTION_BYTES_MAX, self._wal.record_bytes_max):
             raise ValueError(f"a transaction of {len(payload)} bytes is too big")
-        if self._background.disk_full:
-            spares = len(self._log.spares) - (0 if reserve else 1)
-            room = self._log.room() + max(0, spares) * self._log.file_bytes
+        if self._compactor.disk_full:
+            spares = len(self._wal.spares) - (0 if reserve else 1)
+            room = self._wal.room() + max(0, spares) * self._wal.file_bytes
             needed = self._waiting_bytes + len(payload) + PAGE_BYTES * (len(self._waiting) + 2)
             # Flushing is impossible, so part of the remaining memory is also reserved for
             # deletions.
             held_max = self._options.memtable_bytes * (2 if reserve else 1)
-            owed = self._background.owed and not reserve
-            if owed or needed > room or self._memory.active.bytes > held_max:
+            owed = self._compactor.spare_owed and not reserve
+            if owed or needed > room or self._memtables.active.bytes > held_max:
                 raise DiskFull
         return payload
 
@@ -335,7 +335,7 @@ class MetadataStore:
         then: Callable[[], None] | None = None,
     ) -> asyncio.Future[None]:
         future: asyncio.Future[None] = self._loop.create_future()
-        self._waiting.append(Waiting(payload, kind, rows, drops, future, then))
+        self._waiting.append(PendingRecord(payload, kind, rows, drops, future, then))
         self._waiting_bytes += len(payload) + HEADER_BYTES
         if not self.busy:
             self.busy = True
@@ -349,7 +349,7 @@ class MetadataStore:
         """
         while self._crowded():
             future: asyncio.Future[None] = self._loop.create_future()
-            self._room.append(future)
+            self._waiters.append(future)
             await future
 
     def _crowded(self) -> bool:
@@ -357,22 +357,22 @@ class MetadataStore:
             return False
         if self._waiting_bytes > COMMIT_QUEUE_BYTES_MAX:
             return True
-        if self._background.stuck:
+        if self._compactor.stuck:
             return False
-        full = self._memory.active.bytes > self._options.memtable_bytes or (
-            self._background.disk_full and not self._log.spares
+        full = self._memtables.active.bytes > self._options.memtable_bytes or (
+            self._compactor.disk_full and not self._wal.spares
         )
-        return (full and self._memory.frozen is not None) or self._background.behind
+        return (full and self._memtables.frozen is not None) or self._compactor.behind
 
     def _start_writing(self) -> None:
         batch, self._waiting = self._waiting, []
         self._writing, self._queued = self._queued, Overlay(self._options.suffix_bytes)
         entries = [(w.payload, w.kind) for w in batch]
         begun = self._clock.monotonic_us()
-        job = self._loop.run_in_executor(self._writer, self._log.write, entries)
+        job = self._loop.run_in_executor(self._writer, self._wal.write, entries)
         job.add_done_callback(lambda done: self._written(batch, begun, done))
 
-    def _written(self, batch: list[Waiting], begun: int, job: asyncio.Future[int]) -> None:
+    def _written(self, batch: list[PendingRecord], begun: int, job: asyncio.Future[int]) -> None:
         """Handle a finished WAL write: the records written are durable and become visible to
         readers."""
         error = job.exception()
@@ -383,27 +383,27 @@ class MetadataStore:
         self.commits.written(self._clock.monotonic_us() - begun, len(batch))
         self._sequence += done
         if done < len(batch):
-            self._refuse(batch[done:], DiskFull())
+            self._fail_records(batch[done:], DiskFull())
             batch = batch[:done]
-            self._writing = replayed(batch, self._options.suffix_bytes)
-        if self.watcher is not None:
-            self.watcher.written(self._writing.rows, self._writing.drops, self.get)
+            self._writing = overlay_of(batch, self._options.suffix_bytes)
+        if self.observer is not None:
+            self.observer.written(self._writing.rows, self._writing.drops, self.get)
         for dropped in self._writing.drops:
-            self._memory.drop(dropped)
-            self._tiers.drop(dropped)
+            self._memtables.drop(dropped)
+            self._live_files.drop(dropped)
         size = sum([len(w.payload) + ROW_OVERHEAD_BYTES * len(w.rows) for w in batch])
-        self._memory.active.update(self._writing.rows, size)
+        self._memtables.active.update(self._writing.rows, size)
         self._writing = Overlay(self._options.suffix_bytes)
         self._waiting_bytes -= sum([len(w.payload) + HEADER_BYTES for w in batch])
         self.busy = bool(self._waiting)
         if self.busy:
             self._start_writing()
         for waiting in batch:
-            waiting.end()
+            waiting.complete()
         self._freeze_if_due()
         self._wake()
 
-    def _refuse(self, batch: list[Waiting], error: NodeError) -> None:
+    def _fail_records(self, batch: list[PendingRecord], error: NodeError) -> None:
         """Fail `batch` and every record queued after it, since those may depend on its rows."""
         refused = batch + self._waiting
         self._waiting = []
@@ -413,36 +413,36 @@ class MetadataStore:
             if not waiting.future.done():
                 waiting.future.set_exception(error)
 
-    def _stop_writing(self, why: str, batch: Sequence[Waiting] = ()) -> None:
+    def _stop_writing(self, why: str, batch: Sequence[PendingRecord] = ()) -> None:
         """Reject all further writes. Reads continue to work."""
         self._failed = why
         if batch or not self.busy:
             self._writing = Overlay(self._options.suffix_bytes)
             self.busy = False
-            self._refuse(list(batch), StorageFailed(why))
+            self._fail_records(list(batch), StorageFailed(why))
         self._wake()
 
     def _freeze_if_due(self) -> None:
         due = (
-            self._memory.active.bytes >= self._options.memtable_bytes
-            or len(self._log.closed) >= self._options.log_files_max
-            or bool(self._log.damaged)  # retire damaged WAL files, so no snapshot copies them
+            self._memtables.active.bytes >= self._options.memtable_bytes
+            or len(self._wal.closed) >= self._options.log_files_max
+            or bool(self._wal.damaged)  # retire damaged WAL files, so no snapshot copies them
             # closed WAL files are reusable space
-            or bool(self._background.disk_full and self._log.closed)
+            or bool(self._compactor.disk_full and self._wal.closed)
         )
-        if due and self._memory.frozen is None:
-            self._memory.freeze(self._sequence)
-        if due or len(self._log.spares) < 2:
-            self._background.wake()
+        if due and self._memtables.frozen is None:
+            self._memtables.freeze(self._sequence)
+        if due or len(self._wal.spares) < 2:
+            self._compactor.wake()
 
-    def _moved_on(self) -> None:
+    def _on_compactor_progress(self) -> None:
         """React to progress of the compactor: freeze the memtable if due and wake blocked
         writers."""
         self._freeze_if_due()
         self._wake()
 
     def _wake(self) -> None:
-        waiters, self._room = self._room, []
+        waiters, self._waiters = self._waiters, []
         for future in waiters:
             if not future.done():
                 future.set_result(None)
@@ -468,16 +468,18 @@ class MetadataStore:
     async def flush(self) -> None:
         """Write everything that is durable now to SSTables."""
         await self.commit([])
-        while self._memory.frozen is not None or len(self._memory.active) or self._log.damaged:
+        while (
+            self._memtables.frozen is not None or len(self._memtables.active) or self._wal.damaged
+        ):
             if self._failed:
                 raise StorageFailed(self._failed)
-            if self._background.disk_full:
+            if self._compactor.disk_full:
                 raise DiskFull
-            if self._memory.frozen is None:
-                self._memory.freeze(self._sequence)
-            self._background.wake()
+            if self._memtables.frozen is None:
+                self._memtables.freeze(self._sequence)
+            self._compactor.wake()
             future: asyncio.Future[None] = self._loop.create_future()
-            self._room.append(future)
+            self._waiters.append(future)
             await future
 
     async def forget_damage(self) -> None:
@@ -488,7 +490,7 @@ class MetadataStore:
         """
         await self.flush()
         try:
-            await self._tiers.forget_damage(self._log.remove_set_aside)
+            await self._live_files.forget_damage(self._wal.remove_quarantined)
         except OSError as error:
             self._stop_writing(f"the metadata can't be written: {error}")
             raise StorageFailed(self._failed) from error
@@ -504,13 +506,13 @@ class MetadataStore:
             raise DataDirError(f"a snapshot can't be named {name!r}: letters, digits, . _ - only")
         if not self._failed:
             await self.commit([], reserve=True)
-        async with self._tiers.turn:
-            use, length = self._log.position
-            closed = [done for done, _ in self._log.closed]
-            log = [LogPart(done, None) for done in closed]
+        async with self._live_files.lock:
+            use, length = self._wal.position
+            closed = [done for done, _ in self._wal.closed]
+            log = [WalPart(done, None) for done in closed]
             if use and use not in closed:
-                log.append(LogPart(use, length))
-            manifest = self._tiers.manifest
+                log.append(WalPart(use, length))
+            manifest = self._live_files.manifest
             try:
                 await self._loop.run_in_executor(
                     self._pool, take_snapshot, self._files, self._directory, path, manifest, log
@@ -524,7 +526,7 @@ class MetadataStore:
     async def prune_snapshots(self, keep: int, like: str = "*") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
         order. Raises OSError."""
-        async with self._tiers.turn:
+        async with self._live_files.lock:
             await self._loop.run_in_executor(
                 self._pool, prune_snapshots, self._files, self._snapshots, keep, like
             )
@@ -532,28 +534,28 @@ class MetadataStore:
     @property
     def position(self) -> tuple[bytes, int]:
         """The store's id and the sequence number of its newest durable record."""
-        return self._tiers.manifest.store_id, self._sequence
+        return self._live_files.manifest.store_id, self._sequence
 
     def status(self) -> MetadataStatus:
-        segments = self._tiers.manifest.segments
+        sstables = self._live_files.manifest.sstables
         return MetadataStatus(
-            store_id=self._tiers.manifest.store_id,
+            store_id=self._live_files.manifest.store_id,
             sequence=self._sequence,
             rows_by_table=self._estimate.by_table(),
-            segments=len(segments),
-            segment_bytes=sum([s.size for s in segments]),
-            log_bytes=self._log.file_bytes * (len(self._log.closed) + 1),
+            sstables=len(sstables),
+            sstable_bytes=sum([s.size for s in sstables]),
+            log_bytes=self._wal.file_bytes * (len(self._wal.closed) + 1),
             sync_p50_us=self.commits.percentile_us(50),
             sync_p99_us=self.commits.percentile_us(99),
-            records_per_batch=self.commits.records_a_write,
-            merging_rows=self._background.merging,
-            compacted_bytes=self._background.written_bytes,
-            memtable_bytes=self._memory.active.bytes,
-            disk_full=self._background.disk_full,
-            damage=self._tiers.damage(),
-            set_aside=tuple(self._log.set_aside),
+            records_per_batch=self.commits.records_per_write,
+            merging_rows=self._compactor.merging,
+            compacted_bytes=self._compactor.written_bytes,
+            memtable_bytes=self._memtables.active.bytes,
+            disk_full=self._compactor.disk_full,
+            damage=self._live_files.damage(),
+            quarantined=tuple(self._wal.quarantined),
             failed=self._failed,
-            trouble=self._background.trouble,
+            compaction_error=self._compactor.error,
         )
 
     async def is_alive(self) -> None:
@@ -567,14 +569,14 @@ class MetadataStore:
         self._closed = True
         while self.busy:
             future: asyncio.Future[None] = self._loop.create_future()
-            self._room.append(future)
+            self._waiters.append(future)
             await future
-        await self._background.stop()
+        await self._compactor.stop()
         try:
-            await self._loop.run_in_executor(self._writer, self._log.close)
+            await self._loop.run_in_executor(self._writer, self._wal.close)
         except OSError as error:  # every acknowledged write is already durable
             _log.error("the metadata log could not be closed: %s", error)
         self._writer.shutdown()
         self._pool.shutdown()
-        for opened in self._tiers.opened.values():
+        for opened in self._live_files.opened.values():
             opened.close()

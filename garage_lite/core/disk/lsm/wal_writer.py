@@ -26,13 +26,13 @@ from garage_lite.core.ports import Buffer, File, Files, OpenMode
 LOG_PREFIX: Final = "log-"
 SPARE_PREFIX: Final = "spare-"
 DAMAGED_SUFFIX: Final = ".damaged"
-SET_ASIDE_MAX: Final = 4
+QUARANTINED_MAX: Final = 4
 """Maximum number of damaged WAL files to keep, so that they cannot fill a failing disk."""
 SPARES_WANTED: Final = 2
 """One spare for the next file rotation, and one reserved for deletions on a full disk."""
 SPARES_MAX: Final = 3
 
-NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 BATCH_BYTES_MAX: Final = MIB
 """Maximum size of one write. The data is copied once more before it reaches the disk."""
@@ -41,7 +41,7 @@ Entry = tuple[bytes, int]
 """A record's packed rows and its kind."""
 
 
-def number_of(name: str, prefix: str) -> int | None:
+def parse_file_number(name: str, prefix: str) -> int | None:
     """Return the number in a file name, or None if the name is not `prefix` plus a number."""
     digits = name[len(prefix) :]
     if not name.startswith(prefix) or len(digits) != 16:
@@ -52,11 +52,11 @@ def number_of(name: str, prefix: str) -> int | None:
         return None
 
 
-def numbered(directory: str, prefix: str, number: int) -> str:
+def numbered_path(directory: str, prefix: str, number: int) -> str:
     return f"{directory}/{prefix}{number:016x}"
 
 
-class LogFiles:
+class WalWriter:
     """The WAL writer: appends batches of records and rotates to a new file when one is full."""
 
     def __init__(
@@ -80,12 +80,12 @@ class LogFiles:
         self.spares: deque[int] = deque()
         self.damaged: set[int] = set()
         """Uses of the closed files that could not be read completely."""
-        self.set_aside: deque[str] = deque()
+        self.quarantined: deque[str] = deque()
         """Names of the damaged files that are kept, oldest first."""
         self._file: File | None = None
         self._use = 0
         self._offset = 0
-        self._is_cut = False
+        self._is_truncated = False
         self._last = next_sequence - 1
 
     # --- called on the writer thread
@@ -104,13 +104,13 @@ class LogFiles:
                     self._begin_file()
                 except DiskFull:
                     return start
-            count = self._fitting(entries, start)
+            count = self._count_fitting(entries, start)
             if count == 0:
                 self._end_file()
                 continue
             if self._write_if_room(entries[start : start + count]):
                 start += count
-            elif not self._make_room():
+            elif not self._truncate_unwritten():
                 return start
         return start
 
@@ -133,7 +133,7 @@ class LogFiles:
         if self._file is not None:
             self._end_file()
 
-    def _fitting(self, entries: Sequence[Entry], start: int) -> int:
+    def _count_fitting(self, entries: Sequence[Entry], start: int) -> int:
         room = min(self.file_bytes - self._offset, BATCH_BYTES_MAX + PAGE_BYTES)
         for place in range(start, len(entries)):
             room -= HEADER_BYTES + len(entries[place][0])
@@ -169,12 +169,12 @@ class LogFiles:
         try:
             self._write_batch(entries)
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in NO_SPACE_ERRNOS:
                 raise
             return False
         return True
 
-    def _make_room(self) -> bool:
+    def _truncate_unwritten(self) -> bool:
         """Truncate the file at the write offset to free its preallocated pages.
 
         This also removes whatever a write that ran out of space left behind. Return False if the
@@ -183,24 +183,24 @@ class LogFiles:
         assert self._file is not None
         self._file.truncate(self._offset)
         self._file.sync()
-        was_cut, self._is_cut = self._is_cut, True
+        was_cut, self._is_truncated = self._is_truncated, True
         return not was_cut
 
     def _begin_file(self) -> None:
         use = next(self._numbers)
-        target = numbered(self._directory, LOG_PREFIX, use)
+        target = numbered_path(self._directory, LOG_PREFIX, use)
         try:
-            spare = numbered(self._directory, SPARE_PREFIX, self.spares.popleft())
+            spare = numbered_path(self._directory, SPARE_PREFIX, self.spares.popleft())
             self._files.rename(spare, target)
         except IndexError:
-            self._make(target)
+            self._preallocate(target)
         if self._durable:
             self._files.sync_directory(self._directory)
         mode = OpenMode.JOURNAL if self._durable else OpenMode.UPDATE
         self._file = self._files.open(target, mode)
         self._use = use
         self._offset = 0
-        self._is_cut = False
+        self._is_truncated = False
 
     def _end_file(self) -> None:
         file, self._file = self._file, None
@@ -208,7 +208,7 @@ class LogFiles:
         if file is not None:
             file.close()
 
-    def _make(self, path: str) -> None:
+    def _preallocate(self, path: str) -> None:
         """Create a zero-filled file, so that later writes change neither its size nor its
         extents."""
         file = self._files.open(path, OpenMode.CREATE)
@@ -221,7 +221,7 @@ class LogFiles:
         except OSError as error:
             file.close()
             self._files.remove(path)
-            if error.errno in NO_ROOM:
+            if error.errno in NO_SPACE_ERRNOS:
                 raise DiskFull from error
             raise
         file.close()
@@ -231,17 +231,17 @@ class LogFiles:
     def prepare_spare(self) -> None:
         """Create one more spare file. Raises DiskFull, OSError."""
         name = next(self._numbers)
-        self._make(numbered(self._directory, SPARE_PREFIX, name))
+        self._preallocate(numbered_path(self._directory, SPARE_PREFIX, name))
         self.spares.append(name)
 
-    def give_up_spare(self) -> bool:
+    def release_spare(self) -> bool:
         """Remove a spare file to free space for a flush, and return whether one was removed.
 
         The spare is kept if none would be left after the flush. Raises OSError.
         """
         if not self.spares or len(self.spares) + len(self.closed) < 2:
             return False
-        self._files.remove(numbered(self._directory, SPARE_PREFIX, self.spares.pop()))
+        self._files.remove(numbered_path(self._directory, SPARE_PREFIX, self.spares.pop()))
         return True
 
     def recycle(self, sequence: int) -> None:
@@ -251,26 +251,26 @@ class LogFiles:
         """
         while self.closed and self.closed[0][1] <= sequence:
             use, _ = self.closed[0]
-            path = numbered(self._directory, LOG_PREFIX, use)
+            path = numbered_path(self._directory, LOG_PREFIX, use)
             if use in self.damaged:
-                self._set_aside(use, path)
+                self._quarantine(use, path)
             elif len(self.spares) < SPARES_MAX and self._files.file_size(path) == self.file_bytes:
-                self._files.rename(path, numbered(self._directory, SPARE_PREFIX, use))
+                self._files.rename(path, numbered_path(self._directory, SPARE_PREFIX, use))
                 self.spares.append(use)
             else:
                 self._files.remove(path)
             self.closed.popleft()
 
-    def remove_set_aside(self) -> None:
-        while self.set_aside:
-            self._files.remove(f"{self._directory}/{self.set_aside[0]}")
-            self.set_aside.popleft()
+    def remove_quarantined(self) -> None:
+        while self.quarantined:
+            self._files.remove(f"{self._directory}/{self.quarantined[0]}")
+            self.quarantined.popleft()
 
-    def _set_aside(self, use: int, path: str) -> None:
+    def _quarantine(self, use: int, path: str) -> None:
         kept = path + DAMAGED_SUFFIX
         self._files.rename(path, kept)
-        self.set_aside.append(kept.rpartition("/")[2])
+        self.quarantined.append(kept.rpartition("/")[2])
         self.damaged.discard(use)
-        while len(self.set_aside) > SET_ASIDE_MAX:
-            self._files.remove(f"{self._directory}/{self.set_aside[0]}")
-            self.set_aside.popleft()
+        while len(self.quarantined) > QUARANTINED_MAX:
+            self._files.remove(f"{self._directory}/{self.quarantined[0]}")
+            self.quarantined.popleft()

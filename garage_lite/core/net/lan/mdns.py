@@ -15,32 +15,32 @@ from typing import Final, cast
 
 from garage_lite.core.net.rpc.sockets import MulticastSocket, multicast_socket
 from garage_lite.core.ports import Clock
-from garage_lite.core.wire.discovery.dns import BadMessage, Message, decode, encode
-from garage_lite.core.wire.discovery.mdns import Announcer, Neighbour, Neighbours, Offer
+from garage_lite.core.wire.discovery.dns import BadMessage, DnsMessage, decode, encode
+from garage_lite.core.wire.discovery.mdns import Announcer, Neighbour, Neighbours, ServiceInfo
 
 log = logging.getLogger("garage_lite.core.cluster.multicast")
 
 GROUP: Final = "224.0.0.251"
 PORT: Final = 5353
 LOOPBACK: Final = "127.0.0.1"
-TURN_SECONDS: Final = 0.25
-LOOK_MS: Final = 15_000
+TICK_SECONDS: Final = 0.25
+REFRESH_MS: Final = 15_000
 """Interval between checks of the machine's addresses, which may change."""
-ASK_MS: Final = 20_000
+QUERY_MS: Final = 20_000
 """Interval between queries for other nodes, while the list is in use."""
-RIVALS_MAX: Final = 16
+CONFLICTS_MAX: Final = 16
 """Maximum number of conflicting claims recorded per tick. More would add no information."""
-WANTED_MS: Final = 60_000
+BROWSE_MS: Final = 60_000
 """How long the list is kept up to date after it was last read."""
 
 
-class Surroundings:
+class MdnsResponder:
     """The process's mDNS responder and browser."""
 
     def __init__(
         self,
         wanted: str,
-        offer: Callable[[], Offer],
+        offer: Callable[[], ServiceInfo],
         clock: Clock,
         port: int = PORT,
     ) -> None:
@@ -56,10 +56,10 @@ class Surroundings:
         self._socket: MulticastSocket | None = None
         self._transport: asyncio.DatagramTransport | None = None
         self._task: asyncio.Task[None] | None = None
-        self._rivals: list[tuple[str, Message]] = []
+        self._conflicts: list[tuple[str, DnsMessage]] = []
         """Source address and message of each claim to this node's name. The source may be a new
         address of this machine."""
-        self._looked_ms = self._asked_ms = -WANTED_MS
+        self._listed_ms = self._queried_ms = -BROWSE_MS
 
     @property
     def host(self) -> str | None:
@@ -78,35 +78,35 @@ class Surroundings:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
         if self._announcer is not None:
-            self._say(self._announcer.goodbye())
+            self._send(self._announcer.goodbye())
         if self._transport is not None:
             self._transport.close()
 
-    def around(self) -> list[Neighbour]:
+    def neighbours(self) -> list[Neighbour]:
         """Return the nodes seen on the local network, including this one.
 
         The first call starts the queries, and the results are available about a second later.
         """
         now_ms = self._now_ms()
-        self._looked_ms = now_ms
+        self._listed_ms = now_ms
         return self._neighbours.now(now_ms)
 
     async def _run(self) -> None:
-        looked_ms = -LOOK_MS
+        refreshed_ms = -REFRESH_MS
         while True:
             now_ms = self._now_ms()
-            if self._rivals or now_ms - looked_ms >= LOOK_MS:
-                looked_ms = now_ms
-                await self._look(now_ms)
+            if self._conflicts or now_ms - refreshed_ms >= REFRESH_MS:
+                refreshed_ms = now_ms
+                await self._refresh(now_ms)
             if self._announcer is not None:
-                self._judge(self._announcer, now_ms)
-                self._say(self._announcer.tick(now_ms))
-                if now_ms - self._looked_ms < WANTED_MS and now_ms - self._asked_ms >= ASK_MS:
-                    self._asked_ms = now_ms
-                    self._say([self._neighbours.question()])
-            await asyncio.sleep(TURN_SECONDS)
+                self._handle_conflicts(self._announcer, now_ms)
+                self._send(self._announcer.tick(now_ms))
+                if now_ms - self._listed_ms < BROWSE_MS and now_ms - self._queried_ms >= QUERY_MS:
+                    self._queried_ms = now_ms
+                    self._send([self._neighbours.question()])
+            await asyncio.sleep(TICK_SECONDS)
 
-    async def _look(self, now_ms: int) -> None:
+    async def _refresh(self, now_ms: int) -> None:
         """Refresh the machine's addresses and the records to announce."""
         offer = await asyncio.to_thread(self._offer)
         hosts = [host for host in offer.hosts if ":" not in host]
@@ -117,7 +117,7 @@ class Surroundings:
                 self._socket = multicast_socket(GROUP, self._port)
                 loop = asyncio.get_running_loop()
                 self._transport, _ = await loop.create_datagram_endpoint(
-                    lambda: _Ear(self._heard), sock=self._socket.socket
+                    lambda: _DatagramProtocol(self._on_datagram), sock=self._socket.socket
                 )
             self._socket.join(hosts)
         except OSError as error:
@@ -128,12 +128,12 @@ class Surroundings:
         elif offer != self._announcer.offer:
             self._announcer.changed(offer, now_ms)
 
-    def _say(self, messages: list[Message]) -> None:
+    def _send(self, messages: list[DnsMessage]) -> None:
         if self._socket is not None:
             for message in messages:
                 self._socket.send(encode(message))
 
-    def _heard(self, data: bytes, place: tuple[str, int]) -> None:
+    def _on_datagram(self, data: bytes, place: tuple[str, int]) -> None:
         try:
             message = decode(data)
         except BadMessage:
@@ -142,26 +142,26 @@ class Surroundings:
         self._neighbours.received(message, now_ms)
         if self._announcer is None:
             return
-        if message.is_answer:
-            if len(self._rivals) < RIVALS_MAX and self._announcer.is_rival(message):
-                self._rivals.append((place[0], message))
+        if message.is_response:
+            if len(self._conflicts) < CONFLICTS_MAX and self._announcer.is_conflict(message):
+                self._conflicts.append((place[0], message))
             return
         legacy = place[1] != self._port
         for answer in self._announcer.received(message, now_ms, legacy=legacy):
             if answer.unicast and self._transport is not None:
                 self._transport.sendto(encode(answer.message), place)
             else:
-                self._say([answer.message])
+                self._send([answer.message])
 
-    def _judge(self, announcer: Announcer, now_ms: int) -> None:
+    def _handle_conflicts(self, announcer: Announcer, now_ms: int) -> None:
         """Handle the recorded name conflicts, right after the machine's addresses were refreshed.
 
         Claims from this machine are ignored. One conflict per tick is enough, because the next
         query reveals any others.
         """
         own = (LOOPBACK, *announcer.offer.hosts)
-        others = [message for place, message in self._rivals if place not in own]
-        self._rivals.clear()
+        others = [message for place, message in self._conflicts if place not in own]
+        self._conflicts.clear()
         if others:
             announcer.received(others[0], now_ms)
 
@@ -169,13 +169,13 @@ class Surroundings:
         return self._clock.monotonic_us() // 1000
 
 
-class _Ear(asyncio.DatagramProtocol):
-    def __init__(self, heard: Callable[[bytes, tuple[str, int]], None]) -> None:
-        self._heard = heard
+class _DatagramProtocol(asyncio.DatagramProtocol):
+    def __init__(self, on_datagram: Callable[[bytes, tuple[str, int]], None]) -> None:
+        self._on_datagram = on_datagram
 
     def datagram_received(self, data: bytes, addr: tuple[str | int, int]) -> None:
         with contextlib.suppress(OSError):
-            self._heard(data, cast(tuple[str, int], addr[:2]))
+            self._on_datagram(data, cast(tuple[str, int], addr[:2]))
 
     def error_received(self, exc: Exception) -> None:
         log.debug("multicast DNS: %s", exc)

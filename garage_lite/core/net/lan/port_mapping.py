@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 from garage_lite.core.errors import BadContent, Unavailable
 from garage_lite.core.wire.discovery.port_mapping import (
-    ANSWER_BYTES_MAX,
+    RESPONSE_BYTES_MAX,
     ROUTER_PORT,
     Mapping,
     OtherProtocol,
@@ -31,8 +31,8 @@ MAPPED_SECONDS: Final = 7200
 FIRST_WAIT_SECONDS: Final = 0.25
 """Timeout of the first attempt. It doubles with each attempt (RFC 6886, section 3.1)."""
 TRIES: Final = 5
-LOOK_SECONDS: Final = 10.0
-AGAIN_SECONDS: Final = 600.0
+CHECK_SECONDS: Final = 10.0
+RETRY_SECONDS: Final = 600.0
 """Delay before a retry after a failure."""
 
 
@@ -40,13 +40,13 @@ class NoRouter(Unavailable):
     """The router does not answer: it knows neither PCP nor NAT-PMP, or they are switched off."""
 
 
-class _Ear(asyncio.DatagramProtocol):
+class _ResponseProtocol(asyncio.DatagramProtocol):
     def __init__(self) -> None:
-        self.heard: asyncio.Queue[bytes] = asyncio.Queue(16)
+        self.received: asyncio.Queue[bytes] = asyncio.Queue(16)
 
     def datagram_received(self, data: bytes, addr: object) -> None:
         with contextlib.suppress(asyncio.QueueFull):
-            self.heard.put_nowait(data[:ANSWER_BYTES_MAX])
+            self.received.put_nowait(data[:RESPONSE_BYTES_MAX])
 
     def error_received(self, exc: Exception) -> None:
         """Ignore the error, which a closed port causes. The next attempt decides the outcome."""
@@ -61,31 +61,37 @@ class Router:
         `nonce` is NONCE_BYTES random bytes. It must stay the same for as long as this node may want
         to change the mapping.
         """
-        self._place, self._nonce = (host, port), nonce
+        self._address, self._nonce = (host, port), nonce
 
     async def map(self, port: int, seconds: int = MAPPED_SECONDS) -> Mapping:
         """Request a mapping of a TCP port for `seconds`. Raises NoRouter, RouterRefused."""
         loop = asyncio.get_running_loop()
-        transport, ear = await loop.create_datagram_endpoint(_Ear, remote_addr=self._place)
+        transport, protocol = await loop.create_datagram_endpoint(
+            _ResponseProtocol, remote_addr=self._address
+        )
         try:
             own_host = str(transport.get_extra_info("sockname")[0])
             request = pcp_request(own_host, port, seconds, self._nonce)
             try:
-                return await self._ask(
-                    transport, ear, request, lambda data: read_pcp(data, port, self._nonce)
+                return await self._request(
+                    transport, protocol, request, lambda data: read_pcp(data, port, self._nonce)
                 )
             except OtherProtocol:
                 ask = pmp_request(port, seconds)
-                mapping = await self._ask(transport, ear, ask, lambda data: read_pmp(data, port))
-                host = await self._ask(transport, ear, pmp_address_request(), read_pmp_address)
+                mapping = await self._request(
+                    transport, protocol, ask, lambda data: read_pmp(data, port)
+                )
+                host = await self._request(
+                    transport, protocol, pmp_address_request(), read_pmp_address
+                )
                 return mapping._replace(host=host)
         finally:
             transport.close()
 
-    async def _ask(
+    async def _request(
         self,
         transport: asyncio.DatagramTransport,
-        ear: _Ear,
+        protocol: _ResponseProtocol,
         request: bytes,
         read: Callable[[bytes], T],
     ) -> T:
@@ -98,7 +104,7 @@ class Router:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(FIRST_WAIT_SECONDS * 2**attempt):
                     while True:
-                        data = await ear.heard.get()
+                        data = await protocol.received.get()
                         try:
                             return read(data)
                         except OtherProtocol:
@@ -108,7 +114,7 @@ class Router:
         raise NoRouter
 
 
-class PortKeeper:
+class PortMapper:
     """A task that keeps a port mapped for as long as that is wanted."""
 
     def __init__(self, router: Callable[[], Router | None], port: Callable[[], int | None]) -> None:
@@ -123,7 +129,7 @@ class PortKeeper:
 
     def start(self, wanted: Callable[[], bool]) -> None:
         """Request the mapping and renew it before it expires, for as long as `wanted()` is true."""
-        self._task = asyncio.create_task(self._keep(wanted))
+        self._task = asyncio.create_task(self._renew_forever(wanted))
 
     async def stop(self) -> None:
         """Stop renewing. The mapping is left to expire, since the node may restart before then."""
@@ -153,13 +159,13 @@ class PortKeeper:
             with contextlib.suppress(Unavailable, OSError):
                 await router.map(port, 0)
 
-    async def _keep(self, wanted: Callable[[], bool]) -> None:
+    async def _renew_forever(self, wanted: Callable[[], bool]) -> None:
         while True:
             now = asyncio.get_running_loop().time()
             if wanted() and now >= self._due:
-                self._due = now + AGAIN_SECONDS
+                self._due = now + RETRY_SECONDS
                 try:
                     await self.open()
                 except Unavailable as error:
                     log.warning("The router does not let other nodes in: %s", error.message)
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(CHECK_SECONDS)

@@ -23,7 +23,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
-from garage_lite.core.wire.members import Members, Mode, Standing, read_members
+from garage_lite.core.wire.members import AdmissionMode, Members, MemberStatus, read_members
 from garage_lite.core.wire.pairing.invitation import (
     SECRET_BYTES,
     Invitation,
@@ -41,7 +41,7 @@ _MEMBERS: Final = "members"
 _INVITATIONS: Final = "invitations"
 
 
-class Memory(Protocol):
+class StateStore(Protocol):
     """A store for small persistent values, such as NodeState."""
 
     def get(self, name: str) -> bytes | None: ...
@@ -86,10 +86,15 @@ class Admission:
     """The node's admission control. Before `load`, it knows only the configured nodes."""
 
     def __init__(
-        self, me: NodeId, mode: Mode, configured: Collection[NodeId], clock: Clock, entropy: Entropy
+        self,
+        me: NodeId,
+        mode: AdmissionMode,
+        configured: Collection[NodeId],
+        clock: Clock,
+        entropy: Entropy,
     ) -> None:
-        self.mode = Mode.EXPLICIT if mode is Mode.RESTORED else mode
-        self._is_restored = mode is Mode.RESTORED
+        self.mode = AdmissionMode.EXPLICIT if mode is AdmissionMode.RESTORED else mode
+        self._is_restored = mode is AdmissionMode.RESTORED
         self.refused = 0
         """Number of nodes and clients rejected since startup."""
         self.members = Members()
@@ -97,25 +102,27 @@ class Admission:
         self._configured = frozenset(configured)
         self._clock = clock
         self._entropy = entropy
-        self._memory: Memory | None = None
+        self._state_store: StateStore | None = None
         self._open: list[OpenInvitation] = []
         self._editing = asyncio.Lock()
         self._listeners: list[Callable[[], None]] = []
 
-    async def load(self, memory: Memory) -> None:
+    async def load(self, state_store: StateStore) -> None:
         """Load the persisted members and invitations.
 
         Raises StorageFailed if they cannot be read, because forgetting a removal would readmit the
         removed node.
         """
-        self._memory = memory
+        self._state_store = state_store
         try:
-            self.members = read_members(_unpacked(memory.get(_MEMBERS)))
-            self._open = [OpenInvitation(*each) for each in _unpacked(memory.get(_INVITATIONS))]
+            self.members = read_members(_unpacked(state_store.get(_MEMBERS)))
+            self._open = [
+                OpenInvitation(*each) for each in _unpacked(state_store.get(_INVITATIONS))
+            ]
         except (WireDamaged, TypeError, ValueError) as error:
             raise StorageFailed("the list of the cluster's members is damaged") from error
-        if self.mode is Mode.EXPLICIT and self.members.standing(self._me) is None:
-            await self._change(self.members.with_standing(self._me, Standing.ADMITTED))
+        if self.mode is AdmissionMode.EXPLICIT and self.members.status(self._me) is None:
+            await self._change(self.members.with_status(self._me, MemberStatus.ADMITTED))
 
     def on_change(self, listener: Callable[[], None]) -> None:
         """Register `listener()` to run after each membership change."""
@@ -125,7 +132,7 @@ class Admission:
 
     def admits(self, node: NodeId) -> bool:
         knows_nobody = self._is_restored and self.members.entries.keys() <= {self._me}
-        mode = Mode.SECRET if knows_nobody else self.mode
+        mode = AdmissionMode.SECRET if knows_nobody else self.mode
         return self.members.admits(node, mode, self._configured)
 
     def check(self, node: NodeId) -> None:
@@ -134,7 +141,7 @@ class Admission:
             return
         self.refused += 1
         name = node.hex()[:16]
-        if self.members.standing(node) is Standing.REMOVED:
+        if self.members.status(node) is MemberStatus.REMOVED:
             raise Removed(f"node {name} was removed from the cluster and stays shut out")
         raise NotAdmitted(
             f'node {name} is not admitted: this cluster has rpc_admission = "explicit".'
@@ -143,13 +150,13 @@ class Admission:
 
     def check_not_removed(self, node: NodeId) -> None:
         """Raise Removed, with a message for the administrator, if the node was removed."""
-        if self.members.standing(node) is Standing.REMOVED:
+        if self.members.status(node) is MemberStatus.REMOVED:
             raise Removed(
                 f"node {node.hex()[:16]} was removed from the cluster: let it in again by"
                 " `garage-lite node admit`"
             )
 
-    def check_stranger(self, node: NodeId) -> None:
+    def check_client(self, node: NodeId) -> None:
         """Check that a key that is not a peer, such as the CLI's, may call this node's operations.
 
         The cluster secret is normally sufficient. With explicit admission, the key must be this
@@ -170,14 +177,14 @@ class Admission:
     async def admit(self, node: NodeId) -> None:
         """Admit a key explicitly and without expiry, even if it was removed."""
         async with self._editing:
-            await self._change(self.members.with_standing(node, Standing.ADMITTED))
+            await self._change(self.members.with_status(node, MemberStatus.ADMITTED))
 
     async def remove(self, node: NodeId) -> None:
         """Ban a key on every node. Raises InvalidArgument for this node's own key."""
         if node == self._me:
             raise InvalidArgument("a node can't remove itself: do it on another node")
         async with self._editing:
-            await self._change(self.members.with_standing(node, Standing.REMOVED))
+            await self._change(self.members.with_status(node, MemberStatus.REMOVED))
 
     async def merge(self, other: Members) -> bool:
         """Merge the member list of an admitted peer, and return whether anything changed."""
@@ -190,15 +197,15 @@ class Admission:
     async def _change(self, members: Members) -> None:
         if members is self.members:
             return
-        await self._keep(_MEMBERS, members.told())
+        await self._save(_MEMBERS, members.to_wire())
         self.members = members
         for listener in self._listeners:
             listener()
 
-    async def _keep(self, name: str, value: list[Any]) -> None:
-        if self._memory is not None:
+    async def _save(self, name: str, value: list[Any]) -> None:
+        if self._state_store is not None:
             packed: bytes = msgpack.packb(value, use_bin_type=True)
-            await self._memory.set(name, packed)
+            await self._state_store.set(name, packed)
 
     # --- invitations
 
@@ -216,7 +223,9 @@ class Admission:
         async with self._editing:
             if len(self.invitations()) >= INVITATIONS_MAX:
                 raise InvalidArgument(f"there are {INVITATIONS_MAX} open invitations already")
-            await self._keep_open([*self._known(), OpenInvitation(network_key(secret), expires_us)])
+            await self._save_invitations(
+                [*self._known(), OpenInvitation(network_key(secret), expires_us)]
+            )
         return Invitation(self._me, secret, tuple(addresses), expires_us // 1_000_000)
 
     def invitations(self) -> list[OpenInvitation]:
@@ -235,7 +244,7 @@ class Admission:
         closed.sort(key=lambda each: each.expires_us)
         return [*closed[-INVITATIONS_MAX:], *self.invitations()]
 
-    async def revoke(self, beginning: str) -> OpenInvitation:
+    async def revoke(self, id_prefix: str) -> OpenInvitation:
         """Revoke the invitation whose id starts with `id_prefix`, and return once that is durable.
 
         No node can join with it afterwards, but a node that has already joined stays admitted.
@@ -243,13 +252,13 @@ class Admission:
         """
         async with self._editing:
             still_open = self.invitations()
-            found = [each for each in still_open if beginning and each.id.startswith(beginning)]
+            found = [each for each in still_open if id_prefix and each.id.startswith(id_prefix)]
             if len(found) != 1:
                 how_many = "no open invitation has" if not found else "several invitations have"
-                raise InvalidArgument(f"{how_many} an id that begins with {beginning[:32]!r}")
+                raise InvalidArgument(f"{how_many} an id that begins with {id_prefix[:32]!r}")
             revoked = replace(found[0], expires_us=self._clock.now_us())
             others = [each for each in self._known() if each is not found[0]]
-            await self._keep_open([revoked, *others])
+            await self._save_invitations([revoked, *others])
             return found[0]
 
     def network_keys(self) -> list[bytes]:
@@ -267,7 +276,7 @@ class Admission:
             raise InvitationExpired("the invitation has expired or was revoked")
         if found.joined not in (None, joiner):
             raise InvitationUsed("the invitation was used by another node: ask for a new one")
-        if self.members.standing(joiner) is Standing.REMOVED:
+        if self.members.status(joiner) is MemberStatus.REMOVED:
             raise Removed("this node's key was removed from the cluster: it needs a new one")
         return found
 
@@ -276,12 +285,12 @@ class Admission:
         async with self._editing:
             found = self.check_invited(key, joiner)
             others = [each for each in self._known() if each is not found]
-            await self._keep_open([*others, replace(found, joined=joiner)])
-            await self._change(self.members.with_standing(joiner, Standing.ADMITTED))
+            await self._save_invitations([*others, replace(found, joined=joiner)])
+            await self._change(self.members.with_status(joiner, MemberStatus.ADMITTED))
 
-    async def _keep_open(self, invitations: list[OpenInvitation]) -> None:
+    async def _save_invitations(self, invitations: list[OpenInvitation]) -> None:
         stored = [[each.network_key, each.expires_us, each.joined] for each in invitations]
-        await self._keep(_INVITATIONS, stored)
+        await self._save(_INVITATIONS, stored)
         self._open = invitations
 
 

@@ -13,17 +13,17 @@ from typing import Any, Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.mesh.admission import Admission
-from garage_lite.core.net.rpc.session import JSON_API, Handler, Request
+from garage_lite.core.net.rpc.session import JSON_API, Handler, RpcRequest
 from garage_lite.core.net.rpc.transport import Link
-from garage_lite.core.wire.hello import Greeting, read_greeting
+from garage_lite.core.wire.hello import Hello, read_hello
 
 HELLO: Final = "mesh/hello"
-LOOK: Final = "mesh/look"
+PREVIEW: Final = "mesh/look"
 JOIN: Final = "mesh/join"
 ALARM: Final = "mesh/alarm"
 
 
-class Door(Mapping[str, Handler]):
+class LinkAuthorizer(Mapping[str, Handler]):
     """The handlers available to one incoming link, evaluated anew for each call."""
 
     def __init__(
@@ -32,7 +32,7 @@ class Door(Mapping[str, Handler]):
         network_key: bytes,
         handlers: Mapping[str, Handler],
         admission: Admission,
-        welcome: Callable[[Link, Greeting], Awaitable[Any]],
+        welcome: Callable[[Link, Hello], Awaitable[Any]],
         invited: Mapping[str, Callable[[Link], Awaitable[Any]]],
     ) -> None:
         """Create the authorizer. `invited` holds the handlers for links established with an
@@ -40,20 +40,20 @@ class Door(Mapping[str, Handler]):
         self._link = link
         self._handlers = handlers
         self._admission = admission
-        self._welcome = welcome
-        self._for_invited = invited
-        self._invited = not hmac.compare_digest(link.network_key, network_key)
+        self._accept_hello = welcome
+        self._invited_handlers = invited
+        self._is_invited = not hmac.compare_digest(link.network_key, network_key)
         self._is_peer = False
 
     def __getitem__(self, endpoint: str) -> Handler:
-        if self._invited:
-            answer = self._for_invited.get(endpoint)
-            return self._refuse if answer is None else lambda _: answer(self._link)
+        if self._is_invited:
+            respond = self._invited_handlers.get(endpoint)
+            return self._refuse if respond is None else lambda _: respond(self._link)
         if endpoint == HELLO:
-            return self._greet
+            return self._handle_hello
         if self._is_peer:
             return self._handlers[endpoint]
-        return self._operate if endpoint == JSON_API else self._refuse
+        return self._handle_operation if endpoint == JSON_API else self._refuse
 
     def __iter__(self) -> Iterator[str]:
         return iter((HELLO, JSON_API))
@@ -61,17 +61,17 @@ class Door(Mapping[str, Handler]):
     def __len__(self) -> int:
         return 2
 
-    async def _greet(self, request: Request) -> Any:
+    async def _handle_hello(self, request: RpcRequest) -> Any:
         if self._is_peer:
             raise AccessDenied("this link was greeted already")
-        answer = await self._welcome(self._link, read_greeting(request.payload))
+        respond = await self._accept_hello(self._link, read_hello(request.payload))
         self._is_peer = True
-        return answer
+        return respond
 
-    async def _operate(self, request: Request) -> Any:
-        self._admission.check_stranger(request.peer)
+    async def _handle_operation(self, request: RpcRequest) -> Any:
+        self._admission.check_client(request.peer)
         return await self._handlers[JSON_API](request)
 
-    async def _refuse(self, request: Request) -> Any:
+    async def _refuse(self, request: RpcRequest) -> Any:
         self._admission.check(request.peer)
         raise AccessDenied("greet first")

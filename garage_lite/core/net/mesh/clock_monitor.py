@@ -13,16 +13,22 @@ from typing import Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.ports import Clock
-from garage_lite.core.wire.clock_skew import SKEWED_US, ClockState, Judgement, judge, nearest_median
+from garage_lite.core.wire.clock_skew import (
+    SKEWED_US,
+    ClockAssessment,
+    ClockState,
+    assess_clock,
+    nearest_median,
+)
 
 log = logging.getLogger("garage_lite.core.cluster.clocks")
 
-LOOK_SECONDS: Final = 2.0
+CHECK_SECONDS: Final = 2.0
 FACT: Final = "clock"
 """Name of the fact with which a node reports whether it trusts its own clock."""
 
 
-class Clocks:
+class ClockMonitor:
     """A periodic check of this node's clock."""
 
     def __init__(self, mesh: Mesh, clock: Clock, floor_us: int) -> None:
@@ -31,15 +37,15 @@ class Clocks:
         self._clock = clock
         self._floor_us = floor_us
         self._started_us = clock.monotonic_us()
-        self._found = Judgement(ClockState.GOOD)
+        self._assessment = ClockAssessment(ClockState.GOOD)
         self._task: asyncio.Task[None] | None = None
-        mesh.tell(FACT, self.is_sane)
-        self.look()
+        mesh.publish_fact(FACT, self.is_sane)
+        self.check()
 
-    def judgement(self) -> Judgement:
+    def assess(self) -> ClockAssessment:
         """Return an up-to-date assessment of the clock."""
         waited_us = self._clock.monotonic_us() - self._started_us
-        return judge(self._clock.now_us(), self._floor_us, self._skews(), waited_us)
+        return assess_clock(self._clock.now_us(), self._floor_us, self._skews(), waited_us)
 
     def _skews(self) -> list[int]:
         """Return how far ahead the clocks of the peers are, for the peers that trust their own."""
@@ -52,12 +58,12 @@ class Clocks:
     def is_sane(self) -> bool:
         """Return whether this node may timestamp a write, as of the last check. This call is
         cheap."""
-        return self._found.may_stamp
+        return self._assessment.allows_writes
 
     def shared_us(self) -> int | None:
         """Return the median time of the nodes, including this one, or None while this node's clock
         is untrusted."""
-        if not self._found.may_stamp:
+        if not self._assessment.allows_writes:
             return None
         return self._clock.now_us() + nearest_median([0, *self._skews()])
 
@@ -71,23 +77,23 @@ class Clocks:
 
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
-            self.look()
+            await asyncio.sleep(CHECK_SECONDS)
+            self.check()
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Reassess the clock and report any change."""
-        before, found = self._found, self.judgement()
-        self._found = found
+        before, found = self._assessment, self.assess()
+        self._assessment = found
         if found.state is ClockState.GOOD:
-            self._mesh.complaints.clear_alarm(FACT)
+            self._mesh.warnings.clear_alarm(FACT)
         else:
-            self._mesh.complaints.raise_alarm(FACT, found.reason)
+            self._mesh.warnings.raise_alarm(FACT, found.reason)
         if found.state is not before.state:
             log.warning("%s", found.reason or "This node's clock agrees with its peers' again.")
         for view in self._mesh.peers():
             if view.is_up and view.skew_us is not None and abs(view.skew_us) > SKEWED_US:
                 where = "ahead of" if view.skew_us > 0 else "behind"
                 name = view.node.hex()[:16]
-                self._mesh.complaints.say(
+                self._mesh.warnings.log_once(
                     f"The clock of node {name} is more than 10 seconds {where} this node's"
                 )

@@ -16,10 +16,10 @@ from typing import Any, Final, Protocol
 from garage_lite.core.errors import NodeError, TooBusy
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.discovery.reachability import DialledBack, Tried
+from garage_lite.core.wire.discovery.reachability import DialAttempt, DialBackResult
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX, read_address
 
@@ -28,7 +28,7 @@ DIAL_SECONDS: Final = 8.0
 """Timeout per address. All addresses are tried concurrently."""
 DIALS_MAX: Final = 2
 """Maximum number of dial-back requests served concurrently."""
-ASKED_MAX: Final = 3
+PEERS_QUERIED_MAX: Final = 3
 """Number of peers to query. Distant peers are the most informative, and one peer may be on the same
 LAN."""
 
@@ -51,20 +51,20 @@ class DialBack:
 
     def __init__(self, mesh: Dialler) -> None:
         self._mesh = mesh
-        self._helped = 0
+        self._in_flight = 0
 
-    async def answer(self, request: Request) -> Any:
+    async def handle(self, request: RpcRequest) -> Any:
         """Dial the caller at each address and return the results. Raises WireDamaged, TooBusy."""
         if not isinstance(request.payload, list) or len(request.payload) > ADDRESSES_MAX:
             raise WireDamaged("a list of addresses to try can't be read")
         addresses = [read_address(each) for each in request.payload]
-        if self._helped >= DIALS_MAX:
+        if self._in_flight >= DIALS_MAX:
             raise TooBusy
-        self._helped += 1
+        self._in_flight += 1
         try:
             tried = await asyncio.gather(*(self._try(request.peer, each) for each in addresses))
         finally:
-            self._helped -= 1
+            self._in_flight -= 1
         return [tried, self._mesh.seen_at(request.peer)]
 
     async def _try(self, node: NodeId, address: TcpAddress) -> list[Any]:
@@ -78,19 +78,23 @@ class DialBack:
         return [str(address), True, ""]
 
 
-async def ask_peers(
+async def request_dial_backs(
     cluster: Cluster, addresses: list[TcpAddress], round_trip: Callable[[NodeId], float]
-) -> list[DialledBack]:
+) -> list[DialBackResult]:
     """Ask peers to dial these addresses, and return the results of those that respond.
 
     The most distant peers are preferred.
     """
-    peers = sorted(cluster.peers.connected(), key=round_trip, reverse=True)[:ASKED_MAX]
-    asked: list[Awaitable[DialledBack | None]] = [_ask(cluster, peer, addresses) for peer in peers]
-    return [answer for answer in await asyncio.gather(*asked) if answer is not None]
+    peers = sorted(cluster.peers.connected(), key=round_trip, reverse=True)[:PEERS_QUERIED_MAX]
+    requests: list[Awaitable[DialBackResult | None]] = [
+        _request_dial_back(cluster, peer, addresses) for peer in peers
+    ]
+    return [answer for answer in await asyncio.gather(*requests) if answer is not None]
 
 
-async def _ask(cluster: Cluster, peer: NodeId, addresses: list[TcpAddress]) -> DialledBack | None:
+async def _request_dial_back(
+    cluster: Cluster, peer: NodeId, addresses: list[TcpAddress]
+) -> DialBackResult | None:
     texts = [str(address) for address in addresses[:ADDRESSES_MAX]]
     try:
         reply = await cluster.call(peer, DIAL_BACK, texts, timeout=2 * DIAL_SECONDS)
@@ -99,9 +103,9 @@ async def _ask(cluster: Cluster, peer: NodeId, addresses: list[TcpAddress]) -> D
     match reply.payload:
         case [list() as tried, str() | None as seen]:
             results = tuple(
-                Tried(str(each[0])[:300], each[1] is True, str(each[2])[:200])
+                DialAttempt(str(each[0])[:300], each[1] is True, str(each[2])[:200])
                 for each in tried[:ADDRESSES_MAX]
                 if isinstance(each, list) and len(each) == 3
             )
-            return DialledBack(peer.hex(), results, seen)
+            return DialBackResult(peer.hex(), results, seen)
     return None

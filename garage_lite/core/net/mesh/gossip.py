@@ -20,8 +20,8 @@ import msgpack
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.mesh.admission import Admission, Memory
-from garage_lite.core.net.rpc.session import Reply, Request
+from garage_lite.core.net.mesh.admission import Admission, StateStore
+from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import read_members
@@ -33,14 +33,14 @@ GOSSIP: Final = "mesh/gossip"
 ALL: Final = "all"
 NEWS: Final = "news"
 ROUND_SECONDS: Final = 60.0
-SOON_SECONDS: Final = 0.1
+COALESCE_SECONDS: Final = 0.1
 """Delay that lets changes which arrive together be sent together."""
 CALL_SECONDS: Final = 10.0
 _PEERS: Final = "peers"
 _SAVED: Final = "peers_saved"
 """Time at which the peer list was saved, in ms since the Unix epoch. The ages in the list are
 relative to it."""
-_OFF_MS_MAX: Final = FORGET_MS // 2
+_DOWNTIME_MS_MAX: Final = FORGET_MS // 2
 """Cap on the downtime that is added to those ages, so that a node still knows its peers after a
 long outage."""
 
@@ -53,7 +53,7 @@ class Gossip:
         book: PeerBook,
         admission: Admission,
         clock: Clock,
-        call: Callable[[NodeId, str, Any, float], Awaitable[Reply]],
+        call: Callable[[NodeId, str, Any, float], Awaitable[RpcReply]],
         connected: Callable[[], Collection[NodeId]],
         learnt: Callable[[], None],
     ) -> None:
@@ -64,75 +64,75 @@ class Gossip:
         self._call = call
         self._connected = connected
         self._learnt = learnt
-        self._memory: Memory | None = None
+        self._state_store: StateStore | None = None
         self._news = asyncio.Event()
         self._changed: set[NodeId] = set()
         """Nodes with changes that have yet to be forwarded."""
         self._members_changed = False
-        self._stale = False
+        self._dirty = False
         """Whether the peer book has unsaved changes."""
         self._turn = 0
-        admission.on_change(self._tell_members)
+        admission.on_change(self._mark_members_changed)
 
-    def load(self, memory: Memory) -> None:
+    def load(self, state_store: StateStore) -> None:
         """Load the peer list that was saved before the restart."""
-        self._memory = memory
-        row = memory.get(_PEERS)
+        self._state_store = state_store
+        row = state_store.get(_PEERS)
         if row is None:
             return
         try:
             stored = msgpack.unpackb(row, raw=False)
-            self._book.merge(stored, self._now_ms() - self._off_ms(), self._admission.admits)
+            self._book.merge(stored, self._now_ms() - self._downtime_ms(), self._admission.admits)
         except (ValueError, msgpack.UnpackException, WireDamaged) as error:
             log.warning("The list of known peers can't be read and is begun anew: %s", error)
 
-    def _off_ms(self) -> int:
+    def _downtime_ms(self) -> int:
         """Return the time since the peer book was saved, according to the wall clock."""
-        saved = self._memory.get(_SAVED) if self._memory is not None else None
+        saved = self._state_store.get(_SAVED) if self._state_store is not None else None
         if saved is None:
             return 0
         passed_ms = self._clock.now_us() // 1000 - int.from_bytes(saved, "big")
-        return min(max(0, passed_ms), _OFF_MS_MAX)
+        return min(max(0, passed_ms), _DOWNTIME_MS_MAX)
 
     async def save(self) -> None:
         """Save the peer book and return once it is durable."""
-        if self._memory is not None and self._stale:
-            self._stale = False
+        if self._state_store is not None and self._dirty:
+            self._dirty = False
             packed: bytes = msgpack.packb(self._book.gossip(self._now_ms()), use_bin_type=True)
             saved_ms = self._clock.now_us() // 1000
-            await self._memory.set(_PEERS, packed)
-            await self._memory.set(_SAVED, saved_ms.to_bytes(8, "big"))
+            await self._state_store.set(_PEERS, packed)
+            await self._state_store.set(_SAVED, saved_ms.to_bytes(8, "big"))
 
-    def tell_on(self, nodes: Collection[NodeId]) -> None:
+    def mark_changed(self, nodes: Collection[NodeId]) -> None:
         """Schedule the changes to these nodes to be forwarded and saved."""
         self._changed |= set(nodes)
-        self._stale = True
+        self._dirty = True
         self._news.set()
 
-    def _tell_members(self) -> None:
+    def _mark_members_changed(self) -> None:
         self._members_changed = True
         self._news.set()
 
     async def exchange_with(self, node: NodeId) -> None:
         """Exchange the full state with a node. Failures are left to the link to handle."""
-        await self._tell(node, [ALL, self._book.gossip(self._now_ms()), self._members()])
+        await self._send(node, [ALL, self._book.gossip(self._now_ms()), self._members()])
 
-    async def _tell(self, node: NodeId, told: list[Any]) -> None:
+    async def _send(self, node: NodeId, message: list[Any]) -> None:
         try:
-            reply = await self._call(node, GOSSIP, told, CALL_SECONDS)
-            await self._take(reply.payload)
+            reply = await self._call(node, GOSSIP, message, CALL_SECONDS)
+            await self._merge(reply.payload)
         except NodeError as error:
             log.debug("no gossip with node %s: %s", node.hex()[:16], error)
 
-    async def answer(self, request: Request) -> Any:
+    async def handle(self, request: RpcRequest) -> Any:
         """Merge a peer's gossip and respond. Raises WireDamaged if it is malformed."""
         match request.payload:
             case [what, *_] if what == ALL:
-                answer = [NEWS, self._book.gossip(self._now_ms()), self._members()]
+                response = [NEWS, self._book.gossip(self._now_ms()), self._members()]
             case _:
-                answer = [NEWS, [], []]
-        await self._take(request.payload)
-        return answer
+                response = [NEWS, [], []]
+        await self._merge(request.payload)
+        return response
 
     async def run(self) -> None:
         """Forward changes and exchange state periodically, until cancelled."""
@@ -143,9 +143,9 @@ class Gossip:
             except TimeoutError:
                 await self._exchange_with_one()
                 continue
-            await asyncio.sleep(SOON_SECONDS)
+            await asyncio.sleep(COALESCE_SECONDS)
             self._news.clear()
-            await self._tell_news()
+            await self._broadcast_changes()
             try:
                 await self.save()
             except NodeError as error:
@@ -157,25 +157,25 @@ class Gossip:
         if peers:
             self._turn += 1
             await self.exchange_with(peers[self._turn % len(peers)])
-        self._book.forget_the_lost(self._now_ms(), ())
+        self._book.expire(self._now_ms(), ())
 
-    async def _tell_news(self) -> None:
+    async def _broadcast_changes(self) -> None:
         changed, self._changed = self._changed, set()
         members = self._members() if self._members_changed else []
         self._members_changed = False
         news = [NEWS, self._book.gossip(self._now_ms(), changed), members]
-        await asyncio.gather(*(self._tell(node, news) for node in self._connected()))
+        await asyncio.gather(*(self._send(node, news) for node in self._connected()))
 
     def _members(self) -> list[Any]:
-        return self._admission.members.told()
+        return self._admission.members.to_wire()
 
-    async def _take(self, payload: Any) -> None:
+    async def _merge(self, payload: Any) -> None:
         match payload:
             case [str(), gossip, members, *_]:
                 await self._admission.merge(read_members(members))
                 news = self._book.merge(gossip, self._now_ms(), self._admission.admits)
                 if news:
-                    self.tell_on(news)
+                    self.mark_changed(news)
                     self._learnt()
                 return
         raise WireDamaged("a peer's gossip can't be read")

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.net.mesh.admission import InvitationExpired, InvitationUsed, Removed
-from garage_lite.core.net.mesh.authorization import JOIN, LOOK
+from garage_lite.core.net.mesh.authorization import JOIN, PREVIEW
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.session import RpcClient
 from garage_lite.core.net.rpc.transport import OtherVersion, Refused, Unreachable
@@ -54,7 +54,7 @@ class JoinFailed(Unavailable):
         self.fault = fault
 
 
-class Sight(NamedTuple):
+class ClusterPreview(NamedTuple):
     """Information that the inviting node provides before a join."""
 
     address: TcpAddress
@@ -68,7 +68,7 @@ class Sight(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Enrolled:
+class JoinGrant:
     """The configuration that a node needs in order to be a cluster member."""
 
     rpc_secret: str = field(repr=False)
@@ -93,35 +93,37 @@ _REASONS: Final = (
 )
 
 
-async def look(invitation: Invitation, key: NodeKey, clock: Clock, entropy: Entropy) -> Sight:
+async def preview_cluster(
+    invitation: Invitation, key: NodeKey, clock: Clock, entropy: Entropy
+) -> ClusterPreview:
     """Fetch a preview of the cluster without consuming the invitation. Raises JoinFailed."""
 
-    async def ask(client: RpcClient, address: TcpAddress) -> Sight:
+    async def send(client: RpcClient, address: TcpAddress) -> ClusterPreview:
         begun_us = clock.now_us()
-        answer = await client.call(LOOK, None, timeout=CALL_SECONDS)
-        return _read_sight(answer, address, (begun_us + clock.now_us()) // 2)
+        response = await client.call(PREVIEW, None, timeout=CALL_SECONDS)
+        return _read_preview(response, address, (begun_us + clock.now_us()) // 2)
 
-    return await _at_any_address(invitation, key, entropy, ask)
+    return await _at_any_address(invitation, key, entropy, send)
 
 
-async def enrol(invitation: Invitation, key: NodeKey, entropy: Entropy) -> Enrolled:
+async def redeem_invitation(invitation: Invitation, key: NodeKey, entropy: Entropy) -> JoinGrant:
     """Redeem the invitation, so that the cluster admits this node.
 
     The request is idempotent, so it is sent to all addresses at once. Raises JoinFailed.
     """
 
-    async def ask(client: RpcClient, address: TcpAddress) -> Enrolled:
-        answer = await client.call(JOIN, None, timeout=CALL_SECONDS)
-        return _read_enrolled(answer, Peer(invitation.inviter, address))
+    async def send(client: RpcClient, address: TcpAddress) -> JoinGrant:
+        response = await client.call(JOIN, None, timeout=CALL_SECONDS)
+        return _read_grant(response, Peer(invitation.inviter, address))
 
-    return await _at_any_address(invitation, key, entropy, ask)
+    return await _at_any_address(invitation, key, entropy, send)
 
 
 async def _at_any_address(
     invitation: Invitation,
     key: NodeKey,
     entropy: Entropy,
-    ask: Callable[[RpcClient, TcpAddress], Awaitable[T]],
+    send: Callable[[RpcClient, TcpAddress], Awaitable[T]],
 ) -> T:
     """Try all addresses concurrently and return the first response.
 
@@ -132,7 +134,7 @@ async def _at_any_address(
         inviter = Peer(invitation.inviter, address)
         try:
             async with RpcClient(inviter, network_key(invitation.secret), entropy, key) as client:
-                return await ask(client, address)
+                return await send(client, address)
         except PeerFailed as error:
             fault = _FAULTS.get(error.code, JoinFault.REFUSED)
             raise JoinFailed(fault, f"The node refuses: {error.message}.") from error
@@ -149,10 +151,10 @@ async def _at_any_address(
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    raise _nowhere(failures)
+    raise _unreachable_error(failures)
 
 
-def _nowhere(failures: list[Unreachable]) -> JoinFailed:
+def _unreachable_error(failures: list[Unreachable]) -> JoinFailed:
     """Return the error for a join that reached no address, based on the attempt that got
     furthest."""
     reasons = "; ".join(error.message for error in failures)
@@ -166,20 +168,20 @@ def _unreadable() -> JoinFailed:
     return JoinFailed(JoinFault.VERSION, "The node's answer can't be read.")
 
 
-def _read_sight(answer: Any, address: TcpAddress, now_us: int) -> Sight:
-    match answer:
+def _read_preview(response: Any, address: TcpAddress, now_us: int) -> ClusterPreview:
+    match response:
         case {"now_us": int() as theirs_us, "nodes": int() as nodes, "facts": dict() as facts}:
             hostname = version = ""
             match facts.get("status"):
                 case {"hostname": str() as hostname, "garageVersion": str() as version}:
                     pass
             name = hostname[:_NAME_CHARS_MAX]
-            return Sight(address, name, version[:64], nodes, theirs_us - now_us)
+            return ClusterPreview(address, name, version[:64], nodes, theirs_us - now_us)
     raise _unreadable()
 
 
-def _read_enrolled(answer: Any, inviter: Peer) -> Enrolled:
-    match answer:
+def _read_grant(response: Any, inviter: Peer) -> JoinGrant:
+    match response:
         case {
             "rpc_secret": str() as secret,
             "rpc_admission": "secret" | "explicit" as admission,
@@ -189,7 +191,7 @@ def _read_enrolled(answer: Any, inviter: Peer) -> Enrolled:
                 named = [str(parse_peer(str(peer))) for peer in peers[:PEERS_MAX]]
             except ValueError as error:
                 raise _unreadable() from error
-            return Enrolled(secret, admission, list(dict.fromkeys([str(inviter), *named])))
+            return JoinGrant(secret, admission, list(dict.fromkeys([str(inviter), *named])))
     raise _unreadable()
 
 

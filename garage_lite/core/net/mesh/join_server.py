@@ -23,7 +23,7 @@ log = logging.getLogger("garage_lite.core.cluster.reception")
 
 
 @dataclass(frozen=True, slots=True)
-class Reception:
+class JoinServer:
     """The handlers of the join endpoints."""
 
     me: NodeId
@@ -35,7 +35,7 @@ class Reception:
     own_addresses: Callable[[str | None], tuple[TcpAddress, ...]]
     facts: Callable[[], Facts]
 
-    async def look(self, link: Link) -> Any:
+    async def preview(self, link: Link) -> Any:
         """Check that the invited node may join, and return a preview of the cluster.
 
         Raises NotAdmitted, Removed.

@@ -9,16 +9,16 @@ from typing import Final
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.rpc.session import Request, Session
+from garage_lite.core.net.rpc.session import RpcRequest, Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.ports import Clock
 from garage_lite.core.wire.address import Address
 from garage_lite.core.wire.cipher import ciphers
 from garage_lite.core.wire.frames import WireDamaged
-from garage_lite.core.wire.heartbeat import Pulse
-from garage_lite.core.wire.hello import Facts, Greeting, read_facts
+from garage_lite.core.wire.heartbeat import Heartbeat
+from garage_lite.core.wire.hello import Facts, Hello, read_facts
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.core.wire.peer_book import LinkName
+from garage_lite.core.wire.peer_book import LinkId
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.mesh_link")
@@ -26,9 +26,9 @@ log = logging.getLogger("garage_lite.core.cluster.mesh_link")
 PING: Final = "mesh/ping"
 """nil -> [the responding node's wall clock in microseconds, its facts]"""
 PING_SECONDS: Final = 3.0
-PROOF_SECONDS: Final = 2.0
+PROBE_SECONDS: Final = 2.0
 """Timeout of the liveness probe in `is_alive`."""
-OPENED: Final = "opened"
+WIDE_CIPHERS_FACT: Final = "opened"
 """Name of the fact that lists the ciphers with which a node can decrypt wide frames."""
 
 
@@ -37,11 +37,11 @@ class MeshLink:
 
     def __init__(
         self,
-        name: LinkName,
+        name: LinkId,
         node: NodeId,
         link: Link,
         session: Session,
-        greeting: Greeting,
+        hello: Hello,
         addresses: Sequence[Address],
         clock: Clock,
     ) -> None:
@@ -50,13 +50,13 @@ class MeshLink:
         self.node = node
         self.link = link
         self.session = session
-        self.boot = greeting.boot
-        self.facts: Facts = greeting.facts
+        self.boot = hello.boot
+        self.facts: Facts = hello.facts
         self.addresses = tuple(addresses)
-        self.pulse = Pulse()
+        self.heartbeat = Heartbeat()
         self._clock = clock
-        link.is_greeted = True
-        link.widen(greeting.facts.get(OPENED))
+        link.is_mesh_peer = True
+        link.enable_wide_frames(hello.facts.get(WIDE_CIPHERS_FACT))
 
     @property
     def address(self) -> Address | None:
@@ -68,35 +68,35 @@ class MeshLink:
         A response updates the heartbeat and the facts, unless it only says that the peer is too
         busy.
         """
-        self.pulse.sent(self._clock.monotonic_us())
+        self.heartbeat.on_sent(self._clock.monotonic_us())
         try:
             reply = await self.session.call(PING, None, timeout=timeout, priority=URGENT)
             peer_wall_us, facts = _read_pong(reply.payload)
         except PeerFailed:
-            self.pulse.excused()
+            self.heartbeat.on_busy()
             return True
         except NodeError as error:
-            self.pulse.failed()
+            self.heartbeat.on_timeout()
             log.debug("node %s did not answer a ping: %s", self.node.hex()[:16], error)
             return False
-        self.pulse.answered(self._clock.monotonic_us(), self._clock.now_us(), peer_wall_us)
+        self.heartbeat.on_response(self._clock.monotonic_us(), self._clock.now_us(), peer_wall_us)
         self.facts = facts
         return True
 
     async def keep_alive(self, timeout: float) -> None:  # noqa: ASYNC109
         """Ping until the link is closed, and abort the link if the peer stops responding."""
         while not self.link.closed.done():
-            if not await self.ping(timeout) and self.pulse.is_dead:
+            if not await self.ping(timeout) and self.heartbeat.is_dead:
                 self.link.abort(Unreachable("the node does not answer any more"))
                 return
-            if not self.pulse.failures:
+            if not self.heartbeat.failures:
                 await asyncio.sleep(PING_SECONDS)
 
     async def is_alive(self) -> bool:
         """Return whether the peer responds to one immediate probe, separate from the regular
         pings."""
         try:
-            await self.session.call(PING, None, timeout=PROOF_SECONDS, priority=URGENT)
+            await self.session.call(PING, None, timeout=PROBE_SECONDS, priority=URGENT)
         except PeerFailed:
             return True
         except NodeError:
@@ -104,12 +104,12 @@ class MeshLink:
         return True
 
 
-def opened() -> list[str]:
+def wide_cipher_names() -> list[str]:
     """Return the value of this node's WIDE_CIPHERS_FACT."""
     return [cipher.name for cipher in ciphers()]
 
 
-def pong(request: Request, clock: Clock, facts: Facts) -> list[object]:
+def pong(request: RpcRequest, clock: Clock, facts: Facts) -> list[object]:
     """Return the response to a ping."""
     return [clock.now_us(), dict(facts)]
 

@@ -16,13 +16,13 @@ from typing import Any, Final
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.link import MeshLink
-from garage_lite.core.net.rpc.rate_limit import Uplink
+from garage_lite.core.net.rpc.rate_limit import UplinkLimiter
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.wire.address import Address
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.hello import Facts
-from garage_lite.core.wire.peer_book import PEERS_MAX, PeerBook, preferred
+from garage_lite.core.wire.peer_book import PEERS_MAX, PeerBook, preferred_link
 
 log = logging.getLogger("garage_lite.core.cluster.link_table")
 
@@ -55,7 +55,7 @@ class LinkTable:
         self._spawn = spawn
         self._ping_seconds = ping_seconds
         self._lost = lost
-        self.uplink = Uplink()
+        self.uplink = UplinkLimiter()
         """Rate limiter shared by all links. Relayed traffic is counted on the link to the relay."""
         self._links: dict[NodeId, list[MeshLink]] = {}
         self._best: dict[NodeId, MeshLink] = {}
@@ -77,72 +77,72 @@ class LinkTable:
     def direct(self) -> list[NodeId]:
         """Return the nodes that are connected without a relay, nearest first."""
         now_us = self._clock.monotonic_us()
-        links = [mine for mine in self._best.values() if not mine.name.relayed]
-        links.sort(key=lambda mine: mine.pulse.round_trip_us(now_us))
-        return [mine.node for mine in links]
+        links = [mesh_link for mesh_link in self._best.values() if not mesh_link.name.relayed]
+        links.sort(key=lambda mesh_link: mesh_link.heartbeat.round_trip_us(now_us))
+        return [mesh_link.node for mesh_link in links]
 
     def best_links(self) -> Iterable[MeshLink]:
         return list(self._best.values())
 
-    def of(self, node: NodeId) -> list[MeshLink]:
+    def links_to(self, node: NodeId) -> list[MeshLink]:
         """Return all links to the node."""
         return list(self._links.get(node, ()))
 
-    def add(self, mine: MeshLink) -> bool:
+    def add(self, mesh_link: MeshLink) -> bool:
         """Add a link, and return whether the node was disconnected before.
 
         Raises Unreachable if the link is already closed.
         """
-        node = mine.node
-        if mine.link.closed.done():
+        node = mesh_link.node
+        if mesh_link.link.closed.done():
             raise Unreachable("the link was lost while greeting")
-        if not mine.name.relayed:
-            mine.session.uplink = self.uplink
+        if not mesh_link.name.relayed:
+            mesh_link.session.uplink = self.uplink
         is_new = node not in self._best
-        self._links.setdefault(node, []).append(mine)
+        self._links.setdefault(node, []).append(mesh_link)
         self._choose(node)
-        mine.link.closed.add_done_callback(lambda _: self.drop(mine))
-        self._spawn(mine.keep_alive(self._ping_seconds))
+        mesh_link.link.closed.add_done_callback(lambda _: self.drop(mesh_link))
+        self._spawn(mesh_link.keep_alive(self._ping_seconds))
         if is_new:
-            where = "through another node" if mine.name.relayed else f"at {mine.address}"
+            where = "through another node" if mesh_link.name.relayed else f"at {mesh_link.address}"
             log.info("Connected to node %s %s", node.hex()[:16], where)
         else:
             self._spawn(self._close_spares(node))
         return is_new
 
-    def drop(self, mine: MeshLink) -> None:
+    def drop(self, mesh_link: MeshLink) -> None:
         """Remove a link that has closed."""
-        node = mine.node
+        node = mesh_link.node
         links = self._links.get(node, [])
-        if mine not in links:
+        if mesh_link not in links:
             return
-        links.remove(mine)
+        links.remove(mesh_link)
         if links:
             self._choose(node)
             return
         del self._links[node], self._best[node]
         self._last_facts.pop(node, None)
-        self._last_facts[node] = mine.facts
+        self._last_facts[node] = mesh_link.facts
         if len(self._last_facts) > PEERS_MAX:
             del self._last_facts[next(iter(self._last_facts))]
         fraction = int.from_bytes(self._entropy.token(2), "big") / 65536
         self._book.lost(node, self._now_ms(), fraction)
-        error = mine.link.error
+        error = mesh_link.link.error
         level = logging.WARNING if isinstance(error, WireDamaged) else logging.INFO
-        host = mine.link.remote_host
+        host = mesh_link.link.remote_host
         where = f"at {host}" if host else "through another node"
         log.log(level, "Lost node %s %s: %s", node.hex()[:16], where, error or "it closed the link")
         self._lost()
 
-    def cut(self, node: NodeId, error: Exception) -> None:
+    def disconnect(self, node: NodeId, error: Exception) -> None:
         """Abort all links to the node."""
-        for mine in self.of(node):
-            mine.link.abort(error)
-            self.drop(mine)
+        for mesh_link in self.links_to(node):
+            mesh_link.link.abort(error)
+            self.drop(mesh_link)
 
     async def close(self) -> None:
         """Close all links gracefully."""
-        links = [mine.link for links in self._links.values() for mine in links]
+        links = [mesh_link.link for links in self._links.values() for mesh_link in links]
         for link in links:
             link.close()
         if links:
@@ -151,16 +151,16 @@ class LinkTable:
             link.abort(Unreachable("this node is shutting down"))
 
     def _choose(self, node: NodeId) -> None:
-        links = {mine.name: mine for mine in self._links[node]}
-        self._best[node] = links[preferred(list(links))]
-        addresses = {address for mine in links.values() for address in mine.addresses}
+        links = {mesh_link.name: mesh_link for mesh_link in self._links[node]}
+        self._best[node] = links[preferred_link(list(links))]
+        addresses = {address for mesh_link in links.values() for address in mesh_link.addresses}
         relayed = self._best[node].name.relayed
         self._book.linked(node, () if relayed else addresses, self._now_ms(), relayed)
 
     async def _close_spares(self, node: NodeId) -> None:
         while len(self._links.get(node, ())) > 1:
             await asyncio.sleep(SPARE_SECONDS)
-            for spare in self.of(node):
+            for spare in self.links_to(node):
                 if spare is not self._best[node] and spare.session.is_idle:
                     spare.link.close()
 
@@ -194,14 +194,14 @@ def view_of(node: NodeId, book: PeerBook, links: LinkTable, now_us: int) -> Peer
         ago = None if seen_ms is None else (now_us // 1000 - seen_ms) / 1000
         address = places[0] if places else None
         return PeerView(node, address, False, ago, None, None, False, facts)
-    round_trip_us = best.pulse.round_trip_us(now_us)
+    round_trip_us = best.heartbeat.round_trip_us(now_us)
     return PeerView(
         node=node,
         address=best.address,
         is_up=True,
         seen_seconds_ago=0,
         round_trip=round_trip_us / 1_000_000 if round_trip_us < float("inf") else None,
-        skew_us=best.pulse.skew_us,
+        skew_us=best.heartbeat.skew_us,
         relayed=best.name.relayed,
         facts=facts,
     )

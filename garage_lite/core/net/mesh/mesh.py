@@ -25,22 +25,29 @@ from typing import Any, Final, cast
 
 from garage_lite.core.errors import InvalidArgument, NodeError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.mesh.admission import Admission, Memory, NotAdmitted, Removed
-from garage_lite.core.net.mesh.authorization import ALARM, HELLO, JOIN, LOOK, Door
+from garage_lite.core.net.mesh.admission import Admission, NotAdmitted, Removed, StateStore
+from garage_lite.core.net.mesh.authorization import ALARM, HELLO, JOIN, PREVIEW, LinkAuthorizer
 from garage_lite.core.net.mesh.gossip import GOSSIP, Gossip
-from garage_lite.core.net.mesh.join_server import Reception
-from garage_lite.core.net.mesh.link import OPENED, PING, PROOF_SECONDS, MeshLink, opened, pong
+from garage_lite.core.net.mesh.join_server import JoinServer
+from garage_lite.core.net.mesh.link import (
+    PING,
+    PROBE_SECONDS,
+    WIDE_CIPHERS_FACT,
+    MeshLink,
+    pong,
+    wide_cipher_names,
+)
 from garage_lite.core.net.mesh.link_table import LinkTable, PeerView, view_of
-from garage_lite.core.net.mesh.peer_warnings import Complaints
+from garage_lite.core.net.mesh.peer_warnings import PeerWarnings
 from garage_lite.core.net.mesh.relay import RELAY, RELAYED, Relays
-from garage_lite.core.net.rpc.dialer import first_reached, resolved
+from garage_lite.core.net.rpc.dialer import dial_first, resolve_address
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import (
     CALL_SECONDS,
     Handler,
-    Reply,
-    Request,
+    RpcReply,
+    RpcRequest,
     RpcServer,
     Session,
 )
@@ -49,19 +56,19 @@ from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import SEED_BYTES, Handshake
-from garage_lite.core.wire.hello import BOOT_BYTES, Facts, Greeting, read_welcome
-from garage_lite.core.wire.interfaces import WILDCARDS, told_addresses
-from garage_lite.core.wire.members import Mode
+from garage_lite.core.wire.hello import BOOT_BYTES, Facts, Hello, read_hello_response
+from garage_lite.core.wire.interfaces import WILDCARDS, advertised_addresses
+from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation
-from garage_lite.core.wire.peer_book import ADDRESSES_MAX, LinkName, PeerBook, Source
+from garage_lite.core.wire.peer_book import ADDRESSES_MAX, AddressSource, LinkId, PeerBook
 from garage_lite.core.wire.send_queue import NORMAL, URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.mesh")
 
-GREETING_SECONDS: Final = 10.0
+HELLO_SECONDS: Final = 10.0
 PING_TIMEOUT_SECONDS: Final = 5.0
-ACCEPTED_SECONDS: Final = PROOF_SECONDS + 3.0
+ACCEPTED_SECONDS: Final = PROBE_SECONDS + 3.0
 """Age after which a link proves that this node's id is not duplicated. By then, the peer that
 opened it has probed any other process with this id."""
 DIALS_MAX: Final = 16
@@ -79,7 +86,7 @@ class MeshSettings:
     subnet: str | None = None
     bind_outgoing: bool = False
     bootstrap: tuple[Peer, ...] = ()
-    mode: Mode = Mode.SECRET
+    mode: AdmissionMode = AdmissionMode.SECRET
     ping_seconds: float = PING_TIMEOUT_SECONDS
     """Timeout of a ping."""
     call_seconds_max: float | None = None
@@ -109,8 +116,8 @@ class Mesh:
         self.boot = entropy.token(BOOT_BYTES)
         self.bound = settings.bound
         """The listening address, with the actual port once started."""
-        self.complaints = Complaints(clock)
-        self._facts: dict[str, Callable[[], Any]] = {OPENED: opened}
+        self.warnings = PeerWarnings(clock)
+        self._facts: dict[str, Callable[[], Any]] = {WIDE_CIPHERS_FACT: wide_cipher_names}
         self._serial = 0
         self._wake = asyncio.Event()
         self._dials = asyncio.Semaphore(DIALS_MAX)
@@ -124,7 +131,7 @@ class Mesh:
         self._endpoints = endpoints
         configured = {peer.node for peer in settings.bootstrap}
         self.admission = Admission(key.node, settings.mode, configured, self._clock, self._entropy)
-        self.admission.on_change(self._shut_out)
+        self.admission.on_change(self._disconnect_unadmitted)
         self.book = PeerBook(key.node)
         self._links = LinkTable(
             self.book,
@@ -135,17 +142,22 @@ class Mesh:
             self._wake.set,
         )
         self._gossip = Gossip(
-            self.book, self.admission, self._clock, self._plain_call, self.connected, self._wake.set
+            self.book,
+            self.admission,
+            self._clock,
+            self._urgent_call,
+            self.connected,
+            self._wake.set,
         )
         self._server = RpcServer(
             key,
             settings.network_key,
             self._entropy,
-            handlers_for=self._door,
+            handlers_for=self._authorizer,
             others=self.admission.network_keys,
-            on_refused=self.complaints.refused,
+            on_refused=self.warnings.refused,
         )
-        reception = Reception(
+        join_server = JoinServer(
             key.node,
             settings.network_key,
             self.admission,
@@ -153,22 +165,22 @@ class Mesh:
             self._clock,
             self.connected,
             self.own_addresses,
-            self._told_facts,
+            self._current_facts,
         )
-        self._invited = {LOOK: reception.look, JOIN: reception.join}
+        self._invited = {PREVIEW: join_server.preview, JOIN: join_server.join}
         self._relays = Relays(self._links, self._server.accept)
-        endpoints.serve(RELAY, self._relays.carry)
-        endpoints.serve(RELAYED, self._relays.answer)
-        endpoints.serve(PING, self._answer_ping)
-        endpoints.serve(GOSSIP, self._gossip.answer)
-        endpoints.serve(ALARM, self._take_alarm)
+        endpoints.serve(RELAY, self._relays.forward)
+        endpoints.serve(RELAYED, self._relays.accept_relayed)
+        endpoints.serve(PING, self._handle_ping)
+        endpoints.serve(GOSSIP, self._gossip.handle)
+        endpoints.serve(ALARM, self._handle_alarm)
         return self
 
-    def tell(self, name: str, fact: Callable[[], Any]) -> None:
+    def publish_fact(self, name: str, fact: Callable[[], Any]) -> None:
         """Send `fact()`, a small value, to every peer with each ping."""
         self._facts[name] = fact
 
-    def limit(self, rate: Callable[[], int]) -> None:
+    def set_rate_limit(self, rate: Callable[[], int]) -> None:
         """Limit the total send rate to all peers to `rate()` bytes per second. 0 means
         unlimited."""
         self._links.uplink.rate = rate
@@ -177,15 +189,15 @@ class Mesh:
         """Register `listener(node)` to run whenever a disconnected node becomes connected."""
         self._listeners.append(listener)
 
-    async def start(self, memory: Memory) -> Address | None:
+    async def start(self, state_store: StateStore) -> Address | None:
         """Load the persisted state, start listening and dialling, and return the listening address.
 
         Raises StartupError, StorageFailed.
         """
-        await self.admission.load(memory)
-        self._gossip.load(memory)
+        await self.admission.load(state_store)
+        self._gossip.load(state_store)
         for peer in self._settings.bootstrap:
-            self.book.learn(peer.node, peer.address, Source.CONFIGURED, self._now_ms())
+            self.book.learn(peer.node, peer.address, AddressSource.CONFIGURED, self._now_ms())
         if self._settings.bound is not None:
             self.bound = await self._server.start(self._settings.bound)
             log.info("RPC listens on %s", self.bound)
@@ -215,7 +227,7 @@ class Mesh:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         best = self._links.best(node)
         if best is None:
             raise NotConnected(f"node {node.hex()[:16]} is not connected")
@@ -232,7 +244,7 @@ class Mesh:
         best = self._links.best(node)
         if best is None:
             return float("inf")
-        return best.pulse.round_trip_us(self._clock.monotonic_us()) / 1_000_000
+        return best.heartbeat.round_trip_us(self._clock.monotonic_us()) / 1_000_000
 
     # --- status and administration
 
@@ -247,7 +259,7 @@ class Mesh:
 
     def skews_us(self) -> list[int]:
         """Return how far each connected peer's clock is ahead of this node's, where known."""
-        found = (best.pulse.skew_us for best in self._links.best_links())
+        found = (best.heartbeat.skew_us for best in self._links.best_links())
         return [skew for skew in found if skew is not None]
 
     def own_addresses(self, link_host: str | None = None) -> tuple[TcpAddress, ...]:
@@ -257,7 +269,9 @@ class Mesh:
         """
         machine = self._machine_hosts()
         settings = self._settings
-        return told_addresses(settings.public, self.bound, settings.subnet, machine, link_host)
+        return advertised_addresses(
+            settings.public, self.bound, settings.subnet, machine, link_host
+        )
 
     def published_addresses(self) -> tuple[TcpAddress, ...]:
         """Return this node's addresses for nodes that have no link to it yet, most likely first.
@@ -281,10 +295,10 @@ class Mesh:
             self.admission.check_not_removed(peer.node)
             await self.admission.admit(peer.node)
         if self._links.best(peer.node) is not None:
-            self.book.learn(peer.node, peer.address, Source.TOLD, self._now_ms())
+            self.book.learn(peer.node, peer.address, AddressSource.FIRST_HAND, self._now_ms())
             return
         link = await self._open(peer.node, peer.address)
-        await self._greet(peer.node, link, peer.address)
+        await self._send_hello(peer.node, link, peer.address)
 
     async def reach(self, peer: Peer) -> None:
         """Complete a handshake with exactly this node at this address, then disconnect. Raises
@@ -303,7 +317,7 @@ class Mesh:
     def discovered(self, peer: Peer) -> None:
         """Record a peer found by service discovery. Only admitted peers are dialled."""
         if self.admission.admits(peer.node):
-            self.book.learn(peer.node, peer.address, Source.TOLD, self._now_ms())
+            self.book.learn(peer.node, peer.address, AddressSource.FIRST_HAND, self._now_ms())
             self._wake.set()
 
     # --- dialling
@@ -333,8 +347,8 @@ class Mesh:
                 await self._dial_at(node, places)
         except (NodeError, Removed, NotAdmitted) as error:
             tried = places if isinstance(error, Unreachable) else None
-            self.book.failed(node, tried, self._now_ms(), self._fraction())
-            self.complaints.not_reached(node, error)
+            self.book.failed(node, tried, self._now_ms(), self._random_fraction())
+            self.warnings.dial_failed(node, error)
         self._wake.set()
 
     async def _dial_at(self, node: NodeId, places: list[Address]) -> None:
@@ -344,16 +358,16 @@ class Mesh:
         succeeds. Also raises the errors of `_send_hello`.
         """
         try:
-            address, link = await first_reached(places, partial(self._open, node))
+            address, link = await dial_first(places, partial(self._open, node))
         except Unreachable:
             if self._links.best(node) is None:
                 with contextlib.suppress(Unreachable):
-                    await self._go_through_another(node)
+                    await self._dial_via_relay(node)
             raise
-        await self._greet(node, link, address)
+        await self._send_hello(node, link, address)
         self.book.reached(node, address)
 
-    async def _go_through_another(self, node: NodeId) -> None:
+    async def _dial_via_relay(self, node: NodeId) -> None:
         """Connect to a node through a relay. Raises Unreachable and the errors of `_send_hello`."""
 
         def handshake() -> Handshake:
@@ -361,7 +375,7 @@ class Mesh:
             return Handshake(self._settings.network_key, self.key.secret, seed, node)
 
         link = await self._relays.reach(node, handshake, self._session)
-        await self._greet(node, link, None)
+        await self._send_hello(node, link, None)
 
     def _session(self, link: Link) -> Session:
         """Create the session for an outgoing link."""
@@ -379,145 +393,153 @@ class Mesh:
             peer = Peer(node, place)
             return await connect(peer, key, secret, self._entropy, self._session, bind_host)
 
-        return (await first_reached(await resolved(address), dial))[1]
+        return (await dial_first(await resolve_address(address), dial))[1]
 
-    async def _greet(self, node: NodeId, link: Link, address: Address | None) -> None:
+    async def _send_hello(self, node: NodeId, link: Link, address: Address | None) -> None:
         """Exchange hellos on a new link and add it to the mesh, or close it on failure.
 
         Raises PeerFailed with the peer's reason, WireDamaged, LinkLost.
         """
         session = cast(Session, link.user)
         self._serial += 1
-        name = LinkName(self._relays.made(link), self.key.node, self._serial)
+        name = LinkId(self._relays.is_relayed(link), self.key.node, self._serial)
         try:
-            greeting = self._greeting(link, name.serial).told()
-            reply = await session.call(HELLO, greeting, timeout=GREETING_SECONDS, priority=URGENT)
-            theirs = read_welcome(reply.payload)
-            await self._settle_identity(node, theirs.boot, str(address))
+            hello = self._make_hello(link, name.serial).to_wire()
+            reply = await session.call(HELLO, hello, timeout=HELLO_SECONDS, priority=URGENT)
+            theirs = read_hello_response(reply.payload)
+            await self._check_unique_id(node, theirs.boot, str(address))
             places = (*([address] if address else []), *theirs.addresses)
-            self._up(MeshLink(name, node, link, session, theirs, places, self._clock))
+            self._add_link(MeshLink(name, node, link, session, theirs, places, self._clock))
         except BaseException:
             link.close()
             raise
 
-    def _greeting(self, link: Link, serial: int) -> Greeting:
+    def _make_hello(self, link: Link, serial: int) -> Hello:
         bound = self.bound
         port = bound.port if isinstance(bound, TcpAddress) else 0
-        return Greeting(
-            self.boot, serial, self.own_addresses(link.local_host), port, self._told_facts()
+        return Hello(
+            self.boot, serial, self.own_addresses(link.local_host), port, self._current_facts()
         )
 
     # --- accepting
 
-    def _door(self, link: Link) -> Mapping[str, Handler]:
-        return Door(
+    def _authorizer(self, link: Link) -> Mapping[str, Handler]:
+        return LinkAuthorizer(
             link,
             self._settings.network_key,
             self._endpoints.handlers,
             self.admission,
-            self._welcome,
+            self._accept_hello,
             self._invited,
         )
 
-    async def _welcome(self, link: Link, greeting: Greeting) -> Any:
+    async def _accept_hello(self, link: Link, hello: Hello) -> Any:
         """Respond to a hello and add the link to the mesh. Errors raised here are sent to the
         caller."""
         node, host = link.peer, link.remote_host
         if node == self.key.node:
-            if greeting.boot == self.boot:
+            if hello.boot == self.boot:
                 raise PeerFailed("Itself", "this is the node itself")
-            raise self.complaints.doubled(node, f"here and at {host}")
+            raise self.warnings.report_duplicate_id(node, f"here and at {host}")
         try:
             self.admission.check(node)
         except (NotAdmitted, Removed) as error:
-            self.complaints.say(f"Refused a connection from {host}: {error.message}", host)
+            self.warnings.log_once(f"Refused a connection from {host}: {error.message}", host)
             raise
-        is_seen = host and greeting.port and not host.startswith("fe80:")
-        seen = [TcpAddress(host, greeting.port)] if host and is_seen else []
-        await self._settle_identity(node, greeting.boot, str((*seen, host)[0]))
-        name = LinkName(self._relays.made(link), node, greeting.serial)
+        is_seen = host and hello.port and not host.startswith("fe80:")
+        seen = [TcpAddress(host, hello.port)] if host and is_seen else []
+        await self._check_unique_id(node, hello.boot, str((*seen, host)[0]))
+        name = LinkId(self._relays.is_relayed(link), node, hello.serial)
         session = cast(Session, link.user)
-        places = (*greeting.addresses, *seen)
-        self._up(MeshLink(name, node, link, session, greeting, places, self._clock))
-        return [self._greeting(link, 0).told(), host]
+        places = (*hello.addresses, *seen)
+        self._add_link(MeshLink(name, node, link, session, hello, places, self._clock))
+        return [self._make_hello(link, 0).to_wire(), host]
 
     # --- links
 
-    async def _settle_identity(self, node: NodeId, boot: bytes, place: str) -> None:
+    async def _check_unique_id(self, node: NodeId, boot: bytes, place: str) -> None:
         """Ensure that the process identified by `boot` is the only one with this node id.
 
         Links to a process that has since been restarted are closed. If the other process still
         responds, the id is duplicated and PeerFailed is raised.
         """
-        while older := [each for each in self._links.of(node) if each.boot != boot]:
+        while older := [each for each in self._links.links_to(node) if each.boot != boot]:
             if await older[0].is_alive():
-                error = self.complaints.doubled(node, f"at {older[0].address} and at {place}")
-                self._spawn(self._alarm(older[0], error.message))
+                error = self.warnings.report_duplicate_id(
+                    node, f"at {older[0].address} and at {place}"
+                )
+                self._spawn(self._send_alarm(older[0], error.message))
                 raise error
             older[0].link.abort(Unreachable("the node was restarted"))
             self._links.drop(older[0])
 
-    async def _alarm(self, mine: MeshLink, text: str) -> None:
+    async def _send_alarm(self, mesh_link: MeshLink, text: str) -> None:
         try:
-            await mine.session.call(ALARM, text, timeout=GREETING_SECONDS)
+            await mesh_link.session.call(ALARM, text, timeout=HELLO_SECONDS)
         except NodeError as error:
-            log.debug("node %s could not be told: %s", mine.node.hex()[:16], error)
+            log.debug("node %s could not be told: %s", mesh_link.node.hex()[:16], error)
 
-    async def _take_alarm(self, request: Request) -> None:
+    async def _handle_alarm(self, request: RpcRequest) -> None:
         if not isinstance(request.payload, str):
             raise WireDamaged("an alarm without a text")
-        self.complaints.alarm(request.payload[:500])
+        self.warnings.on_duplicate_id_alarm(request.payload[:500])
 
-    def _up(self, mine: MeshLink) -> None:
+    def _add_link(self, mesh_link: MeshLink) -> None:
         """Register a link after the hello.
 
         Raises Unreachable, NotAdmitted or Removed if the link was closed or the node lost its
         admission in the meantime.
         """
-        self.admission.check(mine.node)
-        before = self.book.nodes.get(mine.node)
+        self.admission.check(mesh_link.node)
+        before = self.book.nodes.get(mesh_link.node)
         is_news = before is None or before.seen_ms is None
-        is_new = self._links.add(mine)
-        for address in mine.addresses:
-            is_news |= self.book.learn(mine.node, address, Source.TOLD, self._now_ms())
+        is_new = self._links.add(mesh_link)
+        for address in mesh_link.addresses:
+            is_news |= self.book.learn(
+                mesh_link.node, address, AddressSource.FIRST_HAND, self._now_ms()
+            )
         if is_news:
-            self._gossip.tell_on([mine.node])
-        if mine.name.opener == self.key.node:
-            self.complaints.accepted(mine.node)
-            self._spawn(self._gossip.exchange_with(mine.node))
-        elif self.complaints.is_twin():
-            self._spawn(self._once_accepted(mine))
+            self._gossip.mark_changed([mesh_link.node])
+        if mesh_link.name.opener == self.key.node:
+            self.warnings.accepted(mesh_link.node)
+            self._spawn(self._gossip.exchange_with(mesh_link.node))
+        elif self.warnings.has_duplicate_id():
+            self._spawn(self._confirm_accepted(mesh_link))
         if is_new:
             for listener in self._listeners:
-                listener(mine.node)
+                listener(mesh_link.node)
 
-    async def _once_accepted(self, mine: MeshLink) -> None:
+    async def _confirm_accepted(self, mesh_link: MeshLink) -> None:
         """Treat an incoming link as acceptance of this process once it has lasted ACCEPTED_SECONDS.
 
         Until then, the peer may still find that it is connected to another process with this node's
         id.
         """
         await asyncio.sleep(ACCEPTED_SECONDS)
-        if not mine.link.closed.done():
-            self.complaints.accepted(mine.node)
+        if not mesh_link.link.closed.done():
+            self.warnings.accepted(mesh_link.node)
 
-    def _shut_out(self) -> None:
+    def _disconnect_unadmitted(self) -> None:
         """Close the links of the nodes that are no longer admitted after a membership change."""
         for node in [*self.book.nodes, *self._links.connected()]:
             if not self.admission.admits(node):
-                self._links.cut(node, Removed(f"node {node.hex()[:16]} is no longer admitted"))
+                self._links.disconnect(
+                    node, Removed(f"node {node.hex()[:16]} is no longer admitted")
+                )
                 self.book.forget(node)
         self._wake.set()
 
     # --- helpers
 
-    async def _answer_ping(self, request: Request) -> Any:
-        return pong(request, self._clock, self._told_facts())
+    async def _handle_ping(self, request: RpcRequest) -> Any:
+        return pong(request, self._clock, self._current_facts())
 
-    def _told_facts(self) -> Facts:
+    def _current_facts(self) -> Facts:
         return {name: fact() for name, fact in self._facts.items()}
 
-    async def _plain_call(self, node: NodeId, endpoint: str, payload: Any, seconds: float) -> Reply:
+    async def _urgent_call(
+        self, node: NodeId, endpoint: str, payload: Any, seconds: float
+    ) -> RpcReply:
         return await self.call(node, endpoint, payload, timeout=seconds, priority=URGENT)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -530,7 +552,7 @@ class Mesh:
         if not task.cancelled() and task.exception() is not None:
             log.error("a task of the mesh failed", exc_info=task.exception())
 
-    def _fraction(self) -> float:
+    def _random_fraction(self) -> float:
         return int.from_bytes(self._entropy.token(2), "big") / 65536
 
     def _now_ms(self) -> int:

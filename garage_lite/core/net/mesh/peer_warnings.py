@@ -21,37 +21,37 @@ EVERY_MS: Final = 3_600_000
 KEYS_MAX: Final = 256
 
 
-class Repeats:
+class RepeatFilter:
     """A bounded record of recently logged keys. The oldest key is evicted first."""
 
     def __init__(self, every_ms: int = EVERY_MS) -> None:
         self._every_ms = every_ms
-        self._said: dict[Hashable, int] = {}
+        self._logged_ms: dict[Hashable, int] = {}
 
     def is_new(self, key: Hashable, now_ms: int) -> bool:
         """Return whether `key` should be logged now, because it was not logged in the last
         `every_ms`."""
-        said_ms = self._said.get(key)
-        if said_ms is not None and now_ms - said_ms < self._every_ms:
+        logged_ms = self._logged_ms.get(key)
+        if logged_ms is not None and now_ms - logged_ms < self._every_ms:
             return False
-        self._said.pop(key, None)
-        self._said[key] = now_ms
-        if len(self._said) > KEYS_MAX:
-            del self._said[next(iter(self._said))]
+        self._logged_ms.pop(key, None)
+        self._logged_ms[key] = now_ms
+        if len(self._logged_ms) > KEYS_MAX:
+            del self._logged_ms[next(iter(self._logged_ms))]
         return True
 
 
 SAME_IDENTITY: Final = "SameIdentity"
 REFUSED_MS: Final = 60_000
 """Minimum interval between log lines about refused connections from one host."""
-TWIN_SECONDS: Final = 600
+DUPLICATE_ID_SECONDS: Final = 600
 """A process with a duplicate node id keeps trying to connect. After this long without an attempt,
 it is considered gone."""
-_LASTING: Final = ("refused this connection", "another version")
+_PERSISTENT_REASONS: Final = ("refused this connection", "another version")
 """Parts of the messages of connection errors that do not resolve by themselves."""
 
 
-class Complaints:
+class PeerWarnings:
     """The node's warnings about its peers, and its active alarms."""
 
     def __init__(self, clock: Clock) -> None:
@@ -61,8 +61,8 @@ class Complaints:
         self._refused_by: dict[NodeId, int] = {}
         """Peers that know another process under this node's id, with the expiry time of each
         entry."""
-        self._repeats = Repeats()
-        self._refusals = Repeats(REFUSED_MS)
+        self._repeats = RepeatFilter()
+        self._refusals = RepeatFilter(REFUSED_MS)
         self.refused_links = 0
         """Number of refused connections since startup."""
 
@@ -84,7 +84,7 @@ class Complaints:
     def clear_alarm(self, about: str) -> None:
         self._alarms.pop(about, None)
 
-    def say(self, line: str, about: Hashable = None) -> None:
+    def log_once(self, line: str, about: Hashable = None) -> None:
         """Log a line, unless it or another line with the same `about` was logged within the last
         hour."""
         if self._repeats.is_new(line if about is None else about, self._now_ms()):
@@ -101,15 +101,15 @@ class Complaints:
             why = "it does not hold this cluster's rpc_secret, or is no node at all"
         log.warning("Refused a connection from %s: %s", link.remote_host, why)
 
-    def not_reached(self, node: NodeId, error: Exception) -> None:
+    def dial_failed(self, node: NodeId, error: Exception) -> None:
         """Report a failed dial. Transient failures are logged only at debug level."""
         code = getattr(error, "code", None)
         if code == SAME_IDENTITY:
-            self.raise_alarm("identity", str(error), TWIN_SECONDS)
-            self._refused_by[node] = self._now_ms() + 1000 * TWIN_SECONDS
+            self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
+            self._refused_by[node] = self._now_ms() + 1000 * DUPLICATE_ID_SECONDS
         line = f"Can't connect to node {node.hex()[:16]}: {error}"
-        if code is not None or any(reason in line for reason in _LASTING):
-            self.say(line, code if code == SAME_IDENTITY else None)
+        if code is not None or any(reason in line for reason in _PERSISTENT_REASONS):
+            self.log_once(line, code if code == SAME_IDENTITY else None)
         else:
             log.debug("%s", line)
 
@@ -117,7 +117,7 @@ class Complaints:
         """Record that a peer accepts this process as the owner of its node id."""
         self._refused_by.pop(node, None)
 
-    def is_twin(self) -> bool:
+    def has_duplicate_id(self) -> bool:
         """Return whether a peer rejects this process because another one runs with the same node
         id.
 
@@ -128,19 +128,19 @@ class Complaints:
         now_ms = self._now_ms()
         return any(until_ms > now_ms for until_ms in self._refused_by.values())
 
-    def doubled(self, node: NodeId, where: str) -> PeerFailed:
+    def report_duplicate_id(self, node: NodeId, where: str) -> PeerFailed:
         """Log that two processes use one node id, and return the error to send to both."""
         text = (
             f"Two nodes have the one identity {node.hex()[:16]}, {where}: was its metadata"
             " directory copied? Only one of them may run; the other needs a node_key of its own."
         )
-        self.say(text)
+        self.log_once(text)
         return PeerFailed(SAME_IDENTITY, text, 409)
 
-    def alarm(self, text: str) -> None:
+    def on_duplicate_id_alarm(self, text: str) -> None:
         """Handle a peer's report that this node's id is used twice."""
-        self.raise_alarm("identity", text, TWIN_SECONDS)
-        self.say(text)
+        self.raise_alarm("identity", text, DUPLICATE_ID_SECONDS)
+        self.log_once(text)
 
     def _now_ms(self) -> int:
         return self._clock.monotonic_us() // 1000

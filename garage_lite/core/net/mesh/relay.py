@@ -27,7 +27,7 @@ from garage_lite.core.errors import NodeError, Unavailable
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.limits import KIB, MEMORY_RELAYS
 from garage_lite.core.net.mesh.link_table import LinkTable
-from garage_lite.core.net.rpc.session import Reply, Request
+from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.net.rpc.transport import Link, LinkUser, Unreachable
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.frames import WireDamaged
@@ -39,7 +39,7 @@ transport_log = logging.getLogger("garage_lite.core.cluster.relay_transport")
 log = logging.getLogger("garage_lite.core.cluster.relay")
 
 PIECE_BYTES_MAX: Final = 64 * KIB
-HIGH_BYTES: Final = 128 * KIB
+HIGH_WATER_BYTES: Final = 128 * KIB
 """High-water mark of bytes waiting to be forwarded. The link pauses above it and resumes below half
 of it."""
 
@@ -118,7 +118,7 @@ class RelayTransport(asyncio.Transport):
             self._waiting.append(bytes(memoryview(data)[start : start + PIECE_BYTES_MAX]))
         self._waiting_bytes += len(data)
         self._changed.set()
-        if self._waiting_bytes > HIGH_BYTES and not self._paused:
+        if self._waiting_bytes > HIGH_WATER_BYTES and not self._paused:
             self._paused = True
             self._link.pause_writing()
 
@@ -127,7 +127,7 @@ class RelayTransport(asyncio.Transport):
             self.write(data)
 
     def _maybe_resume(self) -> None:
-        if self._paused and self._waiting_bytes < HIGH_BYTES // 2 and not self._closing:
+        if self._paused and self._waiting_bytes < HIGH_WATER_BYTES // 2 and not self._closing:
             self._paused = False
             self._link.resume_writing()
 
@@ -189,7 +189,7 @@ class Relays:
         self._carried: Counter[NodeId] = Counter()
         self._own: WeakSet[Link] = WeakSet()
 
-    def made(self, link: Link) -> bool:
+    def is_relayed(self, link: Link) -> bool:
         """Return whether `link` is one of this node's own links through a relay."""
         return link in self._own
 
@@ -238,7 +238,7 @@ class Relays:
             raise Unreachable(f"the link through node {via.hex()[:16]} failed: {link.error}")
         return link
 
-    async def answer(self, request: Request) -> Any:
+    async def accept_relayed(self, request: RpcRequest) -> Any:
         """Accept a link from another node that the caller relays."""
         if request.stream is None:
             raise WireDamaged("a relayed link without a stream")
@@ -246,11 +246,11 @@ class Relays:
         self._own.add(link)
         transport = RelayTransport(link)
         transport.start(request.stream)
-        return Reply(None, transport.outgoing())
+        return RpcReply(None, transport.outgoing())
 
     # --- relaying for other nodes
 
-    async def carry(self, request: Request) -> Any:
+    async def forward(self, request: RpcRequest) -> Any:
         """Relay a peer's link to another peer. Raises NoRelay."""
         target, peer = request.payload, request.peer
         if not isinstance(target, bytes) or len(target) != NODE_ID_BYTES or request.stream is None:
@@ -261,16 +261,18 @@ class Relays:
             raise NoRelay("this node relays as much as it may already")
         self._carried[peer] += 1
         try:
-            stream = _to_the_end(request.stream)
+            stream = _until_closed(request.stream)
             reply = await self._call(NodeId(target), RELAYED, peer, stream)
         except BaseException:
             self._done(peer)
             raise
         log.info("Relaying for node %s to node %s", peer.hex()[:16], target.hex()[:16])
         assert reply.stream is not None
-        return Reply(None, self._back(reply.stream, peer))
+        return RpcReply(None, self._return_stream(reply.stream, peer))
 
-    async def _back(self, stream: AsyncIterator[Buffer], peer: NodeId) -> AsyncIterator[Buffer]:
+    async def _return_stream(
+        self, stream: AsyncIterator[Buffer], peer: NodeId
+    ) -> AsyncIterator[Buffer]:
         try:
             async for piece in stream:
                 yield piece
@@ -284,7 +286,7 @@ class Relays:
 
     async def _call(
         self, node: NodeId, endpoint: str, payload: Any, stream: AsyncIterator[Buffer]
-    ) -> Reply:
+    ) -> RpcReply:
         best = self._links.best(node)
         if best is None:
             raise NoRelay("this node is not linked to that one")
@@ -298,7 +300,7 @@ class Relays:
         )
 
 
-async def _to_the_end(stream: AsyncIterator[Buffer]) -> AsyncIterator[Buffer]:
+async def _until_closed(stream: AsyncIterator[Buffer]) -> AsyncIterator[Buffer]:
     """Yield a caller's stream, ending it normally even if the caller's link is lost.
 
     The target then closes its side, which ends the return stream.

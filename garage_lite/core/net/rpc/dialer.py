@@ -23,7 +23,7 @@ RESOLVED_MAX: Final = 8
 Dial = Callable[[Address], Awaitable[Link]]
 
 
-async def resolved(address: Address) -> Sequence[Address]:
+async def resolve_address(address: Address) -> Sequence[Address]:
     """Resolve a host name to its IP addresses, in the system's order.
 
     A literal address resolves to itself. Raises Unreachable.
@@ -42,7 +42,7 @@ async def resolved(address: Address) -> Sequence[Address]:
     return [TcpAddress(host, address.port) for host in hosts][:RESOLVED_MAX]
 
 
-async def first_reached(addresses: Sequence[Address], dial: Dial) -> tuple[Address, Link]:
+async def dial_first(addresses: Sequence[Address], dial: Dial) -> tuple[Address, Link]:
     """Return the address and link of the first attempt that succeeds, and close all others.
 
     Raises Unreachable with the reason for each address.
@@ -69,11 +69,11 @@ async def first_reached(addresses: Sequence[Address], dial: Dial) -> tuple[Addre
                     raise failure
                 failures.append(failure.message)
     finally:
-        await _give_up(list(running))
+        await _cancel_dials(list(running))
     raise Unreachable("; ".join(failures) or "no address is known")
 
 
-async def _give_up(tasks: Sequence[asyncio.Task[Link]]) -> None:
+async def _cancel_dials(tasks: Sequence[asyncio.Task[Link]]) -> None:
     for task in tasks:
         task.cancel()
     for result in await asyncio.gather(*tasks, return_exceptions=True):

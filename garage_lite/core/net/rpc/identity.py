@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.ports import Entropy, Files
@@ -49,7 +49,7 @@ def load_or_create_node_key(files: Files, metadata_dir: str, entropy: Entropy) -
         key = load_node_key(files, metadata_dir)
         if key is None:
             key = key_from_seed(entropy.token(SEED_BYTES))
-            make_durably(files, metadata_dir)
+            make_directory_durably(files, metadata_dir)
             replace_whole(files, metadata_dir, SECRET_NAME, key.secret)
         if read_whole(files, f"{metadata_dir}/{PUBLIC_NAME}", _READ_BYTES) != key.node:
             replace_whole(files, metadata_dir, PUBLIC_NAME, key.node)
@@ -84,14 +84,14 @@ def read_node_id(files: Files, metadata_dir: str) -> NodeId | None:
     return NodeId(public) if public is not None and len(public) == NODE_ID_BYTES else None
 
 
-def put_back_node_key(files: Files, metadata_dir: str, secret: bytes) -> NodeKey:
+def restore_node_key(files: Files, metadata_dir: str, secret: bytes) -> NodeKey:
     """Durably store a key pair from a backup.
 
     Raises DataDirError if the directory holds a different key pair or is not writable.
     """
     key = key_from_seed(secret[:SEED_BYTES])
     try:
-        make_durably(files, metadata_dir)
+        make_directory_durably(files, metadata_dir)
         if load_node_key(files, metadata_dir) not in (None, key):
             raise DataDirError(f"{metadata_dir} holds the key of another node already")
         replace_whole(files, metadata_dir, SECRET_NAME, key.secret)

@@ -23,7 +23,7 @@ from garage_lite.core.wire.handshake import SEED_BYTES, Handshake, HandshakeFail
 
 log = logging.getLogger("garage_lite.core.cluster.listener")
 
-STRANGERS_MAX: Final = 64
+HANDSHAKES_MAX: Final = 64
 """Maximum number of unauthenticated connections. Each costs a few KiB."""
 LINKS_MAX: Final = 256
 
@@ -52,7 +52,7 @@ class Listener:
         self._user = user
         self._others = others
         self._on_refused = on_refused
-        self._strangers: dict[Link, None] = {}
+        self._handshaking: dict[Link, None] = {}
         self._links: dict[Link, None] = {}
         self._server: asyncio.Server | None = None
         self.refused = 0
@@ -81,33 +81,33 @@ class Listener:
             self._others(),
         )
         link = Link(handshake, self._user)
-        if len(self._strangers) >= STRANGERS_MAX:
-            self._drop(next(iter(self._strangers)))
+        if len(self._handshaking) >= HANDSHAKES_MAX:
+            self._drop(next(iter(self._handshaking)))
         elif len(self._links) >= LINKS_MAX:
-            self._drop(next((each for each in self._links if not each.is_greeted), link))
-        self._strangers[link] = None
-        link.on_up = self._up
-        link.closed.add_done_callback(lambda _: self._gone(link))
+            self._drop(next((each for each in self._links if not each.is_mesh_peer), link))
+        self._handshaking[link] = None
+        link.on_up = self._on_up
+        link.closed.add_done_callback(lambda _: self._on_closed(link))
         return link
 
     def _drop(self, link: Link) -> None:
         """Abort a link on the next loop iteration, when it has been attached to its transport."""
-        self._strangers.pop(link, None)
+        self._handshaking.pop(link, None)
         self._links.pop(link, None)
         asyncio.get_running_loop().call_soon(link.abort, HandshakeFailed("no place left"))
 
-    def _up(self, link: Link) -> None:
-        self._strangers.pop(link, None)
+    def _on_up(self, link: Link) -> None:
+        self._handshaking.pop(link, None)
         if len(self._links) >= LINKS_MAX:
             link.abort(WireDamaged("no place left"))
             return
         self._links[link] = None
 
-    def _gone(self, link: Link) -> None:
-        self._strangers.pop(link, None)
+    def _on_closed(self, link: Link) -> None:
+        self._handshaking.pop(link, None)
         if link in self._links:
             del self._links[link]
-            if link.is_greeted or not isinstance(link.error, WireDamaged):
+            if link.is_mesh_peer or not isinstance(link.error, WireDamaged):
                 return
         self.refused += 1
         log.debug("a connection was refused: %s", link.error or "it was closed too early")
@@ -118,7 +118,7 @@ class Listener:
         """Stop accepting, close all links gracefully, and return when they are closed."""
         if self._server is not None:
             self._server.close()
-        links = [*self._links, *self._strangers]
+        links = [*self._links, *self._handshaking]
         for link in links:
             link.close()
         if links:

@@ -18,7 +18,13 @@ from typing import Any, Protocol, TypeVar
 from garage_lite.core.errors import InvalidArgument, InvariantBroken, NodeError, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, Labels
-from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, Handler, Reply, Request
+from garage_lite.core.net.rpc.session import (
+    CALL_SECONDS,
+    CallTimedOut,
+    Handler,
+    RpcReply,
+    RpcRequest,
+)
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tracing import Tracer, current, step
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
@@ -35,9 +41,9 @@ class CallCounts:
         self.durations = Histogram(*_LABELS)
         """Duration of every call, until its response or failure."""
         self.timeouts = Counter(*_LABELS)
-        self.unreached = Counter(*_LABELS)
+        self.network_errors = Counter(*_LABELS)
         """Calls that failed because there was no link to the node or the link broke."""
-        self.refused = Counter(*_LABELS)
+        self.peer_errors = Counter(*_LABELS)
         """Calls to which the node responded with an error."""
 
     async def counted(self, endpoint: str, node: NodeId, call: Awaitable[T]) -> T:
@@ -57,10 +63,10 @@ class CallCounts:
             self.timeouts.add(labels)
             raise
         except PeerFailed:
-            self.refused.add(labels)
+            self.peer_errors.add(labels)
             raise
         except NodeError:
-            self.unreached.add(labels)
+            self.network_errors.add(labels)
             raise
         finally:
             self.durations.observe(int((clock() - begun) * 1_000_000), labels)
@@ -83,7 +89,7 @@ class Peers(Protocol):
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         """Call an endpoint on a node, like `Session.call`.
 
         Cancelling the call cancels the peer's handler. A response stream must be read to its end.
@@ -114,7 +120,7 @@ class NoPeers:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         raise NotConnected(f"node {node.hex()[:16]} is not connected")
 
     def connected(self) -> Collection[NodeId]:
@@ -135,19 +141,19 @@ class Endpoints:
             raise InvariantBroken(f"two parts answer {endpoint}")
         self.handlers[endpoint] = handler
 
-    def trace_by(self, tracer: Tracer) -> None:
+    def enable_tracing(self, tracer: Tracer) -> None:
         """Wrap the handlers registered so far, so that each traced call from a peer gets a span."""
         for endpoint, handler in self.handlers.items():
             self.handlers[endpoint] = _traced(tracer, endpoint, handler)
 
 
 def _traced(tracer: Tracer, endpoint: str, handler: Handler) -> Handler:
-    async def handle(request: Request) -> Any:
+    async def handle(request: RpcRequest) -> Any:
         if not request.trace:
             return await handler(request)
         try:
             caller = {"from": request.peer.hex()[:16]}
-            span = tracer.asked(f"Answer to {endpoint}", caller, request.trace)
+            span = tracer.rpc_request(f"Answer to {endpoint}", caller, request.trace)
         except ValueError as error:
             raise InvalidArgument("a peer traces what is no span") from error
         try:
@@ -172,7 +178,7 @@ class Cluster:
         self.clock_is_sane: Callable[[], bool] = lambda: True
         """Function that returns whether this node may timestamp a write now. If not, the caller is
         expected to raise ClockInsane."""
-        self.is_twin: Callable[[], bool] = lambda: False
+        self.has_duplicate_id: Callable[[], bool] = lambda: False
         """Function that returns whether peers reject this process because another one runs with the
         same node key."""
 
@@ -186,7 +192,7 @@ class Cluster:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         """Call an endpoint on `node` and return the response.
 
         A call to this node runs the handler directly, and its exceptions propagate unchanged. An
@@ -204,8 +210,8 @@ class Cluster:
             )
             return await self.counts.counted(endpoint, node, call)
         async with asyncio.timeout(timeout):
-            result = await self.endpoints.handlers[endpoint](Request(node, payload, stream))
-        return result if isinstance(result, Reply) else Reply(result)
+            result = await self.endpoints.handlers[endpoint](RpcRequest(node, payload, stream))
+        return result if isinstance(result, RpcReply) else RpcReply(result)
 
     def is_up(self, node: NodeId) -> bool:
         return node == self.node or node in self.peers.connected()

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import Final
 
 from garage_lite.core.block.pacing import TokenBucket
-from garage_lite.core.net.rpc.transport import SUITABLE_BYTES_MIN, Link
+from garage_lite.core.net.rpc.transport import ADAPTIVE_FRAME_BYTES_MIN, Link
 from garage_lite.core.wire.frames import WIDE_BODY_BYTES_MAX
-from garage_lite.core.wire.send_queue import URGENT, Outbox
+from garage_lite.core.wire.send_queue import URGENT, SendQueue
 
 FRAMES_WAITING: Final = 4
 STREAMED_BYTES_MAX: Final = FRAMES_WAITING * WIDE_BODY_BYTES_MAX
@@ -23,11 +23,11 @@ STREAMED_BYTES_MAX: Final = FRAMES_WAITING * WIDE_BODY_BYTES_MAX
 FRAMES_PER_SECOND: Final = 10
 """Minimum frame rate under a limit, so that a more urgent message does not wait long behind one
 frame."""
-_ASK_SECONDS: Final = 1.0
+_RATE_POLL_SECONDS: Final = 1.0
 """Maximum time until a changed rate is noticed."""
 
 
-class Uplink:
+class UplinkLimiter:
     """The node-wide rate limiter and scheduler for outgoing frames."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class Uplink:
         """Function that returns the current limit in bytes per second; 0 means unlimited."""
         self._time = asyncio.get_running_loop().time
         self._bucket = TokenBucket()
-        self._waiting: dict[Outbox, tuple[Link, Callable[[], None]]] = {}
+        self._waiting: dict[SendQueue, tuple[Link, Callable[[], None]]] = {}
         """Send queues with pending data. Queues of the same priority are served round-robin."""
         self._timer: asyncio.TimerHandle | None = None
 
@@ -46,26 +46,28 @@ class Uplink:
         abandons a stream that makes no progress.
         """
         most, rate = FRAMES_WAITING * link.body_bytes_max, self.rate()
-        return min(max(rate, SUITABLE_BYTES_MIN), most) if rate else most
+        return min(max(rate, ADAPTIVE_FRAME_BYTES_MIN), most) if rate else most
 
-    def flush(self, outbox: Outbox, link: Link, sent: Callable[[], None]) -> None:
+    def flush(self, outbox: SendQueue, link: Link, sent: Callable[[], None]) -> None:
         """Send the content of `outbox` as fast as the limit and the link allow. `sent()` runs after
         each frame."""
         self._waiting.setdefault(outbox, (link, sent))
-        self._go_on()
+        self._send_ready()
 
-    def _go_on(self) -> None:
+    def _send_ready(self) -> None:
         while self._waiting:
             rate = self.rate()
             wait_us = self._bucket.wait_us(rate, int(self._time() * 1_000_000))
             outbox = min(self._waiting, key=lambda waiting: waiting.level)
             if wait_us and outbox.level > URGENT:
-                self._go_on_in(wait_us / 1_000_000)
+                self._resume_after(wait_us / 1_000_000)
                 return
             link, sent = self._waiting.pop(outbox)
             if not link.writable:
                 continue
-            most = min(max(rate // FRAMES_PER_SECOND, SUITABLE_BYTES_MIN), link.body_bytes_max)
+            most = min(
+                max(rate // FRAMES_PER_SECOND, ADAPTIVE_FRAME_BYTES_MIN), link.body_bytes_max
+            )
             body = outbox.next_body(most, outbox.level)
             if body:
                 self._bucket.spend(len(body))
@@ -74,11 +76,11 @@ class Uplink:
             if not outbox.is_empty:
                 self._waiting[outbox] = (link, sent)
 
-    def _go_on_in(self, seconds: float) -> None:
+    def _resume_after(self, seconds: float) -> None:
         if self._timer is None:
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(min(seconds, _ASK_SECONDS), self._on_time)
+            self._timer = loop.call_later(min(seconds, _RATE_POLL_SECONDS), self._on_timer)
 
-    def _on_time(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
-        self._go_on()
+        self._send_ready()

@@ -28,10 +28,10 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN, MIB
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.listener import Listener
-from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, Uplink
+from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.transport import Link, Unreachable, connect
 from garage_lite.core.ports import Buffer, Entropy
-from garage_lite.core.tracing import current_place
+from garage_lite.core.tracing import current_span_context
 from garage_lite.core.wire.address import Address, Peer
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import SEED_BYTES
@@ -41,11 +41,11 @@ from garage_lite.core.wire.mux import (
     LAST,
     WINDOW_BYTES,
     WINDOWS,
-    Budget,
-    Event,
-    Inbox,
-    Kind,
+    ChunkKind,
+    Demultiplexer,
+    MuxEvent,
     PeerFailed,
+    ReceiveBudget,
     pack_error,
     pack_payload,
     pack_request,
@@ -53,12 +53,12 @@ from garage_lite.core.wire.mux import (
     unpack_payload,
     unpack_request,
 )
-from garage_lite.core.wire.send_queue import NORMAL, Outbox
+from garage_lite.core.wire.send_queue import NORMAL, SendQueue
 
 log = logging.getLogger("garage_lite.core.cluster.rpc")
 
 
-def put_off(deadline: asyncio.Timeout, seconds: float) -> None:
+def extend_deadline(deadline: asyncio.Timeout, seconds: float) -> None:
     """Extend a stream's stall deadline after it has made progress.
 
     The new deadline is between three quarters of `seconds` and `seconds` from now. The slack avoids
@@ -84,7 +84,7 @@ class IncomingStream:
         self._error: Exception | None = None
         self._wake = asyncio.Event()
 
-    def announced(self, size: int) -> None:
+    def expect_size(self, size: int) -> None:
         """Note that the stream's announced total size is `size` bytes.
 
         If the window is larger than that, no credit is granted, because each grant would wake the
@@ -121,21 +121,21 @@ class IncomingStream:
         return piece
 
 
-class Impatience(Exception):
+class DeadlineExceeded(Exception):
     """The exception set on a call's response future when its deadline passes."""
 
 
-class Call:
+class CallState:
     """State of one call, made either by this side (`answer`) or by the peer (`task`)."""
 
     __slots__ = ("answer", "credit", "deadline", "sending", "stream", "task", "window")
 
     def __init__(
-        self, window: int, answer: asyncio.Future[Any] | None = None, deadline: float = 0.0
+        self, window: int, response: asyncio.Future[Any] | None = None, deadline: float = 0.0
     ) -> None:
         self.window = window
         """Flow-control window of the call's streams in both directions."""
-        self.answer = answer
+        self.answer = response
         self.deadline = deadline
         """Time at which the call times out, on the event loop's clock."""
         self.task: asyncio.Task[None] | None = None
@@ -145,32 +145,32 @@ class Call:
         """Event that is set when an outgoing stream may have more credit."""
 
 
-class Patience:
+class DeadlineTimer:
     """A single timer for all calls, set to the earliest deadline or before it.
 
     Most calls finish long before their deadline, and a timer per call would cost as much as sending
     the call.
     """
 
-    def __init__(self, calls: Collection[Call]) -> None:
+    def __init__(self, calls: Collection[CallState]) -> None:
         """Create a timer for `calls`, a live view of the calls in flight."""
         self._calls = calls
         self._timer: asyncio.TimerHandle | None = None
 
-    def lasts_until(self, deadline: float) -> None:
+    def arm(self, deadline: float) -> None:
         """Make the timer fire no later than the deadline of a new call."""
         if self._timer is not None:
             if self._timer.when() <= deadline:
                 return
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_at(deadline, self._is_over)
+        self._timer = asyncio.get_running_loop().call_at(deadline, self._expire)
 
-    def end(self) -> None:
+    def cancel(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _is_over(self) -> None:
+    def _expire(self) -> None:
         """Fail the calls whose deadline has passed, if any, and rearm the timer for the next
         deadline."""
         self._timer = None
@@ -180,11 +180,11 @@ class Patience:
             if call.answer is None or call.answer.done():
                 continue
             if call.deadline <= now:
-                call.answer.set_exception(Impatience())
+                call.answer.set_exception(DeadlineExceeded())
             else:
                 waiting.append(call.deadline)
         if waiting:
-            self.lasts_until(min(waiting))
+            self.arm(min(waiting))
 
 
 JSON_API: Final = "json-api"
@@ -207,7 +207,7 @@ class LinkLost(Unavailable):
 
 
 @dataclass(slots=True)
-class Reply:
+class RpcReply:
     """An RPC response, optionally followed by a stream of bytes."""
 
     payload: Any
@@ -215,7 +215,7 @@ class Reply:
 
 
 @dataclass(slots=True)
-class Request:
+class RpcRequest:
     """An incoming RPC, as passed to a handler."""
 
     peer: NodeId
@@ -225,7 +225,7 @@ class Request:
     """The caller's trace context; empty if the call is not traced."""
 
 
-Handler = Callable[[Request], Awaitable[Any]]
+Handler = Callable[[RpcRequest], Awaitable[Any]]
 """An endpoint handler, which returns the response value or an RpcReply. A GarageLiteError, or any
 error with a `code`, is forwarded to the caller. Any other exception is a bug and is reported as an
 internal error."""
@@ -235,22 +235,22 @@ class Session:
     """An RPC session that makes and serves calls on one link."""
 
     def __init__(
-        self, link: Link, opener: bool, handlers: Mapping[str, Handler], budget: Budget
+        self, link: Link, opener: bool, handlers: Mapping[str, Handler], budget: ReceiveBudget
     ) -> None:
         self._link = link
         self._handlers = handlers
-        self._inbox = Inbox(opener, budget)
-        self._outbox = Outbox()
-        self._calls: dict[int, Call] = {}
+        self._inbox = Demultiplexer(opener, budget)
+        self._outbox = SendQueue()
+        self._calls: dict[int, CallState] = {}
         self._own_calls = 0
         self._next_id = 1 if opener else 2
         self._flushing = False
         self._room = asyncio.Event()
         self._room.set()
-        self._turn = asyncio.Lock()
-        self._patience = Patience(self._calls.values())
+        self._stream_lock = asyncio.Lock()
+        self._deadlines = DeadlineTimer(self._calls.values())
         self._loop = asyncio.get_running_loop()
-        self.uplink = Uplink()
+        self.uplink = UplinkLimiter()
         """Rate limiter; unlimited until it is replaced by the node's shared one."""
 
     @property
@@ -269,7 +269,7 @@ class Session:
         priority: int = NORMAL,
         stream: AsyncIterator[Buffer] | None = None,
         window: int = WINDOW_BYTES,
-    ) -> Reply:
+    ) -> RpcReply:
         """Call an endpoint and return the response.
 
         Cancelling the call also cancels the peer's handler. A response stream must be read to its
@@ -278,25 +278,25 @@ class Session:
         Raises PeerFailed (with the peer's error code), CallTimedOut, LinkLost, or ValueError if the
         request is too large for one message.
         """
-        message = pack_request(endpoint, priority, payload, current_place())
+        message = pack_request(endpoint, priority, payload, current_span_context())
         deadline = self._loop.time() + timeout
-        if self._is_crowded():
+        if self._is_saturated():
             try:
                 async with asyncio.timeout_at(deadline):
-                    while self._is_crowded():
+                    while self._is_saturated():
                         await self._wait_for_change()
             except TimeoutError as error:
                 raise CallTimedOut(f"no room for {endpoint} within {timeout:g} s") from error
-        answer: asyncio.Future[Reply] = self._loop.create_future()
-        call_id = self._open_call(Call(window, answer, deadline))
+        response: asyncio.Future[RpcReply] = self._loop.create_future()
+        call_id = self._open_call(CallState(window, response, deadline))
         try:
             self._outbox.message(call_id, priority, message, 0 if stream is None else window)
             self._flush_soon()
             if stream is not None:
                 sending = asyncio.create_task(self._send_stream(call_id, stream))
                 self._calls[call_id].sending = sending
-            reply = await answer
-        except Impatience as error:
+            reply = await response
+        except DeadlineExceeded as error:
             self._end(call_id, cancel=True)
             raise CallTimedOut(f"no answer to {endpoint} within {timeout:g} s") from error
         except BaseException as error:
@@ -306,10 +306,10 @@ class Session:
             self._end(call_id)
         return reply
 
-    def _is_crowded(self) -> bool:
-        return self._own_calls >= CALLS_MAX or self._outbox.waiting >= SEND_BYTES_MAX
+    def _is_saturated(self) -> bool:
+        return self._own_calls >= CALLS_MAX or self._outbox.queued_bytes >= SEND_BYTES_MAX
 
-    def _open_call(self, call: Call) -> int:
+    def _open_call(self, call: CallState) -> int:
         if self._link.closed.done():
             raise LinkLost
         call_id, self._next_id = self._next_id, (self._next_id + 2) & 0xFFFF_FFFF
@@ -317,7 +317,7 @@ class Session:
         self._own_calls += 1
         self._calls[call_id] = call
         self._inbox.expect(call_id, call.window)
-        self._patience.lasts_until(call.deadline)
+        self._deadlines.arm(call.deadline)
         return call_id
 
     # --- sending
@@ -334,11 +334,11 @@ class Session:
             return
         while self._link.writable and (body := self._outbox.next_body(self._link.body_bytes_max)):
             self._link.send(body)
-        if self._outbox.waiting < SEND_BYTES_MAX:
+        if self._outbox.queued_bytes < SEND_BYTES_MAX:
             self._room.set()
 
     async def _wait_for_room(self, most: int) -> None:
-        while self._outbox.waiting >= most and not self._link.closed.done():
+        while self._outbox.queued_bytes >= most and not self._link.closed.done():
             await self._wait_for_change()
 
     async def _wait_for_change(self) -> None:
@@ -360,7 +360,7 @@ class Session:
                         more.clear()
                         await more.wait()
                     most = self.uplink.room(self._link)
-                    async with self._turn:
+                    async with self._stream_lock:
                         await self._wait_for_room(most)
                     credit = min(credit, most)
                     self._outbox.data(call_id, rest[:credit])
@@ -375,7 +375,7 @@ class Session:
             if call.answer is not None and not call.answer.done():
                 call.answer.set_exception(error)
             else:
-                self._outbox.error(call_id, _describe(error))
+                self._outbox.error(call_id, _encode_error(error))
                 self._flush_soon()
 
     # --- receiving (LinkUser)
@@ -383,10 +383,10 @@ class Session:
     def on_body(self, body: Buffer) -> None:
         for event in self._inbox.feed(body):
             if self._inbox.is_own(event.call):
-                self._on_answer(event)
+                self._on_response(event)
             else:
                 self._on_request(event)
-        if self._outbox.control_waiting > CONTROL_BYTES_MAX:
+        if self._outbox.queued_control_bytes > CONTROL_BYTES_MAX:
             raise WireDamaged("the peer does not read its answers")
 
     def on_writable(self) -> None:
@@ -402,9 +402,9 @@ class Session:
                 call.answer.set_exception(lost)
             self._end(call_id, error=lost)
         self._inbox.close_all()
-        self._patience.end()
+        self._deadlines.cancel()
 
-    def _on_answer(self, event: Event) -> None:
+    def _on_response(self, event: MuxEvent) -> None:
         call = self._calls.get(event.call)
         if call is None or call.answer is None:
             return
@@ -412,44 +412,44 @@ class Session:
             if event.kind is not LAST:
                 call.stream = self._stream(event.call, call.window)
             if not call.answer.done():
-                call.answer.set_result(Reply(unpack_payload(event.payload), call.stream))
-        elif event.kind is Kind.ERROR:
+                call.answer.set_result(RpcReply(unpack_payload(event.payload), call.stream))
+        elif event.kind is ChunkKind.ERROR:
             self._fail(event.call, call, unpack_error(event.payload))
-        elif event.kind is Kind.CANCEL:
+        elif event.kind is ChunkKind.CANCEL:
             self._fail(event.call, call, LinkLost("the node gave the call up"))
-        elif event.kind is Kind.PART:
+        elif event.kind is ChunkKind.PART:
             self._fail(event.call, call, Unavailable("too many answers wait in this process"))
         else:
             self._on_stream(event, call)
 
-    def _fail(self, call_id: int, call: Call, error: NodeError) -> None:
+    def _fail(self, call_id: int, call: CallState, error: NodeError) -> None:
         if call.answer is not None and not call.answer.done():
             call.answer.set_exception(error)
         else:
             self._end(call_id, error=error)
 
-    def _on_request(self, event: Event) -> None:
+    def _on_request(self, event: MuxEvent) -> None:
         call = self._calls.get(event.call)
         if event.kind is LAST or event.kind in WINDOWS:
             window = WINDOWS.get(event.kind, WINDOW_BYTES)
-            call = self._calls[event.call] = Call(window)
+            call = self._calls[event.call] = CallState(window)
             if event.kind is not LAST:
                 call.stream = self._stream(event.call, window)
-            call.task = self._loop.create_task(self._answer(event.call, call, event.payload))
-        elif event.kind is Kind.PART:
+            call.task = self._loop.create_task(self._handle(event.call, call, event.payload))
+        elif event.kind is ChunkKind.PART:
             self._outbox.error(event.call, pack_error(BUSY, "this node has too much to do", 503))
             self._flush_soon()
-        elif call is not None and event.kind in (Kind.CANCEL, Kind.ERROR):
+        elif call is not None and event.kind in (ChunkKind.CANCEL, ChunkKind.ERROR):
             self._end(event.call, error=LinkLost("the caller gave up"))
         elif call is not None:
             self._on_stream(event, call)
 
-    def _on_stream(self, event: Event, call: Call) -> None:
-        if event.kind is Kind.CREDIT:
+    def _on_stream(self, event: MuxEvent, call: CallState) -> None:
+        if event.kind is ChunkKind.CREDIT:
             self._outbox.add_credit(event.call, event.amount)
             if call.credit is not None:
                 call.credit.set()
-        elif call.stream is not None and event.kind is Kind.DATA:
+        elif call.stream is not None and event.kind is ChunkKind.DATA:
             call.stream.put(event.payload)
         elif call.stream is not None:
             call.stream.end()
@@ -467,7 +467,7 @@ class Session:
 
     # --- incoming calls
 
-    async def _answer(self, call_id: int, call: Call, message: Buffer) -> None:
+    async def _handle(self, call_id: int, call: CallState, message: Buffer) -> None:
         """Run the handler. The call occupies its slot until the send queue has space for the
         response."""
         try:
@@ -475,17 +475,17 @@ class Session:
             handler = self._handlers.get(endpoint)
             if handler is None:
                 raise PeerFailed("NoSuchEndpoint", f"this node does not know {endpoint[:80]}", 404)
-            result = await handler(Request(self._link.peer, payload, call.stream, trace))
-            stream = result.stream if isinstance(result, Reply) else None
-            packed = pack_payload(result.payload if isinstance(result, Reply) else result)
-            if self._outbox.waiting >= SEND_BYTES_MAX:
+            result = await handler(RpcRequest(self._link.peer, payload, call.stream, trace))
+            stream = result.stream if isinstance(result, RpcReply) else None
+            packed = pack_payload(result.payload if isinstance(result, RpcReply) else result)
+            if self._outbox.queued_bytes >= SEND_BYTES_MAX:
                 await self._wait_for_room(SEND_BYTES_MAX)
             self._outbox.message(call_id, priority, packed, 0 if stream is None else call.window)
             self._flush_soon()
             if stream is not None:
                 await self._send_stream(call_id, stream)
         except Exception as error:
-            self._outbox.error(call_id, _describe(error))
+            self._outbox.error(call_id, _encode_error(error))
             self._flush_soon()
         finally:
             if self._calls.pop(call_id, None) is not None:
@@ -507,14 +507,14 @@ class Session:
             call.sending.cancel()
         if call.stream is not None:
             call.stream.end(error)
-        if is_own and (cancel or self._outbox.unsent(call_id)):
+        if is_own and (cancel or self._outbox.has_unsent(call_id)):
             self._outbox.cancel(call_id)
             self._flush_soon()
         else:
             self._outbox.forget(call_id)
 
 
-def _describe(error: Exception) -> bytes:
+def _encode_error(error: Exception) -> bytes:
     """Encode an exception for the peer. The details of an unexpected one are only logged."""
     code = getattr(error, "code", None)
     if isinstance(code, str):
@@ -531,7 +531,7 @@ def operations_handler(
 ) -> Handler:
     """Return a handler that dispatches [name, parameters] to the named Admin API operation."""
 
-    async def handle(request: Request) -> Any:
+    async def handle(request: RpcRequest) -> Any:
         match request.payload:
             case [str() as name, parameters, *_] if name in operations:
                 return await operations[name](parameters)
@@ -562,7 +562,7 @@ class RpcServer:
         """
         self._handlers: dict[str, Handler] = {}
         self._handlers_for = handlers_for
-        self.budget = Budget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
+        self.budget = ReceiveBudget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
         """Receive memory budget, shared by all sessions of this node."""
         self._listener = Listener(
             key, network_key, entropy, self._session, others=others, on_refused=on_refused
@@ -613,7 +613,7 @@ class RpcClient:
         made: list[Session] = []
 
         def user(link: Link) -> Session:
-            made.append(Session(link, True, {}, Budget(MEMORY_MESSAGES_IN, 0)))
+            made.append(Session(link, True, {}, ReceiveBudget(MEMORY_MESSAGES_IN, 0)))
             return made[0]
 
         self._link = await connect(self._peer, self._key, self._network_key, self._entropy, user)

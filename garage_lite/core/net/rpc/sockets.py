@@ -44,7 +44,7 @@ def listening_socket(address: Address) -> socket.socket:
                 raise
             return _bind_tcp("0.0.0.0", address.port)
     except OSError as error:
-        raise StartupError(f"can't listen on {address}: {reason_of(error)}") from error
+        raise StartupError(f"can't listen on {address}: {describe_socket_error(error)}") from error
 
 
 def _bind_tcp(host: str, port: int) -> socket.socket:
@@ -106,7 +106,7 @@ def keep_alive(sock: socket.socket | None) -> None:
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def reason_of(error: OSError) -> str:
+def describe_socket_error(error: OSError) -> str:
     """Return a user-facing description of a socket error."""
     plain = {
         errno.ECONNREFUSED: "connection refused (is it running?)",
@@ -133,14 +133,14 @@ class MulticastSocket:
         """
         for host in self._joined - set(hosts):
             with contextlib.suppress(OSError):  # the membership ended when the address was removed
-                self._member(socket.IP_DROP_MEMBERSHIP, host)
+                self._set_membership(socket.IP_DROP_MEMBERSHIP, host)
             self._joined.discard(host)
         for host in set(hosts) - self._joined:
             with contextlib.suppress(OSError):
-                self._member(socket.IP_ADD_MEMBERSHIP, host)
+                self._set_membership(socket.IP_ADD_MEMBERSHIP, host)
                 self._joined.add(host)
 
-    def _member(self, option: int, host: str) -> None:
+    def _set_membership(self, option: int, host: str) -> None:
         pair = socket.inet_aton(self._group) + socket.inet_aton(host)
         self.socket.setsockopt(socket.IPPROTO_IP, option, pair)
 

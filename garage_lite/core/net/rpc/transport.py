@@ -14,11 +14,11 @@ from concurrent.futures import Executor
 from typing import Any, Final, Protocol, cast
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.executor import Threads
+from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import NodeKey
-from garage_lite.core.net.rpc.sockets import keep_alive, reason_of
+from garage_lite.core.net.rpc.sockets import describe_socket_error, keep_alive
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.wire.address import Address, Peer, UnixAddress
 from garage_lite.core.wire.cipher import ciphers
@@ -33,7 +33,7 @@ from garage_lite.core.wire.handshake import (
     SEED_BYTES,
     Handshake,
     HandshakeFailed,
-    Step,
+    HandshakeStep,
 )
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.core.wire.send_queue import TURN_BYTES
@@ -42,7 +42,7 @@ log = logging.getLogger("garage_lite.core.cluster.transport")
 
 HANDSHAKE_SECONDS: Final = 5.0
 CONNECT_SECONDS: Final = 10.0
-HELLO_BYTES: Final = 512
+HANDSHAKE_BUFFER_BYTES: Final = 512
 """Size of the receive buffer during the handshake; larger than the longest handshake message."""
 OFF_LOOP_BYTES: Final = 32 * KIB
 """Size below which encrypting or decrypting is faster than waking a thread."""
@@ -55,10 +55,10 @@ WRITE_BUFFER_BYTES: Final = 256 * KIB
 queues."""
 WIDE_WRITE_BUFFER_BYTES: Final = 64 * KIB
 """The limit for wide frames. Together with the last frame, it stays within WRITE_BUFFER_BYTES."""
-HELD_UP_SECONDS: Final = 0.2
+SLOW_WRITE_SECONDS: Final = 0.2
 """If the socket stays blocked for longer than this, the connection is slow and frames are made
 smaller. If it stays blocked for less than a quarter of this, frames may grow."""
-SUITABLE_BYTES_MIN: Final = TURN_BYTES + KIB
+ADAPTIVE_FRAME_BYTES_MIN: Final = TURN_BYTES + KIB
 """Lower bound of the adaptive frame size. A smaller frame could not carry any block data."""
 
 
@@ -76,7 +76,7 @@ def cipher_in_threads(on: bool) -> None:
     """
     if _Ciphers.pool is not None:
         _Ciphers.pool.shutdown()
-    _Ciphers.pool = Threads(CIPHER_THREADS, "cipher") if on else None
+    _Ciphers.pool = ThreadPool(CIPHER_THREADS, "cipher") if on else None
 
 
 class Unreachable(NodeError):
@@ -120,8 +120,8 @@ class Link(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._sender: FrameSender | None = None
         self._receiver: FrameReceiver | None = None
-        self._hello = bytearray(HELLO_BYTES)
-        self._held = 0
+        self._handshake_buffer = bytearray(HANDSHAKE_BUFFER_BYTES)
+        self._handshake_bytes = 0
         """Number of bytes in `_handshake_buffer`."""
         self._to_seal: list[Buffer] = []
         self._sealing = False
@@ -130,14 +130,14 @@ class Link(asyncio.BufferedProtocol):
         self._paused = False
         """Whether the socket's write buffer is full."""
         self._paused_at = 0.0
-        self._suitable = BODY_BYTES_MAX
+        self._adaptive_frame_bytes = BODY_BYTES_MAX
         """Frame size that this connection sends quickly. An urgent message has to wait for the
         preceding frame."""
         self._closing = False
         self._error: Exception | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self.peer = NodeId(b"")
-        self.is_greeted = False
+        self.is_mesh_peer = False
         """Whether the peer has completed the mesh hello. If so, `core/net/mesh/link_table.py` logs
         why the link ended."""
         self.writable = False
@@ -157,9 +157,9 @@ class Link(asyncio.BufferedProtocol):
     def body_bytes_max(self) -> int:
         """The largest body that `send` accepts and that this connection can send quickly."""
         most = BODY_BYTES_MAX if self._sender is None else self._sender.body_bytes_max
-        return min(most, self._suitable)
+        return min(most, self._adaptive_frame_bytes)
 
-    def widen(self, opened: object) -> None:
+    def enable_wide_frames(self, opened: object) -> None:
         """Switch to wide frames, given the names of the ciphers with which the peer can decrypt
         them.
 
@@ -201,25 +201,25 @@ class Link(asyncio.BufferedProtocol):
         self._transport.set_write_buffer_limits(high=WRITE_BUFFER_BYTES)
         keep_alive(self._transport.get_extra_info("socket"))
         loop = asyncio.get_running_loop()
-        self._deadline = loop.call_later(HANDSHAKE_SECONDS, self._too_slow)
+        self._deadline = loop.call_later(HANDSHAKE_SECONDS, self._on_handshake_timeout)
         self._transport.write(self._handshake.opening)
 
     # --- receiving
 
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._receiver is None:
-            return memoryview(self._hello)[self._held :]
+            return memoryview(self._handshake_buffer)[self._handshake_bytes :]
         return self._receiver.room()
 
     def buffer_updated(self, nbytes: int) -> None:
         try:
             if self._receiver is None:
-                self._held += nbytes
+                self._handshake_bytes += nbytes
                 self._shake_hands()
             else:
                 self._receiver.received(nbytes)
             if self._receiver is not None:
-                self._take(self._receiver)
+                self._process_received(self._receiver)
         except (HandshakeFailed, OtherVersion, WireDamaged) as error:
             self.abort(error)
 
@@ -227,14 +227,14 @@ class Link(asyncio.BufferedProtocol):
         """Process complete handshake messages, and pass any bytes after the last one to the
         receiver."""
         at = 0
-        while self._handshake.step is not Step.DONE:
+        while self._handshake.step is not HandshakeStep.DONE:
             expected = self._handshake.expected
-            if self._held - at < expected:
+            if self._handshake_bytes - at < expected:
                 break
-            message, at = bytes(self._hello[at : at + expected]), at + expected
+            message, at = bytes(self._handshake_buffer[at : at + expected]), at + expected
             self._write(self._handshake.receive(message))
-        rest = bytes(self._hello[at : self._held])
-        self._hello[: len(rest)], self._held = rest, len(rest)
+        rest = bytes(self._handshake_buffer[at : self._handshake_bytes])
+        self._handshake_buffer[: len(rest)], self._handshake_bytes = rest, len(rest)
         keys = self._handshake.keys
         if keys is None:
             return
@@ -244,16 +244,16 @@ class Link(asyncio.BufferedProtocol):
         with self._receiver.room() as room:
             room[: len(rest)] = rest
         self._receiver.received(len(rest))
-        self._hello = bytearray()
+        self._handshake_buffer = bytearray()
         self.send(PROTOCOL)
 
-    def _take(self, receiver: FrameReceiver) -> None:
+    def _process_received(self, receiver: FrameReceiver) -> None:
         if not self._opening:
-            if not receiver.can_go_on:
+            if not receiver.has_complete_unit:
                 self._after_opening(receiver)
                 return
             pool = _Ciphers.pool
-            if pool is None or self._user is None or receiver.held < OFF_LOOP_BYTES:
+            if pool is None or self._user is None or receiver.buffered_bytes < OFF_LOOP_BYTES:
                 self._deliver(receiver.open_ready())
                 self._after_opening(receiver)
                 return
@@ -262,7 +262,7 @@ class Link(asyncio.BufferedProtocol):
             job = loop.run_in_executor(pool, receiver.open_ready)
             job.add_done_callback(lambda done: self._opened(receiver, done))
         if not receiver.room():
-            self._read(False)
+            self._set_reading(False)
 
     def _opened(self, receiver: FrameReceiver, job: asyncio.Future[list[bytearray]]) -> None:
         """Deliver the bodies that a thread has decrypted, then process data that arrived in the
@@ -274,14 +274,14 @@ class Link(asyncio.BufferedProtocol):
             self._deliver(job.result())
             self._after_opening(receiver)
             if not self.closed.done() and self._error is None:
-                self._take(receiver)
+                self._process_received(receiver)
         except WireDamaged as error:
             self.abort(error)
 
     def _after_opening(self, receiver: FrameReceiver) -> None:
         receiver.make_room()
-        self._read(True)
-        ended = receiver.ended or (self._peer_ended and not receiver.can_go_on)
+        self._set_reading(True)
+        ended = receiver.ended or (self._peer_ended and not receiver.has_complete_unit)
         if ended and self._transport is not None:
             self._transport.close()
 
@@ -291,7 +291,7 @@ class Link(asyncio.BufferedProtocol):
         self._peer_ended = True
         return self._opening
 
-    def _read(self, on: bool) -> None:
+    def _set_reading(self, on: bool) -> None:
         if self._transport is None or self._transport.is_closing():
             return
         if on and not self._transport.is_reading():
@@ -306,11 +306,11 @@ class Link(asyncio.BufferedProtocol):
             if self._user is not None:
                 self._user.on_body(body)
             elif body == PROTOCOL:
-                self._come_up()
+                self._on_established()
             else:
                 raise OtherVersion("the peer speaks another version of the protocol")
 
-    def _come_up(self) -> None:
+    def _on_established(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
         self.writable = True
@@ -319,7 +319,7 @@ class Link(asyncio.BufferedProtocol):
             self.on_up(self)
         self._user.on_writable()
 
-    def _too_slow(self) -> None:
+    def _on_handshake_timeout(self) -> None:
         self.abort(Unreachable("the handshake took too long"))
 
     # --- sending
@@ -393,10 +393,12 @@ class Link(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._paused = False
         took = asyncio.get_running_loop().time() - self._paused_at
-        if took > HELD_UP_SECONDS:
-            self._suitable = max(self._suitable // 2, SUITABLE_BYTES_MIN)
-        elif took < HELD_UP_SECONDS / 4:
-            self._suitable = min(self._suitable * 2, WIDE_BODY_BYTES_MAX)
+        if took > SLOW_WRITE_SECONDS:
+            self._adaptive_frame_bytes = max(
+                self._adaptive_frame_bytes // 2, ADAPTIVE_FRAME_BYTES_MIN
+            )
+        elif took < SLOW_WRITE_SECONDS / 4:
+            self._adaptive_frame_bytes = min(self._adaptive_frame_bytes * 2, WIDE_BODY_BYTES_MAX)
         self.writable = self._may_seal_more
         if self.writable and self._user is not None:
             self._user.on_writable()
@@ -466,4 +468,6 @@ async def _open(address: Address, make: Callable[[], Link], bind_host: str | Non
     except TimeoutError as error:
         raise Unreachable(f"can't reach the node at {address}: no answer") from error
     except OSError as error:
-        raise Unreachable(f"can't reach the node at {address}: {reason_of(error)}") from error
+        raise Unreachable(
+            f"can't reach the node at {address}: {describe_socket_error(error)}"
+        ) from error

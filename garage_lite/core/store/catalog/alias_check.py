@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Alias, Bucket
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
     bucket_update,
@@ -26,7 +26,7 @@ from garage_lite.core.store.catalog.bucket_rows import (
 )
 from garage_lite.core.table.schema import Update, View
 
-_OWN = len(everywhere_row(Table.BUCKET, b""))
+_KEY_PREFIX_BYTES = len(catalog_row(Table.BUCKET, b""))
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class _Names:
         return None if key is None else key.local_aliases.get(name)
 
 
-def alias_faults(view: View, stamp: int) -> dict[bytes, Update]:
+def find_alias_inconsistencies(view: View, stamp: int) -> dict[bytes, Update]:
     """Return each inconsistency with the update that repairs it at timestamp `stamp`.
 
     The dictionary key identifies the inconsistency and is stable for as long as it exists. Raises
@@ -51,9 +51,9 @@ def alias_faults(view: View, stamp: int) -> dict[bytes, Update]:
     """
     names = _read(view)
     return {
-        **dict(_names_that_lead_nowhere(names, view, stamp)),
-        **dict(_names_unknown_to_their_bucket(names, stamp)),
-        **dict(_what_buckets_should_forget(names, stamp)),
+        **dict(_dangling_aliases(names, view, stamp)),
+        **dict(_aliases_missing_from_buckets(names, stamp)),
+        **dict(_stale_bucket_entries(names, stamp)),
     }
 
 
@@ -78,14 +78,12 @@ def _read(view: View) -> _Names:
 
 def _rows(view: View, table: Table) -> Iterator[tuple[bytes, bytes]]:
     """Yield each row of the table as (key without the table prefix, value)."""
-    for keys, values in view.scan(everywhere_row(table, b""), bytes((table + 1, 0))):
+    for keys, values in view.scan(catalog_row(table, b""), bytes((table + 1, 0))):
         for key, value in zip(keys, values, strict=True):
-            yield key[_OWN:], value
+            yield key[_KEY_PREFIX_BYTES:], value
 
 
-def _names_that_lead_nowhere(
-    names: _Names, view: View, stamp: int
-) -> Iterator[tuple[bytes, Update]]:
+def _dangling_aliases(names: _Names, view: View, stamp: int) -> Iterator[tuple[bytes, Update]]:
     for name, target in names.aliases.items():
         if target not in names.buckets:
             yield _fault("alias", name), alias_update(view, name, None, stamp)
@@ -96,38 +94,38 @@ def _names_that_lead_nowhere(
                 yield _fault("local alias", f"{key.id}:{name}"), update
 
 
-def _names_unknown_to_their_bucket(names: _Names, stamp: int) -> Iterator[tuple[bytes, Update]]:
+def _aliases_missing_from_buckets(names: _Names, stamp: int) -> Iterator[tuple[bytes, Update]]:
     for name, target in names.aliases.items():
         bucket = names.buckets.get(target)
         if bucket is not None and not bucket.aliases.get(name):
-            told = replace(bucket, aliases=bucket.aliases.set(name, True, stamp))
-            yield _fault("unknown", name), bucket_update(told)
+            updated = replace(bucket, aliases=bucket.aliases.set(name, True, stamp))
+            yield _fault("unknown", name), bucket_update(updated)
     for key in names.keys.values():
         for name, text in key.local_aliases.items():
             bucket = names.buckets.get(bytes.fromhex(text))
             entry = f"{key.id}:{name}"
             if bucket is not None and not bucket.local_aliases.get(entry):
                 known = bucket.local_aliases.set(entry, True, stamp)
-                told = replace(bucket, local_aliases=known)
-                yield _fault("unknown local", entry), bucket_update(told)
+                updated = replace(bucket, local_aliases=known)
+                yield _fault("unknown local", entry), bucket_update(updated)
 
 
-def _what_buckets_should_forget(names: _Names, stamp: int) -> Iterator[tuple[bytes, Update]]:
-    for own, bucket in names.buckets.items():
-        at = own.hex()
+def _stale_bucket_entries(names: _Names, stamp: int) -> Iterator[tuple[bytes, Update]]:
+    for bucket_id, bucket in names.buckets.items():
+        at = bucket_id.hex()
         for name in global_aliases_of(bucket):
-            if names.aliases.get(name) != own:
-                less = replace(bucket, aliases=bucket.aliases.set(name, None, stamp))
-                yield _fault(f"{at} alias", name), bucket_update(less)
+            if names.aliases.get(name) != bucket_id:
+                pruned = replace(bucket, aliases=bucket.aliases.set(name, None, stamp))
+                yield _fault(f"{at} alias", name), bucket_update(pruned)
         for key_id, name in local_aliases_of(bucket):
             entry = f"{key_id}:{name}"
             if names.local_target(key_id, name) != at:
                 kept = bucket.local_aliases.set(entry, None, stamp)
-                less = replace(bucket, local_aliases=kept)
-                yield _fault(f"{at} local alias", entry), bucket_update(less)
+                pruned = replace(bucket, local_aliases=kept)
+                yield _fault(f"{at} local alias", entry), bucket_update(pruned)
         for key_id in [key_id for key_id, _ in bucket.keys.items() if key_id not in names.keys]:
-            less = replace(bucket, keys=bucket.keys.set(key_id, None, stamp))
-            yield _fault(f"{at} right", key_id), bucket_update(less)
+            pruned = replace(bucket, keys=bucket.keys.set(key_id, None, stamp))
+            yield _fault(f"{at} right", key_id), bucket_update(pruned)
 
 
 def _fault(kind: str, name: str) -> bytes:

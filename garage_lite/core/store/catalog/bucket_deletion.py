@@ -19,7 +19,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     CallerError,
     GarageLiteError,
@@ -28,13 +28,13 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.buckets import CLOSING_BYTES, Bucket, Closing
+from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, DeletionPhase
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
-from garage_lite.core.table.preconditions import closing_not
-from garage_lite.core.table.prefix_skip import Fold, Run
+from garage_lite.core.table.preconditions import not_in_deletion_phase
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 from garage_lite.core.table.schema import Update
 
-GIVEN_UP_US: Final = 60_000_000
+ABANDONED_AFTER_US: Final = 60_000_000
 """Age after which a deletion counts as abandoned. An emptiness check takes a fraction of this."""
 _CLOCK_BYTES: Final = 8
 
@@ -43,22 +43,22 @@ CheckEmpty = Callable[[BucketId, Sequence[Update]], Awaitable[None]]
 replica before it responds."""
 
 
-class Told:
+class FencedScan:
     """Row source for a listing whose scans push the given rows to each replica before it
     responds."""
 
-    def __init__(self, tables: Tables, rows: Sequence[Update]) -> None:
+    def __init__(self, tables: TableCoordinator, rows: Sequence[Update]) -> None:
         self._tables = tables
         self._rows = rows
 
     @property
-    def alone(self) -> bool:
-        return self._tables.alone
+    def single_node(self) -> bool:
+        return self._tables.single_node
 
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
-        return self._tables.scan(start, end, told=self._rows)
+        return self._tables.scan(start, end, pushed_rows=self._rows)
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         return await self._tables.folded(start, end, fold, most)
 
     async def versions(
@@ -67,7 +67,9 @@ class Told:
         return await self._tables.versions(prefix, named)
 
 
-async def close(tables: Tables, bucket_id: BucketId, check_empty: CheckEmpty) -> None:
+async def close_for_deletion(
+    tables: TableCoordinator, bucket_id: BucketId, check_empty: CheckEmpty
+) -> None:
     """Fence the bucket, check that it is empty, and commit to deleting it.
 
     On return the bucket is empty and stays empty. If `check_empty` raises, the bucket is reopened
@@ -75,54 +77,58 @@ async def close(tables: Tables, bucket_id: BucketId, check_empty: CheckEmpty) ->
     """
     await tables.settings.fresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
-    began = tables.stamp().to_bytes(_CLOCK_BYTES, "big")
-    attempt = began + tables.entropy.token(CLOSING_BYTES - _CLOCK_BYTES)
-    begun = bucket.closed(attempt, Closing.BEGUN)
+    began = tables.next_timestamp().to_bytes(_CLOCK_BYTES, "big")
+    attempt = began + tables.entropy.token(DELETION_ID_BYTES - _CLOCK_BYTES)
+    begun = bucket.with_deletion_phase(attempt, DeletionPhase.STARTED)
     try:
         await _write(tables, begun, attempt)
         await check_empty(bucket_id, [bucket_update(begun)])
     except GarageLiteError:
         with contextlib.suppress(CallerError, Unavailable):
-            await _open(tables, begun, attempt)
+            await _reopen(tables, begun, attempt)
         raise
-    going = bucket.closed(attempt, Closing.GOING)
-    await _write(tables, going, attempt, Closing.HELD, Closing.OVER)
+    committed = bucket.with_deletion_phase(attempt, DeletionPhase.COMMITTED)
+    await _write(tables, committed, attempt, DeletionPhase.ABORTING, DeletionPhase.ABORTED)
 
 
-async def end_abandoned(tables: Tables, bucket_id: BucketId) -> None:
+async def resolve_abandoned_deletion(tables: TableCoordinator, bucket_id: BucketId) -> None:
     """Finish or roll back deletions of the bucket that their coordinator abandoned long ago.
 
     A writer calls this after it was rejected with BucketClosing. Raises NoSuchBucket if the
     deletion had already been committed, or QuorumNotReached.
     """
-    await tables.settings.look()
+    await tables.settings.refresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
-    before_us = tables.clock.now_us() - GIVEN_UP_US
-    for attempt, state in bucket.closing:
+    before_us = tables.clock.now_us() - ABANDONED_AFTER_US
+    for attempt, state in bucket.active_deletions:
         if int.from_bytes(attempt[:_CLOCK_BYTES], "big") > before_us:
             continue
-        if state is not Closing.GOING:
+        if state is not DeletionPhase.COMMITTED:
             try:
-                held = bucket.closed(attempt, Closing.HELD)
-                await _write(tables, held, attempt, Closing.GOING)
+                held = bucket.with_deletion_phase(attempt, DeletionPhase.ABORTING)
+                await _write(tables, held, attempt, DeletionPhase.COMMITTED)
             except OperationAborted:
                 pass
             else:
-                await _open(tables, bucket, attempt)
+                await _reopen(tables, bucket, attempt)
                 continue
-        going = bucket.closed(attempt, Closing.GOING)
-        await _write(tables, going, attempt, Closing.HELD, Closing.OVER)
-        await _write(tables, replace(going, deleted=True), attempt, Closing.OVER)
+        committed = bucket.with_deletion_phase(attempt, DeletionPhase.COMMITTED)
+        await _write(tables, committed, attempt, DeletionPhase.ABORTING, DeletionPhase.ABORTED)
+        await _write(tables, replace(committed, deleted=True), attempt, DeletionPhase.ABORTED)
         raise NoSuchBucket
 
 
-async def _open(tables: Tables, bucket: Bucket, attempt: bytes) -> None:
+async def _reopen(tables: TableCoordinator, bucket: Bucket, attempt: bytes) -> None:
     """End a deletion attempt that cannot proceed, and propagate that to all reachable nodes."""
-    over = bucket_update(bucket.closed(attempt, Closing.OVER))
-    await tables.write([over], checks=[closing_not(bucket.id, attempt, Closing.GOING)])
+    over = bucket_update(bucket.with_deletion_phase(attempt, DeletionPhase.ABORTED))
+    await tables.write(
+        [over], checks=[not_in_deletion_phase(bucket.id, attempt, DeletionPhase.COMMITTED)]
+    )
     await tables.settings.settle([over])
 
 
-async def _write(tables: Tables, bucket: Bucket, attempt: bytes, *refused_by: Closing) -> None:
-    check = closing_not(bucket.id, attempt, *refused_by)
+async def _write(
+    tables: TableCoordinator, bucket: Bucket, attempt: bytes, *rejected_in: DeletionPhase
+) -> None:
+    check = not_in_deletion_phase(bucket.id, attempt, *rejected_in)
     await tables.write([bucket_update(bucket)], checks=[check])

@@ -13,13 +13,13 @@ from garage_lite.core.errors import NoSuchAccessKey, NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Alias, Bucket, Permission
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.table.schema import Update, View
 
 
 def stored_bucket(view: View, bucket_id: BucketId) -> Bucket:
     """Return the bucket. Raises NoSuchBucket if it is unknown or deleted."""
-    row = view.get(everywhere_row(Table.BUCKET, bucket_id))
+    row = view.get(catalog_row(Table.BUCKET, bucket_id))
     bucket = None if row is None else Bucket.decode(bucket_id, row)
     if bucket is None or bucket.deleted:
         raise NoSuchBucket
@@ -28,14 +28,14 @@ def stored_bucket(view: View, bucket_id: BucketId) -> Bucket:
 
 def stored_key(view: View, access_key_id: str) -> AccessKey:
     """Return the access key. Raises NoSuchAccessKey if it is unknown or deleted."""
-    row = view.get(everywhere_row(Table.KEY, access_key_id.encode()))
+    row = view.get(catalog_row(Table.KEY, access_key_id.encode()))
     key = None if row is None else AccessKey.decode(access_key_id, row)
     if key is None or key.deleted:
         raise NoSuchAccessKey
     return key
 
 
-def _if_there(view: View, bucket_id: bytes) -> Bucket | None:
+def _bucket_or_none(view: View, bucket_id: bytes) -> Bucket | None:
     try:
         return stored_bucket(view, BucketId(bucket_id))
     except NoSuchBucket:
@@ -44,15 +44,15 @@ def _if_there(view: View, bucket_id: bytes) -> Bucket | None:
 
 def global_target(view: View, name: str) -> Bucket | None:
     """Return the bucket that a global alias points to, or None if the name is free."""
-    row = view.get(everywhere_row(Table.ALIAS, name.encode()))
+    row = view.get(catalog_row(Table.ALIAS, name.encode()))
     target = None if row is None else Alias.decode(row).target.value
-    return None if target is None else _if_there(view, target)
+    return None if target is None else _bucket_or_none(view, target)
 
 
 def local_target(view: View, name: str, key: AccessKey) -> Bucket | None:
     """Return the bucket that the key's local alias points to, or None if the name is free."""
     target = key.local_aliases.get(name)
-    return None if target is None else _if_there(view, bytes.fromhex(target))
+    return None if target is None else _bucket_or_none(view, bytes.fromhex(target))
 
 
 def target_of(view: View, name: str, key: AccessKey) -> Bucket | None:
@@ -88,23 +88,23 @@ def local_aliases_of(bucket: Bucket) -> list[tuple[str, str]]:
     return [(key_id, name) for key_id, _, name in joined]
 
 
-def with_right(bucket: Bucket, key: AccessKey, rights: Permission, stamp: int) -> Bucket:
+def with_permissions(bucket: Bucket, key: AccessKey, rights: Permission, stamp: int) -> Bucket:
     """Return the bucket with the key's permissions set to `rights`."""
     return replace(bucket, keys=bucket.keys.set(key.id, int(rights) or None, stamp))
 
 
 def bucket_update(bucket: Bucket) -> Update:
-    return Update(everywhere_row(Table.BUCKET, bucket.id), bucket.encode())
+    return Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
 
 
 def key_update(key: AccessKey) -> Update:
-    return Update(everywhere_row(Table.KEY, key.id.encode()), key.encode())
+    return Update(catalog_row(Table.KEY, key.id.encode()), key.encode())
 
 
 def alias_update(view: View, name: str, target: BucketId | None, stamp: int) -> Update:
     """Return the update that points a global alias to `target`, or removes it if `target` is
     None."""
-    row_key = everywhere_row(Table.ALIAS, name.encode())
+    row_key = catalog_row(Table.ALIAS, name.encode())
     row = view.get(row_key)
     alias = Alias.decode(row) if row else Alias(Lww(0, None))
     return Update(row_key, Alias(alias.target.set(target, stamp)).encode())

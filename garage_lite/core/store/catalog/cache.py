@@ -14,79 +14,79 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.errors import InvalidArgument, NoSuchBucket, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.buckets import Alias, Bucket
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.model.settings import Setting
 
-_OWN_KEY: int = len(everywhere_row(Table.BUCKET, b""))
+_KEY_PREFIX_BYTES: int = len(catalog_row(Table.BUCKET, b""))
 
 
-class Directory:
+class CatalogCache:
     """The cached catalog. Every lookup is synchronous and costs a few dictionary accesses."""
 
     def __init__(self, settings: SettingsLease | None = None) -> None:
         """If `settings` is None, there is no lease and the rows passed to `refresh` are the whole
         catalog."""
-        self._settings = settings
+        self._lease = settings
         self._buckets: dict[BucketId, Bucket] = {}
         self._aliases: dict[str, Alias] = {}
         self._keys: dict[str, AccessKey] = {}
         self._tokens: dict[str, AdminToken] = {}
-        self._shared: dict[str, Setting] = {}
+        self._cluster_settings: dict[str, Setting] = {}
         self._local_names: dict[str, set[str]] = {}
         """Maps a name to the ids of the keys that have, or had, it as a local alias."""
 
     @classmethod
-    async def load(cls, tables: Tables) -> Directory:
+    async def load(cls, tables: TableCoordinator) -> CatalogCache:
         """Return a cache that holds all existing rows and follows later changes to `tables`."""
-        directory = cls(tables.settings)
-        tables.on_applied(directory.refresh)
+        catalog = cls(tables.settings)
+        tables.on_applied(catalog.refresh)
         for table in (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING):
-            start, end = everywhere_row(table, b""), bytes((table + 1, 0))
+            start, end = catalog_row(table, b""), bytes((table + 1, 0))
             async for keys, values in tables.scan(start, end):
                 for key, value in zip(keys, values, strict=True):
-                    directory.refresh(key, value)
-        return directory
+                    catalog.refresh(key, value)
+        return catalog
 
     @property
     def is_fresh(self) -> bool:
         """Whether the cache holds every acknowledged change. Only newly created entries may be
         missing."""
-        return self._settings is None or self._settings.valid
+        return self._lease is None or self._lease.valid
 
-    async def fresh(self) -> None:
+    async def ensure_fresh(self) -> None:
         """Ensure that the cache holds every change acknowledged before the call. Raises
         QuorumNotReached."""
-        if self._settings is not None:
-            await self._settings.fresh()
+        if self._lease is not None:
+            await self._lease.fresh()
 
-    async def look(self) -> None:
+    async def fetch_latest(self) -> None:
         """Like `ensure_fresh`, but also fetch newly created entries. Raises QuorumNotReached."""
-        if self._settings is not None:
-            await self._settings.look()
+        if self._lease is not None:
+            await self._lease.refresh()
 
     def refresh(self, key: bytes, value: bytes | None) -> None:
         """Merge a changed row into the cache, or drop it if `value` is None.
 
         Rows of other tables are ignored. Raises StorageFailed if the row cannot be decoded.
         """
-        own = key[_OWN_KEY:]
+        suffix = key[_KEY_PREFIX_BYTES:]
         if key[0] == Table.BUCKET:
-            self._refresh_bucket(BucketId(own), value)
+            self._refresh_bucket(BucketId(suffix), value)
         elif key[0] == Table.ALIAS:
-            self._refresh_alias(_text(own), value)
+            self._refresh_alias(_text(suffix), value)
         elif key[0] == Table.KEY:
-            self._refresh_key(_text(own), value)
+            self._refresh_key(_text(suffix), value)
         elif key[0] == Table.TOKEN:
-            self._refresh_token(_text(own), value)
+            self._refresh_token(_text(suffix), value)
         elif key[0] == Table.SETTING:
-            self._refresh_setting(_text(own), value)
+            self._refresh_setting(_text(suffix), value)
 
     def _refresh_bucket(self, bucket_id: BucketId, value: bytes | None) -> None:
         if value is None:
@@ -124,11 +124,11 @@ class Directory:
 
     def _refresh_setting(self, name: str, value: bytes | None) -> None:
         if value is None:
-            self._shared.pop(name, None)
+            self._cluster_settings.pop(name, None)
             return
         row = Setting.decode(value)
-        known = self._shared.get(name)
-        self._shared[name] = row.merge(known) if known else row
+        known = self._cluster_settings.get(name)
+        self._cluster_settings[name] = row.merge(known) if known else row
 
     def bucket_by_id(self, bucket_id: BucketId) -> Bucket:
         """Return the bucket. Raises NoSuchBucket if it is unknown or deleted."""
@@ -151,7 +151,7 @@ class Directory:
             raise NoSuchBucket
         return self.bucket_by_id(BucketId(alias.target.value))
 
-    def named(self, name: str) -> list[Bucket]:
+    def buckets_named(self, name: str) -> list[Bucket]:
         """Return every bucket with this alias: first the global one, then those of local
         aliases."""
         found: dict[BucketId, Bucket] = {}
@@ -169,7 +169,7 @@ class Directory:
         try:
             return self.resolve(name, access_key_id)
         except NoSuchBucket:
-            await self.look()
+            await self.fetch_latest()
         return self.resolve(name, access_key_id)
 
     def resolve_for_admin(self, text: str) -> Bucket:
@@ -226,25 +226,25 @@ class Directory:
     def setting(self, name: str) -> Any:
         """Return a cluster-wide setting, or None if it is not set. The caller must not mutate
         it."""
-        found = self._shared.get(name)
+        found = self._cluster_settings.get(name)
         return None if found is None else found.value.value
 
     def settings(self, prefix: str) -> dict[str, Any]:
         """Return the settings whose names start with `prefix`. The caller must not mutate them."""
         return {
             name: found.value.value
-            for name, found in sorted(self._shared.items())
+            for name, found in sorted(self._cluster_settings.items())
             if name.startswith(prefix) and found.value.value is not None
         }
 
     @property
     def settings_count(self) -> int:
         """Number of setting names that have ever been set."""
-        return len(self._shared)
+        return len(self._cluster_settings)
 
 
-def _text(own: bytes) -> str:
+def _text(suffix: bytes) -> str:
     try:
-        return own.decode()
+        return suffix.decode()
     except UnicodeDecodeError as error:
         raise StorageFailed("a row's key is not UTF-8") from error

@@ -22,12 +22,12 @@ _PUNYCODE: Final = "xn--"
 
 def check_bucket_name(name: str, *, allow_punycode: bool = False) -> None:
     """Raise InvalidName, with the violated rule, if `name` is not a valid bucket name."""
-    fault = _fault_of_bucket_name(name, allow_punycode)
+    fault = _bucket_name_violation(name, allow_punycode)
     if fault:
         raise InvalidName(f"The specified bucket name is not valid: {fault}.")
 
 
-def _fault_of_bucket_name(name: str, allow_punycode: bool) -> str | None:
+def _bucket_name_violation(name: str, allow_punycode: bool) -> str | None:
     if not 3 <= len(name) <= 63:
         return "it must have 3 to 63 characters"
     if not _BUCKET.fullmatch(name):

@@ -20,12 +20,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, NotFound, OperationAborted
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.cas import Change as NameChange
-from garage_lite.core.table.cas import Named, naming
+from garage_lite.core.table.cas import AliasChange, AliasWrite, change_alias
 from garage_lite.core.table.schema import Update, View
 
 _NAME_BYTES = 16
@@ -33,12 +32,14 @@ _NAME_BYTES = 16
 Edit = Callable[[View, int], Sequence[Update]]
 
 
-def names_in(updates: Sequence[Update]) -> list[bytes]:
+def alias_keys_in(updates: Sequence[Update]) -> list[bytes]:
     """Return the keys of the alias rows among the updates. Each is a Paxos register."""
     return [update.key for update in updates if update.key[0] == Table.ALIAS]
 
 
-async def decide_names(tables: Tables, edit: Edit, names: Sequence[bytes]) -> list[Update]:
+async def decide_aliases(
+    tables: TableCoordinator, edit: Edit, names: Sequence[bytes]
+) -> list[Update]:
     """Apply an edit that changes these global aliases, and return the rows written.
 
     The rows are durable on a quorum on return. Raises the errors of `edit`, QuorumNotReached, or
@@ -48,16 +49,19 @@ async def decide_names(tables: Tables, edit: Edit, names: Sequence[bytes]) -> li
     before = {name: tables.latest().get(name) for name in more}
     wanted: dict[bytes, Update] = {}
 
-    def changed(known: Mapping[bytes, bytes]) -> Named:
-        updates = edit(_Over(tables.latest(), known), tables.stamp(_stamp_of(known.get(first))))
+    def changed(known: Mapping[bytes, bytes]) -> AliasWrite:
+        updates = edit(
+            _OverlayView(tables.latest(), known),
+            tables.next_timestamp(_alias_timestamp(known.get(first))),
+        )
         wanted.update((update.key, update) for update in updates)
         others = [update for update in updates if update.key[0] != Table.ALIAS]
         own = [update for update in updates if update.key == first]
-        return Named(own[0] if own else None, others)
+        return AliasWrite(own[0] if own else None, others)
 
-    def unless_moved(name: bytes) -> NameChange:
-        def change(known: Mapping[bytes, bytes]) -> Named:
-            return Named(wanted[name] if known.get(name) == before[name] else None, ())
+    def unless_moved(name: bytes) -> AliasChange:
+        def change(known: Mapping[bytes, bytes]) -> AliasWrite:
+            return AliasWrite(wanted[name] if known.get(name) == before[name] else None, ())
 
         return change
 
@@ -68,19 +72,19 @@ async def decide_names(tables: Tables, edit: Edit, names: Sequence[bytes]) -> li
     return written
 
 
-async def _decide(tables: Tables, name: bytes, change: NameChange) -> Named:
-    judge = naming(tables.entropy.token(_NAME_BYTES), change)
-    result = await tables.registers.decide(name, judge)
+async def _decide(tables: TableCoordinator, name: bytes, change: AliasChange) -> AliasWrite:
+    cas_function = change_alias(tables.entropy.token(_NAME_BYTES), change)
+    result = await tables.registers.decide(name, cas_function)
     if isinstance(result, CallerError):
         raise result
     return result
 
 
-def _stamp_of(alias: bytes | None) -> int:
-    return 0 if alias is None else Alias.decode(alias).target.stamp_us
+def _alias_timestamp(alias: bytes | None) -> int:
+    return 0 if alias is None else Alias.decode(alias).target.timestamp_us
 
 
-class _Over:
+class _OverlayView:
     """A view with some newer rows laid over it."""
 
     def __init__(self, view: View, rows: Mapping[bytes, bytes]) -> None:
@@ -100,11 +104,11 @@ class _Over:
 _ATTEMPTS_MAX: Final = 32
 
 
-class _Moved(Exception):
+class _EditConflict(Exception):
     """The rows changed between the two runs of an edit."""
 
 
-async def write_edit(tables: Tables, edit: Edit, *, new: bool = False) -> None:
+async def write_edit(tables: TableCoordinator, edit: Edit, *, new: bool = False) -> None:
     """Apply an edit. On return it is durable on a quorum and visible on every node.
 
     `new` means that the edit only creates entries that nothing refers to yet, which other nodes
@@ -117,35 +121,39 @@ async def write_edit(tables: Tables, edit: Edit, *, new: bool = False) -> None:
     try:
         changes = await _write(tables, edit)
     except NotFound:
-        await tables.settings.look()
+        await tables.settings.refresh()
         changes = await _write(tables, edit)
     if not new:
         await tables.settings.settle(changes)
-    elif not tables.settings.holds or not _is_here(tables, changes):
-        await tables.settings.look()
+    elif not tables.settings.receives_writes or not _is_stored_locally(tables, changes):
+        await tables.settings.refresh()
 
 
-def _is_here(tables: Tables, changes: Sequence[Update]) -> bool:
+def _is_stored_locally(tables: TableCoordinator, changes: Sequence[Update]) -> bool:
     """Return whether the rows are also durable on this node. The quorum may have been reached
     without it."""
     return all(tables.durable().get(change.key) is not None for change in changes)
 
 
-async def _write(tables: Tables, edit: Edit) -> Sequence[Update]:
+async def _write(tables: TableCoordinator, edit: Edit) -> Sequence[Update]:
     for _ in range(_ATTEMPTS_MAX):
-        stamp = tables.stamp()
+        stamp = tables.next_timestamp()
         updates = edit(tables.latest(), stamp)
-        names = [] if tables.alone or not tables.registers.exact else names_in(updates)
+        names = (
+            []
+            if tables.single_node or not tables.registers.linearizable
+            else alias_keys_in(updates)
+        )
         if names:
-            return await decide_names(tables, edit, names)
+            return await decide_aliases(tables, edit, names)
 
-        def unmoved(stamp: int = stamp, updates: Sequence[Update] = updates) -> None:
+        def check_unchanged(stamp: int = stamp, updates: Sequence[Update] = updates) -> None:
             if edit(tables.latest(), stamp) != updates:
-                raise _Moved
+                raise _EditConflict
 
         try:
-            await tables.write(updates, unmoved)
-        except _Moved:
+            await tables.write(updates, check_unchanged)
+        except _EditConflict:
             continue
         return updates
     raise OperationAborted

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, Round
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumRound
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import GarageLiteError, QuorumNotReached, StaleLayout
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.quorum import Verdict
+from garage_lite.core.quorum import QuorumResult
 
 GRACE_SECONDS: Final = 0.1
 """How long to wait for the remaining replicas after a quorum has responded."""
@@ -25,19 +25,19 @@ GRACE_SECONDS: Final = 0.1
 T = TypeVar("T")
 
 
-class Asking:
+class FanOut:
     """Fans out requests from one node. The node's own response is produced locally, without a
     message."""
 
-    def __init__(self, tables: Tables, layout: ClusterLayout, cluster: Cluster) -> None:
+    def __init__(self, tables: TableCoordinator, layout: ClusterLayout, cluster: Cluster) -> None:
         self._tables = tables
         self._layout = layout
         self._cluster = cluster
 
-    async def ask(
+    async def query(
         self,
         sets_of: Callable[[Lookup], Sequence[NodeSet | None]],
-        question: Callable[[NodeId, int], Awaitable[T]],
+        request: Callable[[NodeId, int], Awaitable[T]],
         *,
         grace: float = 0.0,
     ) -> dict[NodeId, T]:
@@ -48,34 +48,36 @@ class Asking:
         """
         for again in (True, False):
             lookup = self._layout.lookup
-            asked = await self._round(_known(sets_of(lookup)), question, lookup, grace)
-            if asked.verdict() is Verdict.DONE:
+            quorum_round = await self._round(
+                _distinct_sets(sets_of(lookup)), request, lookup, grace
+            )
+            if quorum_round.verdict() is QuorumResult.DONE:
                 break
-            stale = asked.failed_with(StaleLayout)
+            stale = quorum_round.failed_with(StaleLayout)
             if not stale or not again:
-                raise asked.error()
+                raise quorum_round.error()
             await self._tables.catch_up(stale[0])
-        return asked.answers
+        return quorum_round.responses
 
     async def _round(
         self,
         sets: Sequence[NodeSet],
-        question: Callable[[NodeId, int], Awaitable[T]],
+        request: Callable[[NodeId, int], Awaitable[T]],
         lookup: Lookup,
         grace: float,
-    ) -> Round:
-        asked = Round(sets, lambda answer: True)
+    ) -> QuorumRound:
+        quorum_round = QuorumRound(sets, lambda response: True)
         version = lookup.versions[-1]
         nodes = dict.fromkeys(node for one in sets for node in one.nodes)
         tasks: dict[asyncio.Future[Any], NodeId] = {
-            asyncio.ensure_future(question(node, version)): node for node in nodes
+            asyncio.ensure_future(request(node, version)): node for node in nodes
         }
         loop = asyncio.get_running_loop()
         until = loop.time() + DEADLINE_SECONDS
         waiting = set(tasks)
         try:
-            while waiting and asked.verdict() is not Verdict.IMPOSSIBLE:
-                if asked.verdict() is Verdict.DONE:
+            while waiting and quorum_round.verdict() is not QuorumResult.IMPOSSIBLE:
+                if quorum_round.verdict() is QuorumResult.DONE:
                     until = min(until, loop.time() + grace)
                 done, waiting = await asyncio.wait(
                     waiting,
@@ -85,25 +87,25 @@ class Asking:
                 if not done:
                     break
                 for task in [task for task in tasks if task in done]:
-                    _note(asked, tasks[task], task)
+                    _record_result(quorum_round, tasks[task], task)
         finally:
             for task in waiting:
                 task.cancel()
-        return asked
+        return quorum_round
 
 
-def _known(sets: Sequence[NodeSet | None]) -> list[NodeSet]:
+def _distinct_sets(sets: Sequence[NodeSet | None]) -> list[NodeSet]:
     """Return the distinct sets. Raises QuorumNotReached if no layout has been applied yet."""
     if not all(sets):
         raise QuorumNotReached("no cluster layout was applied yet")
     return [one for one in dict.fromkeys(sets) if one is not None]
 
 
-def _note(asked: Round, node: NodeId, task: asyncio.Future[Any]) -> None:
+def _record_result(quorum_round: QuorumRound, node: NodeId, task: asyncio.Future[Any]) -> None:
     error = task.exception()
     if error is None:
-        asked.answered(node, task.result())
+        quorum_round.add_response(node, task.result())
     elif isinstance(error, GarageLiteError):
-        asked.failed(node, error)
+        quorum_round.add_failure(node, error)
     else:
         raise error

@@ -17,24 +17,24 @@ from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BUCKET_ID_BYTES, PARTITIONS, BucketId, NodeId
-from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
-from garage_lite.core.model.k2v import Counts, highest
+from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
+from garage_lite.core.model.k2v import Counts, max_counts
 from garage_lite.core.model.rowkeys import Table, after_prefix, k2v_partition_key_of, k2v_prefix
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
-from garage_lite.core.store.k2v.fan_out import Asking
-from garage_lite.core.store.k2v.ranges import PARTITION_KEYS, Range, rows_between
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.store.k2v.fan_out import FanOut
+from garage_lite.core.store.k2v.ranges import PARTITION_KEYS, K2vRange, rows_between
 from garage_lite.core.table.schema import Update, View
 
 INDEX: Final = "k2v/index"
 CALL_SECONDS: Final = 10.0
 ROWS_MAX: Final = 1000
 """Maximum rows per response."""
-_OWN_KEY: Final = 34
-_TURN_SCANS: Final = 16
+_KEY_PREFIX_BYTES: Final = 34
+_SCANS_PER_YIELD: Final = 16
 """Partitions scanned before yielding to the event loop."""
 
 
@@ -43,24 +43,26 @@ class IndexPage(NamedTuple):
 
     counts: dict[bytes, Counts]
     """Counts by ascending partition key."""
-    reach: bytes | None
+    complete_through: bytes | None
     """Partition key up to which `counts` is complete. None means up to the end of the range."""
 
 
-class Index:
+class K2vIndex:
     """Reads and serves the index. Registers its RPC endpoint on construction."""
 
-    def __init__(self, view: View, tables: Tables, layout: ClusterLayout, cluster: Cluster) -> None:
+    def __init__(
+        self, view: View, tables: TableCoordinator, layout: ClusterLayout, cluster: Cluster
+    ) -> None:
         """`view` must show only durable rows."""
         self._view = view
         self._tables = tables
         self._layout = layout
         self._cluster = cluster
-        self._asking = Asking(tables, layout, cluster)
+        self._fan_out = FanOut(tables, layout, cluster)
         cluster.endpoints.serve(INDEX, self._on_index)
 
     async def entries(
-        self, bucket: BucketId, wanted: Range, told: Sequence[Update] = ()
+        self, bucket: BucketId, wanted: K2vRange, pushed_rows: Sequence[Update] = ()
     ) -> AsyncGenerator[tuple[bytes, Counts], None]:
         """Yield the partition keys in a range that have items, in ascending order.
 
@@ -70,44 +72,48 @@ class Index:
         after: bytes | None
         after, end = wanted.bounds(PARTITION_KEYS)
         while after is not None:
-            pages = await self._pages(bucket, after, end, told)
-            reaches = [page.reach for page in pages.values() if page.reach is not None]
+            pages = await self._pages(bucket, after, end, pushed_rows)
+            reaches = [
+                page.complete_through
+                for page in pages.values()
+                if page.complete_through is not None
+            ]
             reach = min(reaches, default=None)
             names = sorted({name for page in pages.values() for name in page.counts})
             for name in names:
                 if reach is not None and name > reach:
                     break
-                counts = highest(self._of_owners(bucket, name, pages))
+                counts = max_counts(self._counts_of_replicas(bucket, name, pages))
                 if counts.entries:
                     yield name, counts
             after = None if reach is None else PARTITION_KEYS.whole(reach) + b"\x00"
 
     async def _pages(
-        self, bucket: BucketId, start: bytes, end: bytes | None, told: Sequence[Update]
+        self, bucket: BucketId, start: bytes, end: bytes | None, pushed_rows: Sequence[Update]
     ) -> dict[NodeId, IndexPage]:
-        if self._tables.alone:
+        if self._tables.single_node:
             return {self._cluster.node: await self.page(bucket, start, end)}
 
         async def question(node: NodeId, version: int) -> IndexPage:
-            if told:
-                await self._tables.tell(node, told)
+            if pushed_rows:
+                await self._tables.push_rows(node, pushed_rows)
             if node == self._cluster.node:
-                self._refuse_unsure(bucket)
+                self._check_readable(bucket)
                 return await self.page(bucket, start, end)
             payload = [version, bucket, start, end, ROWS_MAX]
             reply = await self._cluster.call(node, INDEX, payload, timeout=CALL_SECONDS)
-            return _answered(reply.payload)
+            return _decode_response(reply.payload)
 
-        return await self._asking.ask(
+        return await self._fan_out.query(
             lambda lookup: [lookup.read_set(partition) for partition in range(PARTITIONS)],
             question,
         )
 
-    def _of_owners(
+    def _counts_of_replicas(
         self, bucket: BucketId, name: bytes, pages: dict[NodeId, IndexPage]
     ) -> list[Counts]:
         found = {node: page.counts[name] for node, page in pages.items() if name in page.counts}
-        if self._tables.alone:
+        if self._tables.single_node:
             return list(found.values())
         readers = self._layout.lookup.read_set(k2v_prefix(bucket, name)[1])
         owners = readers.nodes if readers is not None else ()
@@ -127,18 +133,18 @@ class Index:
             rows = _rows(self._view, *rows_between(base, start, end))
             if (first := next(rows, None)) is not None:
                 scans.append(chain([first], rows))
-            if partition % _TURN_SCANS == 0:
+            if partition % _SCANS_PER_YIELD == 0:
                 await asyncio.sleep(0)
         last: bytes | None = None
-        for own, key, value in merge(*scans):
-            if len(found) >= most or size >= ROWS_ANSWER_BYTES_MAX:
+        for suffix, key, value in merge(*scans):
+            if len(found) >= most or size >= ROWS_RESPONSE_BYTES_MAX:
                 return IndexPage(found, last)
             last = k2v_partition_key_of(key)
             found[last] = Counts.decode(value)
-            size += len(own) + len(value)
+            size += len(suffix) + len(value)
         return IndexPage(found, None)
 
-    async def _on_index(self, request: Request) -> list[Any]:
+    async def _on_index(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [
                 int() as version,
@@ -151,19 +157,19 @@ class Index:
                 if len(bucket) != BUCKET_ID_BYTES or not 0 < most <= ROWS_MAX:
                     raise InvalidArgument("a peer asked for what is no index")
                 self._layout.refuse_stale(request.peer, version)
-                self._refuse_unsure(BucketId(bucket))
+                self._check_readable(BucketId(bucket))
                 page = await self.page(BucketId(bucket), start, end, most)
                 flat = [each for name, c in page.counts.items() for each in (name, c.encode())]
-                return [flat, page.reach]
+                return [flat, page.complete_through]
         raise InvalidArgument("a peer asked for what is no index")
 
-    def _refuse_unsure(self, bucket: BucketId) -> None:
+    def _check_readable(self, bucket: BucketId) -> None:
         """Raise Recovering if rows that this node once counted may be missing."""
         for partition in self._layout.lookup.partitions_of(self._cluster.node):
             self._tables.rows.readable(bytes((Table.K2V_ITEM, partition)) + bucket)
 
 
-def any_counted(view: View, bucket: BucketId) -> bool:
+def has_local_items(view: View, bucket: BucketId) -> bool:
     """Return whether this node counts any item in the bucket. Takes a few milliseconds."""
     bases = (bytes((Table.K2V_COUNTER, partition)) + bucket for partition in range(PARTITIONS))
     rows = chain.from_iterable(_rows(view, base, after_prefix(base)) for base in bases)
@@ -175,10 +181,10 @@ def _rows(view: View, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes, 
     bucket."""
     for keys, values in view.scan(start, end):
         for key, value in zip(keys, values, strict=True):
-            yield key[_OWN_KEY:], key, value
+            yield key[_KEY_PREFIX_BYTES:], key, value
 
 
-def _answered(payload: Any) -> IndexPage:
+def _decode_response(payload: Any) -> IndexPage:
     match payload:
         case [list() as flat, bytes() | None as reach, *_]:
             pairs: Sequence[tuple[bytes, bytes]] = list(zip(flat[::2], flat[1::2], strict=True))

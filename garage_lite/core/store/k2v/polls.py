@@ -17,22 +17,28 @@ from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import InvalidArgument, StorageFailed, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import (
     K2V_POLLS_MAX,
-    ROWS_ANSWER_BYTES_MAX,
+    ROWS_RESPONSE_BYTES_MAX,
     TRANSACTION_BYTES_MAX,
 )
-from garage_lite.core.model.k2v import Context, Item, Marker
+from garage_lite.core.model.k2v import Context, Item, SeenMarker
 from garage_lite.core.model.rowkeys import Table, k2v_prefix_of
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
-from garage_lite.core.store.k2v.fan_out import GRACE_SECONDS, Asking
-from garage_lite.core.store.k2v.ranges import SORT_KEYS, Range, Room, Rooms, rows_between
-from garage_lite.core.store.k2v.subscriptions import Changes
-from garage_lite.core.store.k2v.writes import Stamping, Stamps
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.store.k2v.fan_out import GRACE_SECONDS, FanOut
+from garage_lite.core.store.k2v.ranges import (
+    SORT_KEYS,
+    K2vRange,
+    ResponseBudget,
+    ResponseReservation,
+    rows_between,
+)
+from garage_lite.core.store.k2v.subscriptions import Subscriptions
+from garage_lite.core.store.k2v.writes import DotCounter, ItemWriter
 from garage_lite.core.table.schema import Update, View
 
 NEWS: Final = "k2v/news"
@@ -42,21 +48,21 @@ RETRY_SECONDS: Final = 2.0
 T = TypeVar("T")
 
 
-class News(NamedTuple):
+class RangeDelta(NamedTuple):
     """The items on one replica that the marker does not cover, or one page of them."""
 
-    stamps: Stamps
+    dot_counter: DotCounter
     rows: dict[bytes, bytes]
-    reach: bytes | None
+    complete_through: bytes | None
     """Row key up to which `rows` is complete. None means up to the end of the range."""
 
 
-class Seen(NamedTuple):
+class RangePollResult(NamedTuple):
     """The result of a range poll."""
 
     items: dict[bytes, Item]
     """The items that have new values, by ascending sort key."""
-    marker: Marker
+    marker: SeenMarker
 
 
 class Polls:
@@ -65,25 +71,25 @@ class Polls:
     def __init__(
         self,
         view: View,
-        tables: Tables,
+        tables: TableCoordinator,
         layout: ClusterLayout,
         cluster: Cluster,
-        stamping: Stamping,
-        changes: Changes,
-        rooms: Rooms,
+        writer: ItemWriter,
+        subscriptions: Subscriptions,
+        rooms: ResponseBudget,
     ) -> None:
         """`view` must show only durable rows."""
         self._view = view
         self._tables = tables
         self._layout = layout
         self._cluster = cluster
-        self._stamping = stamping
-        self._changes = changes
-        self._rooms = rooms
-        self._asking = Asking(tables, layout, cluster)
+        self._writer = writer
+        self._subscriptions = subscriptions
+        self._response_budget = rooms
+        self._fan_out = FanOut(tables, layout, cluster)
         self._polls: dict[asyncio.Event, None] = {}
-        self._over = False
-        cluster.endpoints.serve(NEWS, self._on_news)
+        self._ended = False
+        cluster.endpoints.serve(NEWS, self._on_delta_request)
 
     async def item(self, key: bytes, seen: Context, seconds: float) -> Item | None:
         """Wait until the item at row key `key` has values not covered by `seen`, and return it.
@@ -92,16 +98,16 @@ class Polls:
         waiting.
         """
 
-        async def look() -> Item | None:
+        async def read() -> Item | None:
             row = await self._tables.get(key)
             item = None if row is None else Item.decode(row)
             return item if item is not None and item.newer_than(seen) else None
 
-        return await self._until(key, look, seconds)
+        return await self._poll(key, read, seconds)
 
     async def range(
-        self, prefix: bytes, wanted: Range, marker: Marker | None, seconds: float
-    ) -> Seen | None:
+        self, prefix: bytes, wanted: K2vRange, marker: SeenMarker | None, seconds: float
+    ) -> RangePollResult | None:
         """Wait for changes in a range of the items with row key prefix `prefix`, and return them.
 
         Without a marker, return immediately. Return None on timeout. Raises the errors of `item`,
@@ -109,21 +115,21 @@ class Polls:
         """
         bounds = rows_between(prefix, *wanted.bounds(SORT_KEYS))
 
-        async def look() -> Seen | None:
+        async def read() -> RangePollResult | None:
             with ExitStack() as rooms:
-                seen = await self._look(prefix, bounds, marker or Marker(), rooms)
+                seen = await self._read_range(prefix, bounds, marker or SeenMarker(), rooms)
             return seen if marker is None or seen.items else None
 
-        return await self._until(prefix, look, seconds)
+        return await self._poll(prefix, read, seconds)
 
     def end(self) -> None:
         """End all polls now, as if they had timed out."""
-        self._over = True
+        self._ended = True
         for event in self._polls:
             event.set()
 
-    async def _until(
-        self, key: bytes, look: Callable[[], Awaitable[T | None]], seconds: float
+    async def _poll(
+        self, key: bytes, read: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
         """Call `read` after each change until it returns a result.
 
@@ -133,21 +139,21 @@ class Polls:
         loop = asyncio.get_running_loop()
         until = loop.time() + seconds
         with self._polling(key) as event:
-            found = await look()
-            while found is None and not self._over:
+            found = await read()
+            while found is None and not self._ended:
                 try:
                     async with asyncio.timeout_at(until):
                         await event.wait()
                         event.clear()
-                        found = await self._look_again(look)
+                        found = await self._read_with_retry(read)
                 except TimeoutError:
                     return None
             return found
 
-    async def _look_again(self, look: Callable[[], Awaitable[T | None]]) -> T | None:
+    async def _read_with_retry(self, read: Callable[[], Awaitable[T | None]]) -> T | None:
         while True:
             try:
-                return await look()
+                return await read()
             except Unavailable:
                 await asyncio.sleep(RETRY_SECONDS)
 
@@ -155,7 +161,7 @@ class Polls:
     def _polling(self, key: bytes) -> Iterator[asyncio.Event]:
         if len(self._polls) >= K2V_POLLS_MAX:
             raise Unavailable("Too many requests wait for changes at this node.")
-        with self._changes.watched(key, self._owners(key)) as event:
+        with self._subscriptions.subscribe(key, self._owners(key)) as event:
             self._polls[event] = None
             try:
                 yield event
@@ -163,7 +169,7 @@ class Polls:
                 del self._polls[event]
 
     def _owners(self, key: bytes) -> Sequence[NodeId]:
-        if self._tables.alone:
+        if self._tables.single_node:
             return ()
         return list(
             dict.fromkeys(
@@ -173,36 +179,40 @@ class Polls:
 
     # --- ranges
 
-    async def _look(
-        self, prefix: bytes, bounds: tuple[bytes, bytes], marker: Marker, rooms: ExitStack
-    ) -> Seen:
+    async def _read_range(
+        self, prefix: bytes, bounds: tuple[bytes, bytes], marker: SeenMarker, rooms: ExitStack
+    ) -> RangePollResult:
         packed = marker.encode()
 
-        def room() -> Room:
+        def room() -> ResponseReservation:
             """Reserve memory for one replica's response."""
-            return rooms.enter_context(self._rooms.room())
+            return rooms.enter_context(self._response_budget.reserve())
 
-        if self._tables.alone:
-            news = {self._cluster.node: await self._all_here(bounds, packed, room())}
+        if self._tables.single_node:
+            news = {self._cluster.node: await self._local_delta(bounds, packed, room())}
         else:
 
-            async def question(node: NodeId, version: int) -> News:
+            async def question(node: NodeId, version: int) -> RangeDelta:
                 if node == self._cluster.node:
-                    return await self._all_here(bounds, packed, room())
-                return await self._all_of(node, version, bounds, packed, room())
+                    return await self._local_delta(bounds, packed, room())
+                return await self._remote_delta(node, version, bounds, packed, room())
 
-            news = await self._asking.ask(
+            news = await self._fan_out.query(
                 lambda lookup: [lookup.read_set(prefix[1])], question, grace=GRACE_SECONDS
             )
-        rows = _joined(news)
-        await self._keep(rows, news)
+        rows = _merge_items(news)
+        await self._read_repair(rows, news)
         at = len(prefix)
         found = {key[at:]: item for key, item in sorted(rows.items())}
         new = {name: item for name, item in found.items() if not marker.covers(name, item.context)}
-        clocks = {one.stamps.id: one.stamps.time for one in news.values() if one.stamps.id}
-        return Seen(new, marker.after(new, clocks))
+        clocks = {
+            one.dot_counter.id: one.dot_counter.time for one in news.values() if one.dot_counter.id
+        }
+        return RangePollResult(new, marker.after(new, clocks))
 
-    async def _keep(self, rows: Mapping[bytes, Item], news: Mapping[NodeId, News]) -> None:
+    async def _read_repair(
+        self, rows: Mapping[bytes, Item], news: Mapping[NodeId, RangeDelta]
+    ) -> None:
         """Write back the items that are not known to be on a write quorum (read repair)."""
         lacking: list[Update] = []
         size = 0
@@ -215,30 +225,41 @@ class Polls:
                 lacking, size = [], 0
             lacking.append(Update(key, row))
             size += len(row) + len(key)
-        if lacking and not self._tables.alone:
+        if lacking and not self._tables.single_node:
             await self._tables.write(lacking, new=False)
 
-    async def _all_here(self, bounds: tuple[bytes, bytes], marker: bytes, room: Room) -> News:
+    async def _local_delta(
+        self, bounds: tuple[bytes, bytes], marker: bytes, room: ResponseReservation
+    ) -> RangeDelta:
         self._readable(bounds[0])
-        return await _whole(lambda after: self._news(bounds, marker, after), room)
+        return await _fetch_all_pages(lambda after: self._delta_page(bounds, marker, after), room)
 
-    async def _all_of(
-        self, node: NodeId, version: int, bounds: tuple[bytes, bytes], marker: bytes, room: Room
-    ) -> News:
-        async def ask(after: bytes) -> News:
+    async def _remote_delta(
+        self,
+        node: NodeId,
+        version: int,
+        bounds: tuple[bytes, bytes],
+        marker: bytes,
+        room: ResponseReservation,
+    ) -> RangeDelta:
+        async def request(after: bytes) -> RangeDelta:
             payload = [version, *bounds, marker, after]
             reply = await self._cluster.call(node, NEWS, payload, timeout=CALL_SECONDS)
-            return _answered(reply.payload)
+            return _decode_response(reply.payload)
 
-        return await _whole(ask, room)
+        return await _fetch_all_pages(request, room)
 
     # --- replica side
 
-    async def _news(self, bounds: tuple[bytes, bytes], packed: bytes, after: bytes) -> News:
+    async def _delta_page(
+        self, bounds: tuple[bytes, bytes], packed: bytes, after: bytes
+    ) -> RangeDelta:
         """Return one page of this node's items that the marker does not cover, starting at
         `after`."""
-        stamps = self._stamping.stamps()  # read first, because the scan below may miss later dots
-        marker = Marker.decode(packed)
+        dot_counter = (
+            self._writer.dot_counter()
+        )  # read first, because the scan below may miss later dots
+        marker = SeenMarker.decode(packed)
         start, end = max(bounds[0], after), bounds[1]
         at = len(k2v_prefix_of(bounds[0]))
         rows: dict[bytes, bytes] = {}
@@ -248,17 +269,17 @@ class Polls:
                 if not marker.covers(key[at:], Item.decode(value).context):
                     rows[key] = value
                     size += len(key) + len(value)
-                    if size >= ROWS_ANSWER_BYTES_MAX:
-                        return News(stamps, rows, key)
+                    if size >= ROWS_RESPONSE_BYTES_MAX:
+                        return RangeDelta(dot_counter, rows, key)
             await asyncio.sleep(0)
-        return News(stamps, rows, None)
+        return RangeDelta(dot_counter, rows, None)
 
     def _readable(self, key: bytes) -> None:
         """Raise Recovering if items may be missing on this node."""
-        if not self._tables.alone:
+        if not self._tables.single_node:
             self._tables.rows.readable(key)
 
-    async def _on_news(self, request: Request) -> list[Any]:
+    async def _on_delta_request(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [
                 int() as version,
@@ -270,13 +291,15 @@ class Polls:
             ] if start[:1] == bytes((Table.K2V_ITEM,)) and len(start) > 34:
                 self._layout.refuse_stale(request.peer, version)
                 self._tables.rows.readable(start)
-                news = await self._news((start, end), marker, after)
+                news = await self._delta_page((start, end), marker, after)
                 flat = [each for row in news.rows.items() for each in row]
-                return [*news.stamps, flat, news.reach]
+                return [*news.dot_counter, flat, news.complete_through]
         raise InvalidArgument("a peer asked for what are no news")
 
 
-async def _whole(part: Callable[[bytes], Awaitable[News]], room: Room) -> News:
+async def _fetch_all_pages(
+    part: Callable[[bytes], Awaitable[RangeDelta]], room: ResponseReservation
+) -> RangeDelta:
     """Fetch all pages and combine them. The result has the dot counter from before the first
     page."""
     first = news = await part(b"")
@@ -284,12 +307,12 @@ async def _whole(part: Callable[[bytes], Awaitable[News]], room: Room) -> News:
     while True:
         room.take(sum([len(key) + len(value) for key, value in news.rows.items()]))
         rows.update(news.rows)
-        if news.reach is None:
-            return News(first.stamps, rows, None)
-        news = await part(news.reach + b"\x00")
+        if news.complete_through is None:
+            return RangeDelta(first.dot_counter, rows, None)
+        news = await part(news.complete_through + b"\x00")
 
 
-def _joined(news: Mapping[NodeId, News]) -> dict[bytes, Item]:
+def _merge_items(news: Mapping[NodeId, RangeDelta]) -> dict[bytes, Item]:
     joined: dict[bytes, Item] = {}
     for one in news.values():
         for key, value in one.rows.items():
@@ -298,9 +321,9 @@ def _joined(news: Mapping[NodeId, News]) -> dict[bytes, Item]:
     return joined
 
 
-def _answered(payload: Any) -> News:
+def _decode_response(payload: Any) -> RangeDelta:
     match payload:
         case [int() as identity, int() as time, list() as flat, bytes() | None as reach, *_]:
             rows = dict(zip(flat[::2], flat[1::2], strict=True))
-            return News(Stamps(identity, time), rows, reach)
+            return RangeDelta(DotCounter(identity, time), rows, reach)
     raise StorageFailed("a peer answered with what are no news")

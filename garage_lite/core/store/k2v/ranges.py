@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from garage_lite.core.errors import InvalidArgument, Unavailable
-from garage_lite.core.limits import K2V_ANSWER_BYTES_MAX, K2V_ANSWERS_BYTES_MAX
+from garage_lite.core.limits import K2V_RESPONSE_BYTES_MAX, K2V_RESPONSES_TOTAL_BYTES_MAX
 from garage_lite.core.model.rowkeys import KEY_END, after_prefix, escape
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Range:
+class K2vRange:
     """A range of partition keys or sort keys. Keys are UTF-8 and ordered bytewise."""
 
     prefix: bytes | None = None
@@ -33,12 +33,12 @@ class Range:
         if self.start is not None and not self.start.startswith(self.prefix or b""):
             raise InvalidArgument("The start key does not begin with the prefix.")
 
-    def bounds(self, naming: Naming) -> tuple[bytes, bytes | None]:
+    def bounds(self, encoding: NameEncoding) -> tuple[bytes, bytes | None]:
         """Return the inclusive lower and exclusive upper bound, encoded as in row keys.
 
         An upper bound of None means unbounded.
         """
-        part, whole = naming
+        part, whole = encoding
         first, after = (self.end, self.start) if self.reverse else (self.start, self.end)
         low = part(self.prefix or b"")
         highs = [after_prefix(low)] if low else []
@@ -50,7 +50,7 @@ class Range:
         return low, high if high is None else max(low, high)
 
 
-class Naming(NamedTuple):
+class NameEncoding(NamedTuple):
     """An order-preserving encoding of names in row keys."""
 
     part: Callable[[bytes], bytes]
@@ -58,8 +58,8 @@ class Naming(NamedTuple):
     whole: Callable[[bytes], bytes]
 
 
-SORT_KEYS: Final = Naming(bytes, bytes)
-PARTITION_KEYS: Final = Naming(escape, lambda name: escape(name) + KEY_END)
+SORT_KEYS: Final = NameEncoding(bytes, bytes)
+PARTITION_KEYS: Final = NameEncoding(escape, lambda name: escape(name) + KEY_END)
 
 
 def rows_between(base: bytes, low: bytes, high: bytes | None) -> tuple[bytes, bytes]:
@@ -67,20 +67,20 @@ def rows_between(base: bytes, low: bytes, high: bytes | None) -> tuple[bytes, by
     return base + low, after_prefix(base) if high is None else base + high
 
 
-class Rooms:
+class ResponseBudget:
     """The memory budget shared by all K2V responses that are being built."""
 
-    def __init__(self, size: int = K2V_ANSWERS_BYTES_MAX) -> None:
+    def __init__(self, size: int = K2V_RESPONSES_TOTAL_BYTES_MAX) -> None:
         self._left = size
 
     @contextmanager
-    def room(self) -> Iterator[Room]:
+    def reserve(self) -> Iterator[ResponseReservation]:
         """Yield a reservation for one response, and release it when the response is built."""
-        room = Room(shared=self)
+        reservation = ResponseReservation(shared=self)
         try:
-            yield room
+            yield reservation
         finally:
-            self._left += room.taken
+            self._left += reservation.taken
 
     def take(self, size: int) -> None:
         """Take `size` bytes from the budget. Raises Unavailable if too few are left."""
@@ -89,10 +89,12 @@ class Rooms:
         self._left -= size
 
 
-class Room:
+class ResponseReservation:
     """The memory reserved for one response."""
 
-    def __init__(self, size: int = K2V_ANSWER_BYTES_MAX, shared: Rooms | None = None) -> None:
+    def __init__(
+        self, size: int = K2V_RESPONSE_BYTES_MAX, shared: ResponseBudget | None = None
+    ) -> None:
         self.taken = 0
         self._size = size
         self._shared = shared
@@ -113,7 +115,7 @@ class Room:
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[T]):
+class K2vPage(Generic[T]):
     entries: list[tuple[bytes, T]]
     """(name, value) pairs, ordered by name."""
     next_start: bytes | None = None
@@ -121,8 +123,10 @@ class Page(Generic[T]):
 
 
 async def page_of(
-    found: AsyncGenerator[tuple[bytes, T, int], None], wanted: Range, room: Room
-) -> Page[T]:
+    found: AsyncGenerator[tuple[bytes, T, int], None],
+    wanted: K2vRange,
+    reservation: ResponseReservation,
+) -> K2vPage[T]:
     """Build the page for a range from (name, value, size) entries in ascending order.
 
     For a reverse range, all entries are read and only as many are kept as the page needs.
@@ -131,22 +135,22 @@ async def page_of(
     kept: deque[tuple[bytes, T, int]] = deque()
     async with aclosing(found):
         async for one in found:
-            room.take(one[2])
+            reservation.take(one[2])
             kept.append(one)
             if most is not None and len(kept) >= most:
                 if not wanted.reverse:
                     break
                 if len(kept) > most:
-                    room.take(-kept.popleft()[2])
-    entries = [(name, thing) for name, thing, _ in kept]
+                    reservation.take(-kept.popleft()[2])
+    entries = [(name, value) for name, value, _ in kept]
     if wanted.reverse:
         entries.reverse()
     if most is not None and len(entries) == most:
-        return Page(entries[:-1], entries[-1][0])
-    return Page(entries)
+        return K2vPage(entries[:-1], entries[-1][0])
+    return K2vPage(entries)
 
 
-async def in_turns(
+async def iter_rows(
     batches: AsyncIterator[tuple[list[bytes], list[bytes]]],
 ) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """Iterate over the rows of the batches, yielding to the event loop after each batch."""

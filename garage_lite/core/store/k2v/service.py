@@ -12,33 +12,33 @@ from contextlib import AbstractContextManager, aclosing
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.recovery import Recovering
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import K2V_KEY_BYTES_MAX
-from garage_lite.core.model.k2v import Context, Counts, Item, Marker
+from garage_lite.core.model.k2v import Context, Counts, Item, SeenMarker
 from garage_lite.core.model.rowkeys import k2v_prefix
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.store.k2v.index import Index
-from garage_lite.core.store.k2v.polls import Polls, Seen
+from garage_lite.core.store.k2v.index import K2vIndex
+from garage_lite.core.store.k2v.polls import Polls, RangePollResult
 from garage_lite.core.store.k2v.ranges import (
     SORT_KEYS,
-    Page,
-    Range,
-    Room,
-    Rooms,
-    in_turns,
+    K2vPage,
+    K2vRange,
+    ResponseBudget,
+    ResponseReservation,
+    iter_rows,
     page_of,
     rows_between,
 )
-from garage_lite.core.store.k2v.subscriptions import Changes
-from garage_lite.core.store.k2v.writes import Stamping, Write
+from garage_lite.core.store.k2v.subscriptions import Subscriptions
+from garage_lite.core.store.k2v.writes import ItemWrite, ItemWriter
 from garage_lite.core.table.schema import Update
 
 _EPOCH_BYTES: Final = 8
-_NOTHING_SEEN: Final[Context] = {}
+_EMPTY_CONTEXT: Final[Context] = {}
 
 
 class Insert(NamedTuple):
@@ -48,17 +48,17 @@ class Insert(NamedTuple):
     partition_key: bytes
     sort_key: bytes
     value: bytes | None
-    seen: Context = _NOTHING_SEEN
+    seen: Context = _EMPTY_CONTEXT
 
 
-class Kind(NamedTuple):
+class ItemFilter(NamedTuple):
     """Selects which items of a range are returned."""
 
     conflicts_only: bool = False
     tombstones: bool = False
     """Whether to include deleted items."""
 
-    def takes(self, item: Item) -> bool:
+    def matches(self, item: Item) -> bool:
         if item.deleted and not self.tombstones:
             return False
         return item.conflicting or not self.conflicts_only
@@ -73,21 +73,21 @@ class K2v:
     def __init__(
         self,
         replica: Replica,
-        tables: Tables,
+        tables: TableCoordinator,
         layout: ClusterLayout,
         cluster: Cluster,
-        recovering: Recovering,
+        recovering: RecoveryTracker,
     ) -> None:
         """Register the RPC endpoints that serve this node's items."""
         self._tables = tables
         view = replica.durable
-        self._stamping = Stamping(replica, tables, layout, cluster, recovering)
-        self._changes = Changes(cluster, tables.entropy.token(_EPOCH_BYTES))
-        replica.item_written = self._changes.written
-        self._index = Index(view, tables, layout, cluster)
-        self._rooms = Rooms()
+        self._writer = ItemWriter(replica, tables, layout, cluster, recovering)
+        self._subscriptions = Subscriptions(cluster, tables.entropy.token(_EPOCH_BYTES))
+        replica.item_written = self._subscriptions.written
+        self._index = K2vIndex(view, tables, layout, cluster)
+        self._response_budget = ResponseBudget()
         self._polls = Polls(
-            view, tables, layout, cluster, self._stamping, self._changes, self._rooms
+            view, tables, layout, cluster, self._writer, self._subscriptions, self._response_budget
         )
 
     def end_polls(self) -> None:
@@ -96,11 +96,11 @@ class K2v:
 
     async def stop(self) -> None:
         self._polls.end()
-        await self._changes.stop()
+        await self._subscriptions.stop()
 
-    def room(self) -> AbstractContextManager[Room]:
+    def reserve_response(self) -> AbstractContextManager[ResponseReservation]:
         """Return a context manager that reserves memory while a multi-item response is built."""
-        return self._rooms.room()
+        return self._response_budget.reserve()
 
     # --- single items
 
@@ -115,9 +115,9 @@ class K2v:
         This is not a transaction: after an error, some writes may have been applied. Raises
         NoSuchBucket, EntityTooLarge, InvalidToken or DiskFull.
         """
-        await self._stamping.insert(
+        await self._writer.insert(
             bucket,
-            [Write(_key(bucket, one.partition_key, one.sort_key), *one[2:]) for one in inserts],
+            [ItemWrite(_key(bucket, one.partition_key, one.sort_key), *one[2:]) for one in inserts],
         )
 
     async def poll(
@@ -137,8 +137,13 @@ class K2v:
     # --- ranges within a partition key
 
     async def items(
-        self, bucket: BucketId, partition_key: bytes, wanted: Range, kind: Kind, room: Room
-    ) -> Page[Item]:
+        self,
+        bucket: BucketId,
+        partition_key: bytes,
+        wanted: K2vRange,
+        item_filter: ItemFilter,
+        reservation: ResponseReservation,
+    ) -> K2vPage[Item]:
         """Return a page of items ordered by sort key.
 
         Raises InvalidArgument if the range is invalid or the result exceeds `reservation`, and
@@ -146,9 +151,9 @@ class K2v:
         """
         wanted.check()
         prefix = _prefix(bucket, partition_key)
-        return await page_of(self._scan(prefix, wanted, kind), wanted, room)
+        return await page_of(self._scan(prefix, wanted, item_filter), wanted, reservation)
 
-    async def delete(self, bucket: BucketId, partition_key: bytes, wanted: Range) -> int:
+    async def delete(self, bucket: BucketId, partition_key: bytes, wanted: K2vRange) -> int:
         """Delete the items in the range as they are read, and return their number.
 
         Raises InvalidArgument and the errors of `insert`.
@@ -156,24 +161,24 @@ class K2v:
         wanted.check()
         prefix = _prefix(bucket, partition_key)
         count = 0
-        batch: list[Write] = []
-        async for name, item, _ in self._scan(prefix, wanted, Kind()):
-            batch.append(Write(prefix + name, None, item.context))
+        batch: list[ItemWrite] = []
+        async for name, item, _ in self._scan(prefix, wanted, ItemFilter()):
+            batch.append(ItemWrite(prefix + name, None, item.context))
             count += 1
-            if len(batch) == _DELETED_AT_ONCE:
-                await self._stamping.insert(bucket, batch)
+            if len(batch) == _DELETE_BATCH_ITEMS:
+                await self._writer.insert(bucket, batch)
                 batch = []
-        await self._stamping.insert(bucket, batch)
+        await self._writer.insert(bucket, batch)
         return count
 
     async def poll_range(
         self,
         bucket: BucketId,
         partition_key: bytes,
-        wanted: Range,
-        marker: Marker | None,
+        wanted: K2vRange,
+        marker: SeenMarker | None,
         seconds: float,
-    ) -> Seen | None:
+    ) -> RangePollResult | None:
         """Wait for items in the range that are newer than the marker, and return them.
 
         Without a marker, return all items immediately. Return None on timeout. Raises Unavailable
@@ -184,26 +189,28 @@ class K2v:
         return await self._polls.range(prefix, wanted, marker, seconds)
 
     async def _scan(
-        self, prefix: bytes, wanted: Range, kind: Kind
+        self, prefix: bytes, wanted: K2vRange, item_filter: ItemFilter
     ) -> AsyncGenerator[tuple[bytes, Item, int], None]:
         low, high = rows_between(prefix, *wanted.bounds(SORT_KEYS))
-        async with aclosing(in_turns(self._tables.scan(low, high))) as rows:
+        async with aclosing(iter_rows(self._tables.scan(low, high))) as rows:
             async for key, row in rows:
                 item = Item.decode(row)
-                if kind.takes(item):
+                if item_filter.matches(item):
                     yield key[len(prefix) :], item, len(row) + len(key)
 
     # --- index
 
-    async def holds_any(self, bucket: BucketId, told: Sequence[Update] = ()) -> bool:
+    async def holds_any(self, bucket: BucketId, pushed_rows: Sequence[Update] = ()) -> bool:
         """Return whether the bucket has any item that is not deleted.
 
         `pushed_rows` are sent to each replica before it responds.
         """
-        async with aclosing(self._index.entries(bucket, Range(), told)) as entries:
+        async with aclosing(self._index.entries(bucket, K2vRange(), pushed_rows)) as entries:
             return await anext(entries, None) is not None
 
-    async def index(self, bucket: BucketId, wanted: Range, room: Room) -> Page[Counts]:
+    async def index(
+        self, bucket: BucketId, wanted: K2vRange, reservation: ResponseReservation
+    ) -> K2vPage[Counts]:
         """Return a page of the partition keys that have items. Raises the errors of `items`."""
         wanted.check()
 
@@ -212,12 +219,12 @@ class K2v:
                 async for name, counts in entries:
                     yield name, counts, len(name) + _COUNTS_BYTES
 
-        return await page_of(found(), wanted, room)
+        return await page_of(found(), wanted, reservation)
 
 
 _COUNTS_BYTES: Final = 100
 """Size of an index entry in a response, excluding its name."""
-_DELETED_AT_ONCE: Final = 1000
+_DELETE_BATCH_ITEMS: Final = 1000
 
 
 def _prefix(bucket: BucketId, partition_key: bytes) -> bytes:

@@ -27,7 +27,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import K2V_CHANGES_MAX, K2V_POLLS_MAX
 from garage_lite.core.model.rowkeys import k2v_prefix_of
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 
 CHANGES: Final = "k2v/changes"
 CALL_SECONDS: Final = 60.0
@@ -36,13 +36,13 @@ RETRY_SECONDS: Final = 2.0
 _HASH_BYTES: Final = 16
 
 
-def interest(key: bytes) -> bytes:
+def subscription_hash(key: bytes) -> bytes:
     """Return the hash that identifies an item's row key, or the row key prefix of a partition
     key."""
     return blake3(key).digest(_HASH_BYTES)
 
 
-class Changes:
+class Subscriptions:
     """Tracks changes and wakes the polls that wait for them.
 
     Registers its RPC endpoint on construction. Local changes must be reported through `written`.
@@ -55,39 +55,41 @@ class Changes:
         self._number = 0
         self._recent: deque[tuple[bytes, bytes]] = deque(maxlen=K2V_CHANGES_MAX)
         self._waiting: dict[bytes, dict[asyncio.Event, None]] = {}
-        self._followed: dict[NodeId, _Followed] = {}
+        self._peer_subscriptions: dict[NodeId, _PeerSubscription] = {}
         cluster.endpoints.serve(CHANGES, self._on_changes)
 
     def written(self, key: bytes) -> None:
         """Record that the item at this row key has changed. The change must be durable and visible
         to local readers."""
         self._number += 1
-        change = interest(key), interest(k2v_prefix_of(key))
+        change = subscription_hash(key), subscription_hash(k2v_prefix_of(key))
         self._recent.append(change)
         if self._waiting:
             self._wake(change)
 
     @contextlib.contextmanager
-    def watched(self, key: bytes, owners: Iterable[NodeId]) -> Iterator[asyncio.Event]:
+    def subscribe(self, key: bytes, owners: Iterable[NodeId]) -> Iterator[asyncio.Event]:
         """Yield an event that is set whenever the key may have changed on one of the replicas.
 
         `key` is the row key of an item or the row key prefix of a partition key.
         """
-        hashed, event = interest(key), asyncio.Event()
+        hashed, event = subscription_hash(key), asyncio.Event()
         others = [node for node in owners if node != self._cluster.node]
         with self._listening([hashed], event):
-            followed = [self._followed.get(node) or self._begin(node) for node in others]
-            for each in followed:
+            subscription = [
+                self._peer_subscriptions.get(node) or self._begin(node) for node in others
+            ]
+            for each in subscription:
                 each.add(hashed)
             try:
                 yield event
             finally:
-                for each in followed:
+                for each in subscription:
                     each.drop(hashed)
 
     async def stop(self) -> None:
         """Cancel all subscriptions to peers."""
-        tasks = [followed.task for followed in self._followed.values()]
+        tasks = [subscription.task for subscription in self._peer_subscriptions.values()]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -112,20 +114,22 @@ class Changes:
 
     # --- subscriptions to other replicas
 
-    def _begin(self, node: NodeId) -> _Followed:
+    def _begin(self, node: NodeId) -> _PeerSubscription:
         task = asyncio.create_task(self._follow(node))
-        self._followed[node] = followed = _Followed(task)
-        return followed
+        self._peer_subscriptions[node] = subscription = _PeerSubscription(task)
+        return subscription
 
     async def _follow(self, node: NodeId) -> None:
         """Wake local waiters for changes on `node`, until no waiters are left."""
-        followed = self._followed[node]
+        subscription = self._peer_subscriptions[node]
         known: tuple[bytes, int] = (b"", 0)
         try:
-            while followed.wanted:
-                followed.changed.clear()
-                call = asyncio.ensure_future(self._ask(node, known, list(followed.wanted)))
-                changed = asyncio.ensure_future(followed.changed.wait())
+            while subscription.wanted:
+                subscription.changed.clear()
+                call = asyncio.ensure_future(
+                    self._request_changes(node, known, list(subscription.wanted))
+                )
+                changed = asyncio.ensure_future(subscription.changed.wait())
                 try:
                     await asyncio.wait([call, changed], return_when=asyncio.FIRST_COMPLETED)
                     if call.done():
@@ -138,9 +142,9 @@ class Changes:
                     call.cancel()
                     changed.cancel()
         finally:
-            del self._followed[node]
+            del self._peer_subscriptions[node]
 
-    async def _ask(
+    async def _request_changes(
         self, node: NodeId, known: tuple[bytes, int], hashes: list[bytes]
     ) -> tuple[bytes, int]:
         reply = await self._cluster.call(
@@ -154,7 +158,7 @@ class Changes:
 
     # --- requests from peers
 
-    async def _on_changes(self, request: Request) -> list[Any]:
+    async def _on_changes(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [bytes() as epoch, int() as number, list() as hashes, float() as seconds, *_]:
                 if len(hashes) > 2 * K2V_POLLS_MAX or not all(map(_is_hash, hashes)):
@@ -185,7 +189,7 @@ class Changes:
         return wanted & {hashed for _ in range(count) for hashed in next(recent)}
 
 
-class _Followed:
+class _PeerSubscription:
     """A subscription to the changes of one replica."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:

@@ -19,8 +19,8 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core import errors
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.recovery import Recovering
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
@@ -36,9 +36,9 @@ from garage_lite.core.limits import K2V_ITEM_BYTES_MAX, K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.k2v import DOTS_MAX, TIME_MAX, Context, Item
 from garage_lite.core.model.rowkeys import KEY_END, Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.net.rpc.session import Request
-from garage_lite.core.store.catalog.bucket_deletion import end_abandoned
-from garage_lite.core.table.preconditions import Check, bucket_exists, check_all
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
+from garage_lite.core.table.preconditions import Precondition, bucket_exists, check_all
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.wire.mux import PeerFailed
 
@@ -49,14 +49,14 @@ value."""
 WRITES_MAX: Final = 256
 """Maximum writes per message and per WAL record."""
 BATCH_BYTES_MAX: Final = 512 * 1024
-PARTITIONS_AT_ONCE: Final = 8
+CONCURRENT_PARTITIONS_MAX: Final = 8
 _FUTURE_US: Final = 366 * 86_400_000_000
 """A causal context that is further than this ahead of all clocks is considered forged."""
-_STAMPS: Final = local_row(Table.NODE, b"k2v stamps")
+_DOT_COUNTER_ROW: Final = local_row(Table.NODE, b"k2v stamps")
 _TAG: Final = 1
 
 
-class Write(NamedTuple):
+class ItemWrite(NamedTuple):
     """One write of an item. A value of None deletes."""
 
     key: bytes
@@ -65,7 +65,7 @@ class Write(NamedTuple):
     seen: Context
 
 
-class Stamps(NamedTuple):
+class DotCounter(NamedTuple):
     """This node's writer id and the last time it assigned to a dot."""
 
     id: int
@@ -76,21 +76,21 @@ class Stamps(NamedTuple):
 
     @classmethod
     @row_decoder
-    def decode(cls, data: bytes) -> Stamps:
+    def decode(cls, data: bytes) -> DotCounter:
         identity, time = decode(data, _TAG)
         return cls(identity, time)
 
 
-class Stamping:
+class ItemWriter:
     """Assigns dots to writes and replicates them. Registers its RPC endpoint on construction."""
 
     def __init__(
         self,
         replica: Replica,
-        tables: Tables,
+        tables: TableCoordinator,
         layout: ClusterLayout,
         cluster: Cluster,
-        recovering: Recovering,
+        recovering: RecoveryTracker,
     ) -> None:
         self._replica = replica
         self._tables = tables
@@ -101,25 +101,27 @@ class Stamping:
         self._round = recovering.round
         cluster.endpoints.serve(INSERT, self._on_insert)
 
-    async def insert(self, bucket: BucketId, writes: Sequence[Write]) -> None:
+    async def insert(self, bucket: BucketId, writes: Sequence[ItemWrite]) -> None:
         """Apply the writes. They are durable on a write quorum on return.
 
         Writes to the same item are applied in the order given. Raises NoSuchBucket, BucketClosing,
         EntityTooLarge, DiskFull or QuorumNotReached; some writes may then have been applied.
         """
-        partitions: dict[int, list[Write]] = {}
+        partitions: dict[int, list[ItemWrite]] = {}
         for write in writes:
             self._check(write)
             partitions.setdefault(write.key[1], []).append(write)
-        turns = asyncio.Semaphore(PARTITIONS_AT_ONCE)
+        semaphore = asyncio.Semaphore(CONCURRENT_PARTITIONS_MAX)
 
-        async def write_one(partition: int, its: list[Write]) -> None:
-            async with turns:
-                if self._tables.alone or self._layout.lookup.holds(self._cluster.node, partition):
-                    await self.stamp(bucket, its)
+        async def write_one(partition: int, its: list[ItemWrite]) -> None:
+            async with semaphore:
+                if self._tables.single_node or self._layout.lookup.holds(
+                    self._cluster.node, partition
+                ):
+                    await self.insert_local(bucket, its)
                 else:
                     for part in _messages(its):
-                        await self._hand_over(bucket, partition, part)
+                        await self._forward(bucket, partition, part)
 
         outcomes = await asyncio.gather(
             *(write_one(*each) for each in partitions.items()), return_exceptions=True
@@ -129,32 +131,32 @@ class Stamping:
                 if outcome is not None:
                     raise outcome
         except BucketClosing:
-            await end_abandoned(self._tables, bucket)
+            await resolve_abandoned_deletion(self._tables, bucket)
             raise
 
-    def stamps(self) -> Stamps:
+    def dot_counter(self) -> DotCounter:
         """Return the durable dot counter. Every dot with its id, up to its time, is durable on this
         node."""
-        stored = self._replica.durable.get(_STAMPS)
-        known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
-        return known if known.id == self._identity(known) else Stamps(0, 0)
+        stored = self._replica.durable.get(_DOT_COUNTER_ROW)
+        known = DotCounter(0, 0) if stored is None else DotCounter.decode(stored)
+        return known if known.id == self._writer_id(known) else DotCounter(0, 0)
 
-    def _check(self, write: Write) -> None:
+    def _check(self, write: ItemWrite) -> None:
         if write.value is not None and len(write.value) > K2V_VALUE_BYTES_MAX:
             raise EntityTooLarge(f"A value may have {K2V_VALUE_BYTES_MAX} bytes at most.")
-        ahead = max(self._tables.clock.now_us(), self._tables.newest_stamp) + _FUTURE_US
+        ahead = max(self._tables.clock.now_us(), self._tables.newest_timestamp) + _FUTURE_US
         if any(time > ahead for time in write.seen.values()):
             raise errors.InvalidToken
 
     # --- local writes
 
-    async def stamp(self, bucket: BucketId, writes: Sequence[Write]) -> None:
+    async def insert_local(self, bucket: BucketId, writes: Sequence[ItemWrite]) -> None:
         """Like `insert`, for items of which this node is a replica."""
         rest = list(writes)
         while rest:
-            rest = rest[await self._stamp_some(bucket, rest) :]
+            rest = rest[await self._write_batch(bucket, rest) :]
 
-    async def _stamp_some(self, bucket: BucketId, writes: Sequence[Write]) -> int:
+    async def _write_batch(self, bucket: BucketId, writes: Sequence[ItemWrite]) -> int:
         """Apply as many of the leading writes as fit in one WAL record, and return their number."""
         checks = [bucket_exists(bucket)]
         changes: list[Change] = []
@@ -162,35 +164,37 @@ class Stamping:
 
         def guard() -> None:
             nonlocal done
-            check_all(checks, self._replica.latest, alone=alone)
-            stored = self._replica.latest.get(_STAMPS)
-            done, stamps, rows = self._stamped(writes, stored)
+            check_all(checks, self._replica.latest, single_node=single_node)
+            stored = self._replica.latest.get(_DOT_COUNTER_ROW)
+            done, dot_counter, rows = self._assign_dots(writes, stored)
             changes.extend(Update(key, item.encode()) for key, item in rows.items())
-            changes.append(Update(_STAMPS, stamps.encode()))
+            changes.append(Update(_DOT_COUNTER_ROW, dot_counter.encode()))
 
         deletes = all(write.value is None for write in writes)
         with self._layout.writing():
-            alone = self._tables.alone
-            await self._replica.apply(changes, self._tables.now_ms(), guard, deletes, alone=alone)
-        if not alone:
-            await self._spread(changes[:-1], checks, deletes)
+            single_node = self._tables.single_node
+            await self._replica.apply(
+                changes, self._tables.now_ms(), guard, deletes, single_node=single_node
+            )
+        if not single_node:
+            await self._replicate(changes[:-1], checks, deletes)
         return done
 
-    async def _spread(
-        self, changes: Sequence[Change], checks: Sequence[Check], deletes: bool
+    async def _replicate(
+        self, changes: Sequence[Change], checks: Sequence[Precondition], deletes: bool
     ) -> None:
         await self._tables.write(changes, checks=checks, deletes_only=deletes, new=False)
 
-    def _stamped(
-        self, writes: Sequence[Write], stored: bytes | None
-    ) -> tuple[int, Stamps, dict[bytes, Item]]:
+    def _assign_dots(
+        self, writes: Sequence[ItemWrite], stored: bytes | None
+    ) -> tuple[int, DotCounter, dict[bytes, Item]]:
         """Assign dots to the leading writes.
 
         Return the number of writes handled, the new dot counter and the updated items. Raises
         EntityTooLarge.
         """
-        known = Stamps(0, 0) if stored is None else Stamps.decode(stored)
-        identity = self._identity(known)
+        known = DotCounter(0, 0) if stored is None else DotCounter.decode(stored)
+        identity = self._writer_id(known)
         time = known.time if known.id == identity else 0
         rows: dict[bytes, Item] = {}
         size = done = 0
@@ -201,23 +205,23 @@ class Stamping:
             seen = dict(write.seen)
             if identity in seen:
                 seen[identity] = min(seen[identity], time - 1)
-            new = item.written(identity, time, write.value, seen)
+            new = item.with_write(identity, time, write.value, seen)
             more = len(new.encode())
             if (rows and size + more > BATCH_BYTES_MAX) or done == WRITES_MAX:
                 break
-            _check_room(item, new, more, identity)
+            _check_item_size(item, new, more, identity)
             rows[write.key] = new
             size += more
             done += 1
-        return done, Stamps(identity, time), rows
+        return done, DotCounter(identity, time), rows
 
     def _item(self, key: bytes) -> Item:
         row = self._replica.latest.get(key)
         return Item() if row is None else Item.decode(row)
 
-    def _identity(self, known: Stamps) -> int:
+    def _writer_id(self, known: DotCounter) -> int:
         lost = self._recovering.round != self._round
-        if self._id is None and known.id and self._recovering.why is None and not lost:
+        if self._id is None and known.id and self._recovering.reason is None and not lost:
             self._id = known.id
         if self._id is None or lost:
             self._round = self._recovering.round
@@ -226,42 +230,42 @@ class Stamping:
 
     # --- forwarding
 
-    async def _hand_over(self, bucket: BucketId, partition: int, writes: Sequence[Write]) -> None:
+    async def _forward(self, bucket: BucketId, partition: int, writes: Sequence[ItemWrite]) -> None:
         readers = self._layout.lookup.read_set(partition)
         failed: Exception = QuorumNotReached("no cluster layout was applied yet")
         payload = [bucket, [[w.key, w.value, list(chain(*w.seen.items()))] for w in writes]]
-        for node in self._by_promise(readers.nodes if readers is not None else ()):
+        for node in self._nearest_first(readers.nodes if readers is not None else ()):
             try:
                 await self._cluster.call(node, INSERT, payload, timeout=CALL_SECONDS)
             except (Unavailable, PeerFailed) as error:
                 if isinstance(error, PeerFailed) and error.code == BucketClosing.__name__:
                     raise BucketClosing from error
-                if isinstance(error, PeerFailed) and (refusal := _refusal(error)) is not None:
+                if isinstance(error, PeerFailed) and (refusal := _caller_error(error)) is not None:
                     raise refusal from error
                 failed = error
             else:
                 return
         raise QuorumNotReached(f"no owner took the writes ({failed})") from failed
 
-    def _by_promise(self, nodes: Iterable[NodeId]) -> list[NodeId]:
+    def _nearest_first(self, nodes: Iterable[NodeId]) -> list[NodeId]:
         cluster = self._cluster
         return sorted(nodes, key=lambda node: (not cluster.is_up(node), cluster.round_trip(node)))
 
-    async def _on_insert(self, request: Request) -> None:
+    async def _on_insert(self, request: RpcRequest) -> None:
         match request.payload:
             case [bytes() as bucket, list() as sent, *_] if 0 < len(sent) <= WRITES_MAX:
-                writes = [_received(bucket, one) for one in sent]
+                writes = [_decode_write(bucket, one) for one in sent]
                 partition = writes[0].key[1]
                 if any(write.key[1] != partition for write in writes):
                     raise InvalidArgument("a peer sent items of several partitions")
                 if not self._layout.lookup.holds(self._cluster.node, partition):
                     raise Unavailable("this node does not hold the items")
-                await self.stamp(BucketId(bucket), writes)
+                await self.insert_local(BucketId(bucket), writes)
                 return
         raise InvalidArgument("a peer sent what are no items")
 
 
-def _check_room(old: Item, new: Item, size: int, identity: int) -> None:
+def _check_item_size(old: Item, new: Item, size: int, identity: int) -> None:
     """Raise EntityTooLarge if an item would grow beyond the size that can be written."""
     too_much = size > K2V_ITEM_BYTES_MAX or new.bytes_of(identity) > K2V_VALUE_BYTES_MAX + 16
     if too_much and size > len(old.encode()):
@@ -271,8 +275,8 @@ def _check_room(old: Item, new: Item, size: int, identity: int) -> None:
         )
 
 
-def _messages(writes: Sequence[Write]) -> Iterable[list[Write]]:
-    part: list[Write] = []
+def _messages(writes: Sequence[ItemWrite]) -> Iterable[list[ItemWrite]]:
+    part: list[ItemWrite] = []
     size = 0
     for write in writes:
         more = len(write.key) + len(write.value or b"") + 20 * len(write.seen)
@@ -285,7 +289,7 @@ def _messages(writes: Sequence[Write]) -> Iterable[list[Write]]:
         yield part
 
 
-def _received(bucket: bytes, sent: Any) -> Write:
+def _decode_write(bucket: bytes, sent: Any) -> ItemWrite:
     """Decode a write received from a peer. Raises InvalidArgument."""
     match sent:
         case [bytes() as key, bytes() | None as value, list() as dots]:
@@ -300,11 +304,11 @@ def _received(bucket: bytes, sent: Any) -> Write:
                 and len(dots) == 2 * len(context) <= 2 * DOTS_MAX
                 and all(time <= TIME_MAX for time in context.values())
             ):
-                return Write(key, value, context)
+                return ItemWrite(key, value, context)
     raise InvalidArgument("a peer sent what is no item")
 
 
-def _refusal(error: PeerFailed) -> CallerError | None:
+def _caller_error(error: PeerFailed) -> CallerError | None:
     """Reconstruct a replica's permanent rejection from its error code. Return None for other
     errors."""
     kind = getattr(errors, error.code, None)

@@ -29,7 +29,7 @@ _PAST_KEY: Final = KEY_END[:-1] + bytes([KEY_END[-1] + 1])
 longer key continues with 00 FF or with a byte other than 00."""
 
 
-class Window:
+class KeyRange:
     """The rows of `table` in one bucket whose name starts with `prefix`.
 
     `suffix` is the number of bytes in a row key after the name and its terminator.
@@ -55,12 +55,12 @@ class Window:
         first = self._base + escape(self._prefix)
         if not after:
             return first
-        group = self.fold(after) if after.startswith(self._prefix) else None
+        group = self.common_prefix_of(after) if after.startswith(self._prefix) else None
         if group is not None and not (inclusive and group == after):
-            return self.past_group(group)
+            return self.past_common_prefix(group)
         return max(first, self.from_name(after) if inclusive else self.past_name(after))
 
-    def fold(self, name: bytes) -> bytes | None:
+    def common_prefix_of(self, name: bytes) -> bytes | None:
         """Return the common prefix that `name` rolls up into, or None if it is listed itself."""
         if not self._delimiter:
             return None
@@ -82,7 +82,7 @@ class Window:
     def past_name(self, name: bytes) -> bytes:
         return self._base + escape(name) + _PAST_KEY
 
-    def past_group(self, common_prefix: bytes) -> bytes:
+    def past_common_prefix(self, common_prefix: bytes) -> bytes:
         return after_prefix(self._base + escape(common_prefix))
 
 

@@ -22,18 +22,18 @@ import msgpack
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.model.objects import (
     TAG,
-    TAG_WITH_REGISTERS,
-    Kind,
-    Newer,
+    TAG_WITH_ATTRIBUTES,
+    LiveVersionFilter,
     ObjectVersion,
+    VersionKind,
 )
-from garage_lite.core.model.rowkeys import KEY_END, object_row, stamp_of
-from garage_lite.core.store.listing.key_range import Window, first_at, past_stem
+from garage_lite.core.model.rowkeys import KEY_END, object_row, timestamp_of
+from garage_lite.core.store.listing.key_range import KeyRange, first_at, past_stem
 
-_TAGS: Final = frozenset((TAG, TAG_WITH_REGISTERS))
+_TAGS: Final = frozenset((TAG, TAG_WITH_ATTRIBUTES))
 _REMOVED: Final = 2
 """Flag bit of a removed version (see `core/model/objects.py`)."""
-_DELETE_MARKER: Final = int(Kind.DELETE_MARKER)
+_DELETE_MARKER: Final = int(VersionKind.DELETE_MARKER)
 
 
 class ListEntry(NamedTuple):
@@ -61,14 +61,14 @@ class VersionEntry(NamedTuple):
     mtime_ms: int
 
 
-class Mark(NamedTuple):
+class ListMarker(NamedTuple):
     """Start of the next page of objects: `objects(..., after=mark.key, inclusive=...)`."""
 
     key: bytes
     inclusive: bool
 
 
-class VersionMark(NamedTuple):
+class VersionListMarker(NamedTuple):
     """Start of the next page of versions.
 
     The page starts after this version of the key or, if `version_id` is None, after the key or
@@ -87,7 +87,7 @@ class ListPage:
 
     entries: list[ListEntry] = field(default_factory=list)
     prefixes: list[bytes] = field(default_factory=list)
-    next: Mark | None = None
+    next: ListMarker | None = None
     """None if this is the last page."""
 
 
@@ -95,34 +95,34 @@ class ListPage:
 class VersionPage:
     entries: list[VersionEntry] = field(default_factory=list)
     prefixes: list[bytes] = field(default_factory=list)
-    next: VersionMark | None = None
+    next: VersionListMarker | None = None
 
 
 class ObjectPageBuilder:
     """Builds a page of current objects."""
 
-    def __init__(self, window: Window, after: bytes, inclusive: bool, limit: int) -> None:
+    def __init__(self, key_range: KeyRange, after: bytes, inclusive: bool, limit: int) -> None:
         """`key_range` must be a range of the OBJECT table. A `limit` of 0 gives an empty page that
         is not truncated."""
-        self._window = window
+        self._key_range = key_range
         self._left = limit
         self._last = b""
         self._current_of: bytes | None = None
         """Stem of the last key whose current version was found. Its older versions are skipped."""
         self._undecided: bytes | None = None
         """Stem of the key that `_newer` tracks."""
-        self._newer = Newer()
+        self._newer = LiveVersionFilter()
         self.page = ListPage()
-        self.resume = window.start(after, inclusive=inclusive)
-        self.done = limit <= 0 or self.resume >= window.end
+        self.resume = key_range.start(after, inclusive=inclusive)
+        self.done = limit <= 0 or self.resume >= key_range.end
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Consume the next rows, in order. Raises StorageFailed if a row cannot be decoded."""
-        window = self._window
+        key_range = self._key_range
         index = first_at(keys, self.resume)
         while index < len(keys) and not self.done:
             key, value = keys[index], values[index]
-            stem = window.stem(key)
+            stem = key_range.stem(key)
             if stem == self._current_of:
                 self.resume = past_stem(stem)
                 index = first_at(keys, self.resume, index + 1)
@@ -139,15 +139,15 @@ class ObjectPageBuilder:
             self._current_of = stem
             if kind == _DELETE_MARKER:
                 continue
-            name = window.name(stem)
-            group = window.fold(name)
+            name = key_range.name(stem)
+            group = key_range.common_prefix_of(name)
             if not self._fits(group or name):
                 return
             if group is None:
                 self.page.entries.append(ListEntry(name, size, etag, parts, mtime_ms))
             else:
                 self.page.prefixes.append(group)
-                self.resume = window.past_group(group)
+                self.resume = key_range.past_common_prefix(group)
                 index = first_at(keys, self.resume, index)
 
     def _admit(self, stem: bytes, key: bytes, value: bytes) -> bool:
@@ -155,12 +155,12 @@ class ObjectPageBuilder:
         removed."""
         if stem != self._undecided:
             self._undecided = stem
-            self._newer = Newer()
-        return self._newer.admit(ObjectVersion.decode(stamp_of(key), value))
+            self._newer = LiveVersionFilter()
+        return self._newer.admit(ObjectVersion.decode(timestamp_of(key), value))
 
     def _fits(self, item: bytes) -> bool:
         if self._left == 0:
-            self.page.next = Mark(self._last, inclusive=False)
+            self.page.next = ListMarker(self._last, inclusive=False)
             self.done = True
             return False
         self._left -= 1
@@ -172,49 +172,53 @@ class VersionPageBuilder:
     """Builds a page of versions and delete markers, newest first within each key."""
 
     def __init__(
-        self, window: Window, after: bytes, limit: int, begun: Sequence[ObjectVersion] | None = None
+        self,
+        key_range: KeyRange,
+        after: bytes,
+        limit: int,
+        preceding: Sequence[ObjectVersion] | None = None,
     ) -> None:
         """Start after all versions of the key `after`, or after the last version in `preceding`.
 
         `preceding` lists, newest first, the versions of that key that determine which older
         versions are live. It includes the current version unless that is older than the last entry.
         """
-        self._window = window
+        self._key_range = key_range
         self._left = limit
-        self._last = VersionMark(b"", None)
+        self._last = VersionListMarker(b"", None)
         self._current_of: bytes | None = None
         """Stem of the key being read."""
         self._name = b""
         self._group: bytes | None = None
-        self._newer = Newer()
+        self._newer = LiveVersionFilter()
         self._latest = True
         self.page = VersionPage()
-        self.resume = window.start(after, inclusive=bool(begun))
-        if begun:
-            last = object_row(window.from_name(after) + KEY_END, begun[-1].stamp)
-            self._begin(window.stem(last))
-            for version in begun:
+        self.resume = key_range.start(after, inclusive=bool(preceding))
+        if preceding:
+            last = object_row(key_range.from_name(after) + KEY_END, preceding[-1].timestamp)
+            self._begin(key_range.stem(last))
+            for version in preceding:
                 self._admit(version)
             self.resume = max(self.resume, last + b"\x00")
-        self.done = limit <= 0 or self.resume >= window.end
+        self.done = limit <= 0 or self.resume >= key_range.end
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Consume the next rows, in order. Raises StorageFailed if a row cannot be decoded."""
-        window = self._window
+        key_range = self._key_range
         index = first_at(keys, self.resume)
         while index < len(keys) and not self.done:
             key = keys[index]
-            stem = window.stem(key)
+            stem = key_range.stem(key)
             if stem != self._current_of:
                 self._begin(stem)
-            self._take(ObjectVersion.decode(stamp_of(key), values[index]))
+            self._take(ObjectVersion.decode(timestamp_of(key), values[index]))
             index = first_at(keys, self.resume, index + 1)
 
     def _begin(self, stem: bytes) -> None:
         self._current_of = stem
-        self._name = self._window.name(stem)
-        self._group = self._window.fold(self._name)
-        self._newer = Newer()
+        self._name = self._key_range.name(stem)
+        self._group = self._key_range.common_prefix_of(self._name)
+        self._newer = LiveVersionFilter()
         self._latest = True
 
     def _admit(self, version: ObjectVersion) -> tuple[bool, bool]:
@@ -233,13 +237,13 @@ class VersionPageBuilder:
             self.done = True
             return
         self._left -= 1
-        self._place(version, is_latest)
+        self._append(version, is_latest)
 
-    def _place(self, version: ObjectVersion, is_latest: bool) -> None:
+    def _append(self, version: ObjectVersion, is_latest: bool) -> None:
         if self._group is not None:
             self.page.prefixes.append(self._group)
-            self._last = VersionMark(self._group, None)
-            self.resume = self._window.past_group(self._group)
+            self._last = VersionListMarker(self._group, None)
+            self.resume = self._key_range.past_common_prefix(self._group)
             return
         entry = VersionEntry(
             self._name,
@@ -252,4 +256,4 @@ class VersionPageBuilder:
             version.mtime_ms,
         )
         self.page.entries.append(entry)
-        self._last = VersionMark(self._name, version.stamp.text)
+        self._last = VersionListMarker(self._name, version.timestamp.text)

@@ -13,25 +13,25 @@ from typing import Final, Protocol
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
-from garage_lite.core.model.objects import NULL_VERSION_ID, Kind, ObjectVersion
+from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
+    TIMESTAMP_BYTES,
     Table,
     object_prefix,
     object_row,
-    stamp_from_text,
+    timestamp_from_text,
 )
-from garage_lite.core.store.listing.key_range import Window
+from garage_lite.core.store.listing.key_range import KeyRange
 from garage_lite.core.store.listing.pages import (
     ListPage,
     ObjectPageBuilder,
     VersionPage,
     VersionPageBuilder,
 )
-from garage_lite.core.store.objects.commit import decoded
-from garage_lite.core.table.prefix_skip import Fold, Run
+from garage_lite.core.store.objects.commit import decode_versions
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 
-_READ_ON_BATCHES: Final = 3
+_BATCHES_BEFORE_SEEK: Final = 3
 """Number of irrelevant batches to read before seeking. A seek costs about as much as reading a few
 batches."""
 _SPARE_ROWS: Final = 100
@@ -40,7 +40,7 @@ _YIELD_ROWS: Final = 256
 """Rows processed before yielding to the event loop. This is less than a millisecond of work."""
 
 
-class Rows(Protocol):
+class ListingSource(Protocol):
     """The part of `core/cluster/table/coordinator.py` that a listing needs.
 
     A scan may yield an empty batch after it has skipped many rows, so that other tasks can run.
@@ -48,10 +48,12 @@ class Rows(Protocol):
 
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]: ...
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]: ...
+    async def folded(
+        self, start: bytes, end: bytes, fold: Delimiter, most: int
+    ) -> list[RowRun]: ...
 
     @property
-    def alone(self) -> bool: ...
+    def single_node(self) -> bool: ...
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None
@@ -68,7 +70,7 @@ class _Builder(Protocol):
 class Listing:
     """Lists the objects of a bucket. The caller must check that the bucket exists."""
 
-    def __init__(self, rows: Rows) -> None:
+    def __init__(self, rows: ListingSource) -> None:
         self._rows = rows
 
     async def objects(
@@ -87,9 +89,9 @@ class Listing:
         included. `limit` counts keys and common prefixes together. Raises StorageFailed if a row
         cannot be read.
         """
-        window = Window(Table.OBJECT, bucket, prefix, delimiter, STAMP_BYTES)
-        builder = ObjectPageBuilder(window, after, inclusive, limit)
-        await self._fill(builder, window.end, Fold(len(prefix), delimiter, False), limit)
+        key_range = KeyRange(Table.OBJECT, bucket, prefix, delimiter, TIMESTAMP_BYTES)
+        builder = ObjectPageBuilder(key_range, after, inclusive, limit)
+        await self._fill(builder, key_range.end, Delimiter(len(prefix), delimiter, False), limit)
         return builder.page
 
     async def versions(
@@ -109,13 +111,17 @@ class Listing:
         that key if there is no version marker. `version_marker` is a marker from a previous page, a
         version id, or "null". Raises StorageFailed if a row cannot be read.
         """
-        window = Window(Table.OBJECT, bucket, prefix, delimiter, STAMP_BYTES)
-        begun = await self._up_to(object_prefix(bucket, key_marker), version_marker)
-        builder = VersionPageBuilder(window, key_marker, limit, begun)
-        await self._fill(builder, window.end, Fold(len(prefix), delimiter, True), limit)
+        key_range = KeyRange(Table.OBJECT, bucket, prefix, delimiter, TIMESTAMP_BYTES)
+        preceding = await self._versions_to_marker(
+            object_prefix(bucket, key_marker), version_marker
+        )
+        builder = VersionPageBuilder(key_range, key_marker, limit, preceding)
+        await self._fill(builder, key_range.end, Delimiter(len(prefix), delimiter, True), limit)
         return builder.page
 
-    async def _up_to(self, prefix: bytes, marker: str | None) -> list[ObjectVersion] | None:
+    async def _versions_to_marker(
+        self, prefix: bytes, marker: str | None
+    ) -> list[ObjectVersion] | None:
         """Return the key's versions down to the marker that determine which older versions are
         live.
 
@@ -123,25 +129,29 @@ class Listing:
         """
         if marker is None:
             return None
-        stamp = stamp_from_text(marker)
+        stamp = timestamp_from_text(marker)
         named = [] if stamp is None else [object_row(prefix, stamp)]
-        versions = decoded(await self._rows.versions(prefix, named))
+        versions = decode_versions(await self._rows.versions(prefix, named))
         if marker == NULL_VERSION_ID:
-            stamp = next((version.stamp for version in versions if version.null), None)
+            stamp = next((version.timestamp for version in versions if version.null), None)
         if stamp is None:
             return None
-        begun = [version for version in versions if version.stamp >= stamp]
-        if not begun or begun[-1].stamp != stamp:
-            begun.append(ObjectVersion(stamp, Kind.DELETE_MARKER, 0, null=False, removed=True))
-        return begun
+        preceding = [version for version in versions if version.timestamp >= stamp]
+        if not preceding or preceding[-1].timestamp != stamp:
+            preceding.append(
+                ObjectVersion(stamp, VersionKind.DELETE_MARKER, 0, null=False, removed=True)
+            )
+        return preceding
 
-    async def _fill(self, builder: _Builder, end: bytes, fold: Fold, limit: int) -> None:
-        if fold.delimiter and not self._rows.alone:
-            await self._fill_folded(builder, end, fold, limit + _SPARE_ROWS)
+    async def _fill(self, builder: _Builder, end: bytes, fold: Delimiter, limit: int) -> None:
+        if fold.delimiter and not self._rows.single_node:
+            await self._fill_skipping_prefixes(builder, end, fold, limit + _SPARE_ROWS)
         else:
-            await self._fill_here(builder, end)
+            await self._fill_by_scan(builder, end)
 
-    async def _fill_folded(self, builder: _Builder, end: bytes, fold: Fold, most: int) -> None:
+    async def _fill_skipping_prefixes(
+        self, builder: _Builder, end: bytes, fold: Delimiter, most: int
+    ) -> None:
         at = builder.resume
         while not builder.done and at < end:
             for run in await self._rows.folded(at, end, fold, most):
@@ -152,7 +162,7 @@ class Listing:
             # many rows were deleted and produced no entry
             most = max(most, LIST_KEYS_MAX + _SPARE_ROWS)
 
-    async def _fill_here(self, builder: _Builder, end: bytes) -> None:
+    async def _fill_by_scan(self, builder: _Builder, end: bytes) -> None:
         rows = 0
         seek = not builder.done
         while seek and builder.resume < end:
@@ -161,7 +171,7 @@ class Listing:
             async for keys, values in self._rows.scan(builder.resume, end):
                 if keys and keys[-1] < builder.resume:
                     idle += 1
-                    seek = idle == _READ_ON_BATCHES
+                    seek = idle == _BATCHES_BEFORE_SEEK
                 else:
                     idle = 0
                     builder.feed(keys, values)

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 
 from blake3 import blake3
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     BadDigest,
     EntityTooLarge,
@@ -44,13 +44,13 @@ from garage_lite.core.model.objects import (
     NULL_VERSION_ID,
     Checksum,
     ChecksumType,
-    Floor,
-    Kind,
     ObjectMeta,
     ObjectVersion,
+    Supersedes,
+    VersionKind,
 )
 from garage_lite.core.model.rowkeys import (
-    Stamp,
+    VersionTimestamp,
     after_prefix,
     object_prefix,
     object_row,
@@ -59,26 +59,31 @@ from garage_lite.core.model.rowkeys import (
     parts_prefix,
     upload_row,
 )
-from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
+from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
 from garage_lite.core.paxos import Prepared
-from garage_lite.core.store.objects.checksums import combine, combines, composite
+from garage_lite.core.store.objects.checksums import combine, composite, is_combinable
 from garage_lite.core.store.objects.commit import (
-    Once,
-    acting_on,
-    decoded,
+    ExclusiveCommit,
+    commit_version,
+    decode_versions,
     newest_clock,
-    publish,
-    unplaced,
+    placeholder_timestamp,
+    versioning_preconditions,
 )
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.table.preconditions import Check, Rule, bucket_exists, parts_not_replaced
+from garage_lite.core.table.preconditions import (
+    Precondition,
+    PreconditionKind,
+    bucket_exists,
+    parts_not_replaced,
+)
 from garage_lite.core.table.schema import Update, View
 
 Rows = list[tuple[bytes, bytes]]
 
 
-class PartClaim(NamedTuple):
+class CompletedPart(NamedTuple):
     """A part as listed in the client's request."""
 
     number: int
@@ -93,7 +98,7 @@ class CompleteRequest:
     bucket: Bucket
     key: bytes
     upload_id: VersionId
-    parts: Sequence[PartClaim]
+    parts: Sequence[CompletedPart]
     checksum: Checksum | None = None
     """Checksum of the whole object, if the client provides it."""
     size: int | None = None
@@ -132,52 +137,56 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
     for _ in range(_ATTEMPTS_MAX):
         upload, rows, (above, prepared) = await asyncio.gather(
             stored_upload(tables, row),
-            _rows_now(tables, prefix),
-            _begun(tables, request.bucket, request.key),
+            _read_part_rows(tables, prefix),
+            _prepare_ordering(tables, request.bucket, request.key),
         )
         if upload.state is UploadState.COMPLETED:
-            answer = await _answer_again(storage, request, upload, wanted)
-            if answer is not None:
-                return answer
+            replayed = await _replay_result(storage, request, upload, wanted)
+            if replayed is not None:
+                return replayed
         # Planning 10,000 parts takes a while, so keep it off the event loop.
         planned = await asyncio.get_running_loop().run_in_executor(
-            storage.pool, _planned, request, rows
+            storage.pool, _plan_completion, request, rows
         )
         entries = planned.entries
         _check_sizes(entries, storage.options.part_bytes_min, request.size)
         version = _version(storage, request, upload, entries)
-        stamp = _stamp(storage, request, upload, above)
+        stamp = _version_timestamp(storage, request, upload, above)
 
-        def riders(
-            stamp: Stamp,
+        def companions(
+            stamp: VersionTimestamp,
             upload: Upload = upload,
             version: ObjectVersion = version,
-            planned: _Planned = planned,
+            planned: _CompletionPlan = planned,
         ) -> list[Update]:
             checksum, now_ms = version.meta.checksum, tables.now_ms()
             count = len(planned.entries)
-            done = Completed(version.etag, count, wanted, checksum, now_ms, stamp)
+            done = CompletionResult(version.etag, count, wanted, checksum, now_ms, stamp)
             after = replace(upload, state=UploadState.COMPLETED, completed=done)
             return [Update(row, after.encode()), *planned.lists]
 
-        open_ = Check(Rule.COMPLETABLE, row, stamp.text.encode())
-        depends = [Check(Rule.UPLOAD_OPEN, row), planned.current]
-        once = Once(prepared, depends) if tables.registers.exact and not tables.alone else None
+        open_ = Precondition(PreconditionKind.COMPLETABLE, row, stamp.text.encode())
+        depends = [Precondition(PreconditionKind.UPLOAD_OPEN, row), planned.current]
+        once = (
+            ExclusiveCommit(prepared, depends)
+            if tables.registers.linearizable and not tables.single_node
+            else None
+        )
 
         def check(rows: Rows = rows) -> None:
             if _rows_in(tables.latest(), prefix) != rows:
                 raise OperationAborted
 
         try:
-            placed = await publish(
+            placed = await commit_version(
                 tables,
                 request.bucket,
                 request.key,
                 version,
-                riders,
+                companions,
                 condition=request.guard,
                 checks=() if once else [open_, planned.current],
-                guard=check if tables.alone else None,
+                guard=check if tables.single_node else None,
                 stamp=stamp,
                 once=once,
             )
@@ -189,7 +198,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
     raise OperationAborted
 
 
-async def stored_upload(tables: Tables, row: bytes) -> Upload:
+async def stored_upload(tables: TableCoordinator, row: bytes) -> Upload:
     """Return the open or completed upload stored at `row`. Raises NoSuchUpload."""
     stored = await tables.get_latest(row)
     upload = Upload.decode(stored) if stored is not None else None
@@ -198,27 +207,31 @@ async def stored_upload(tables: Tables, row: bytes) -> Upload:
     return upload
 
 
-async def _begun(tables: Tables, bucket: Bucket, key: bytes) -> tuple[int, Prepared | None]:
+async def _prepare_ordering(
+    tables: TableCoordinator, bucket: Bucket, key: bytes
+) -> tuple[int, Prepared | None]:
     """Return what is needed to order the version: the newest clock value, or a Paxos prepare
     result."""
     prefix = object_prefix(bucket.id, key)
-    if tables.alone or not tables.registers.exact:
+    if tables.single_node or not tables.registers.linearizable:
         return await newest_clock(tables, prefix), None
-    checks = [bucket_exists(bucket.id), *acting_on(bucket)]
+    checks = [bucket_exists(bucket.id), *versioning_preconditions(bucket)]
     return 0, await tables.registers.prepared(prefix, checks)
 
 
-def _stamp(storage: Storage, request: CompleteRequest, upload: Upload, above: int) -> Stamp:
+def _version_timestamp(
+    storage: Storage, request: CompleteRequest, upload: Upload, above: int
+) -> VersionTimestamp:
     """Return the version's timestamp, which is above the clock value of the key's newest version.
 
     A partially written completion is finished with its original timestamp.
     """
     if upload.completed is not None:
-        return upload.completed.stamp
-    return Stamp(storage.tables.stamp(above), 0, request.upload_id)
+        return upload.completed.timestamp
+    return VersionTimestamp(storage.tables.next_timestamp(above), 0, request.upload_id)
 
 
-def _digest_of(parts: Sequence[PartClaim]) -> bytes:
+def _digest_of(parts: Sequence[CompletedPart]) -> bytes:
     """Return a digest that is equal for two completions exactly if they are the same request."""
     digest = blake3()
     for part in parts:
@@ -227,7 +240,7 @@ def _digest_of(parts: Sequence[PartClaim]) -> bytes:
     return digest.digest()
 
 
-def _named_by(parts: Sequence[PartClaim]) -> tuple[bytes, int]:
+def _requested_etag_and_count(parts: Sequence[CompletedPart]) -> tuple[bytes, int]:
     """Return the ETag and part count of the version that a request describes. Raises
     NoSuchUpload."""
     try:
@@ -241,7 +254,7 @@ def _bare(etag: str) -> str:
     return etag.strip().strip('"')
 
 
-async def _answer_again(
+async def _replay_result(
     storage: Storage, request: CompleteRequest, upload: Upload, wanted: bytes
 ) -> CompleteResult | None:
     """Return the result of an earlier completion for a repeated request.
@@ -251,14 +264,18 @@ async def _answer_again(
     done = upload.completed
     if done is None or done.parts_digest not in (wanted, b""):
         raise NoSuchUpload
-    if not done.parts_digest and (done.etag, done.parts) != _named_by(request.parts):
+    if not done.parts_digest and (done.etag, done.parts) != _requested_etag_and_count(
+        request.parts
+    ):
         raise NoSuchUpload
     prefix = object_prefix(request.bucket.id, request.key)
-    rows = await storage.tables.versions(prefix, [object_row(prefix, done.stamp)])
-    versions = decoded(rows)
+    rows = await storage.tables.versions(prefix, [object_row(prefix, done.timestamp)])
+    versions = decode_versions(rows)
     mine = [version for version in versions if version.id == request.upload_id]
-    newer = any(v.floor is not Floor.NONE and v.stamp > done.stamp for v in versions)
-    if not (mine or newer or storage.tables.alone):
+    newer = any(
+        v.supersedes is not Supersedes.NONE and v.timestamp > done.timestamp for v in versions
+    )
+    if not (mine or newer or storage.tables.single_node):
         return None
     version_id = mine[0].version_id if mine else NULL_VERSION_ID
     etag = f"{done.etag.hex()}-{done.parts}"
@@ -266,8 +283,8 @@ async def _answer_again(
     return CompleteResult(version_id, etag, done.parts, done.checksum, version)
 
 
-async def _rows_now(tables: Tables, prefix: bytes) -> Rows:
-    if tables.alone:
+async def _read_part_rows(tables: TableCoordinator, prefix: bytes) -> Rows:
+    if tables.single_node:
         return _rows_in(tables.latest(), prefix)
     rows: Rows = []
     async for keys, values in tables.scan(prefix, after_prefix(prefix)):
@@ -282,28 +299,28 @@ def _rows_in(view: View, prefix: bytes) -> Rows:
     return rows
 
 
-class _Planned(NamedTuple):
+class _CompletionPlan(NamedTuple):
     """The selected parts, their part list rows, and the precondition that none has been
     replaced."""
 
     entries: list[PartEntry]
     lists: list[Update]
-    current: Check
+    current: Precondition
 
 
-def _planned(request: CompleteRequest, rows: Rows) -> _Planned:
+def _plan_completion(request: CompleteRequest, rows: Rows) -> _CompletionPlan:
     newest: dict[int, tuple[bytes, bytes]] = {}
     for key, value in rows:
         # the newest row of each part number comes first
         newest.setdefault(part_number_of(key), (key, value))
-    entries = _chosen(request.parts, {number: value for number, (_, value) in newest.items()})
+    entries = _select_parts(request.parts, {number: value for number, (_, value) in newest.items()})
     prefix = parts_prefix(request.bucket.id, request.upload_id)
     keys = [newest[entry.number][0] for entry in entries]
     lists = _part_lists(request.bucket.id, request.upload_id, entries)
-    return _Planned(entries, lists, parts_not_replaced(prefix, keys))
+    return _CompletionPlan(entries, lists, parts_not_replaced(prefix, keys))
 
 
-def _chosen(claims: Sequence[PartClaim], stored: Mapping[int, bytes]) -> list[PartEntry]:
+def _select_parts(claims: Sequence[CompletedPart], stored: Mapping[int, bytes]) -> list[PartEntry]:
     """Select the parts that the client lists from the stored parts, which are keyed by number.
 
     Raises InvalidPart or InvalidPartOrder.
@@ -316,7 +333,7 @@ def _chosen(claims: Sequence[PartClaim], stored: Mapping[int, bytes]) -> list[Pa
     for claim in claims:
         if claim.number not in stored:
             raise InvalidPart
-        part = Part.decode(stored[claim.number])
+        part = UploadPart.decode(stored[claim.number])
         if part.removed or _bare(claim.etag) != part.etag_text:
             raise InvalidPart
         if claim.checksum is not None and (
@@ -351,14 +368,14 @@ def _version(
         raise BadDigest
     etags = b"".join(entry.etag for entry in entries)
     return ObjectVersion(
-        stamp=unplaced(request.upload_id),
-        kind=Kind.MULTIPART,
+        timestamp=placeholder_timestamp(request.upload_id),
+        kind=VersionKind.MULTIPART,
         mtime_ms=storage.tables.now_ms(),
         size=sum(entry.size for entry in entries),
         etag=hashlib.md5(etags, usedforsecurity=False).digest(),
         parts=len(entries),
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),
-        registers=upload.registers,
+        attributes=upload.attributes,
     )
 
 
@@ -370,7 +387,7 @@ def whole_checksum(upload: Upload, entries: Sequence[PartEntry]) -> Checksum | N
     values = [entry.checksum.value for entry in entries if entry.checksum is not None]
     if len(values) != len(entries):
         raise InvalidPart
-    if upload.checksum_type is ChecksumType.FULL_OBJECT and combines(algorithm):
+    if upload.checksum_type is ChecksumType.FULL_OBJECT and is_combinable(algorithm):
         sizes = (entry.size for entry in entries)
         whole = combine(algorithm, list(zip(values, sizes, strict=True)))
         return Checksum(algorithm, whole, ChecksumType.FULL_OBJECT)

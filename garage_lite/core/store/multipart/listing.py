@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -15,9 +15,9 @@ from garage_lite.core.model.rowkeys import (
     upload_id_of,
     upload_name_of,
 )
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.store.listing.key_range import Window, first_at
-from garage_lite.core.table.prefix_skip import Fold
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.store.listing.key_range import KeyRange, first_at
+from garage_lite.core.table.prefix_skip import Delimiter
 
 _UPLOAD_ID_BYTES: Final = 16
 _SPARE_ROWS: Final = 100
@@ -27,7 +27,7 @@ _SPARE_ROWS: Final = 100
 @dataclass(slots=True)
 class PartsPage:
     upload: Upload
-    parts: list[tuple[int, Part]] = field(default_factory=list)
+    parts: list[tuple[int, UploadPart]] = field(default_factory=list)
     next_marker: int | None = None
     """None if this is the last page."""
 
@@ -38,7 +38,7 @@ class UploadEntry(NamedTuple):
     upload: Upload
 
 
-class UploadMark(NamedTuple):
+class UploadListMarker(NamedTuple):
     """The last item of a page: an upload of a key or, without an upload id, a key or common
     prefix."""
 
@@ -53,11 +53,11 @@ class UploadsPage:
 
     entries: list[UploadEntry] = field(default_factory=list)
     prefixes: list[bytes] = field(default_factory=list)
-    next: UploadMark | None = None
+    next: UploadListMarker | None = None
 
 
 async def list_parts(
-    tables: Tables,
+    tables: TableCoordinator,
     bucket: BucketId,
     upload_id: VersionId,
     page: PartsPage,
@@ -77,55 +77,55 @@ async def list_parts(
             if len(page.parts) >= limit:
                 page.next_marker = last
                 return
-            page.parts.append((number, Part.decode(value)))
+            page.parts.append((number, UploadPart.decode(value)))
             last = number
 
 
 async def list_uploads(
-    tables: Tables,
+    tables: TableCoordinator,
     bucket: BucketId,
     prefix: bytes,
     delimiter: bytes,
-    after: UploadMark | None,
+    after: UploadListMarker | None,
     limit: int,
 ) -> UploadsPage:
     """Return a page of the bucket's open uploads, starting after the marker `after`."""
-    window = Window(Table.UPLOAD, bucket, prefix, delimiter, _UPLOAD_ID_BYTES)
+    key_range = KeyRange(Table.UPLOAD, bucket, prefix, delimiter, _UPLOAD_ID_BYTES)
     page = UploadsPage()
     inclusive = after is not None and after.upload_id is not None
-    start = window.start(after.key if after else b"", inclusive=inclusive)
+    start = key_range.start(after.key if after else b"", inclusive=inclusive)
     if limit <= 0:
         return page
-    if not delimiter or tables.alone:
+    if not delimiter or tables.single_node:
         resume: bytes | None = start
         while resume is not None and page.next is None:
-            resume = await _fill_here(tables, page, window, resume, after, limit)
+            resume = await _fill_by_scan(tables, page, key_range, resume, after, limit)
         return page
-    fold, most = Fold(len(prefix), delimiter, False), limit + _SPARE_ROWS
-    while start < window.end and page.next is None:
-        for run in await tables.folded(start, window.end, fold, most):
+    fold, most = Delimiter(len(prefix), delimiter, False), limit + _SPARE_ROWS
+    while start < key_range.end and page.next is None:
+        for run in await tables.folded(start, key_range.end, fold, most):
             if start < run.first or page.next is not None:
                 break
             start = run.past
             at = 0
-            while past := _fill(page, window, run.keys[at:], run.values[at:], after, limit):
+            while past := _fill(page, key_range, run.keys[at:], run.values[at:], after, limit):
                 start = max(start, past)
                 at = first_at(run.keys, past, at)
     return page
 
 
-async def _fill_here(
-    tables: Tables,
+async def _fill_by_scan(
+    tables: TableCoordinator,
     page: UploadsPage,
-    window: Window,
+    key_range: KeyRange,
     start: bytes,
-    after: UploadMark | None,
+    after: UploadListMarker | None,
     limit: int,
 ) -> bytes | None:
     """Fill the page by scanning from `start`. Return the row key to seek to if there may be
     more."""
-    async for keys, values in tables.scan(start, window.end):
-        resume = _fill(page, window, keys, values, after, limit)
+    async for keys, values in tables.scan(start, key_range.end):
+        resume = _fill(page, key_range, keys, values, after, limit)
         if resume is not None or page.next is not None:
             return resume
     return None
@@ -133,10 +133,10 @@ async def _fill_here(
 
 def _fill(
     page: UploadsPage,
-    window: Window,
+    key_range: KeyRange,
     keys: list[bytes],
     values: list[bytes],
-    after: UploadMark | None,
+    after: UploadListMarker | None,
     limit: int,
 ) -> bytes | None:
     """Add rows to the page. Return the row key to seek to after a common prefix was added."""
@@ -154,17 +154,17 @@ def _fill(
         if len(page.entries) + len(page.prefixes) >= limit:
             page.next = _last_item(page)
             return None
-        group = window.fold(name)
+        group = key_range.common_prefix_of(name)
         if group is not None:
             page.prefixes.append(group)
-            return window.past_group(group)
+            return key_range.past_common_prefix(group)
         page.entries.append(UploadEntry(name, upload_id, upload))
     return None
 
 
-def _last_item(page: UploadsPage) -> UploadMark:
+def _last_item(page: UploadsPage) -> UploadListMarker:
     """Return the greatest item of a page. Common prefixes and keys interleave in byte order."""
     prefix = page.prefixes[-1] if page.prefixes else b""
     if page.entries and page.entries[-1].key > prefix:
-        return UploadMark(page.entries[-1].key, page.entries[-1].upload_id)
-    return UploadMark(prefix)
+        return UploadListMarker(page.entries[-1].key, page.entries[-1].upload_id)
+    return UploadListMarker(prefix)

@@ -16,9 +16,9 @@ from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.block_lists import PAGE_BLOCKS
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.store.objects.checksums import MD5, Digests
+from garage_lite.core.store.objects.checksums import MD5, MultiDigest
 from garage_lite.core.store.objects.reader import ByteStream, RowsGone, read_version, spans_of
-from garage_lite.core.store.objects.writer import Attempt, Storage
+from garage_lite.core.store.objects.writer import DataWriter, Storage
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class SharedRange:
     start: int
     end: int
 
-    async def fill(self, attempt: Attempt, digests: Iterable[str]) -> dict[str, bytes]:
+    async def fill(self, writer: DataWriter, digests: Iterable[str]) -> dict[str, bytes]:
         """Write the range as the entire content of an unencrypted `writer`, and end the writer.
 
         Return the MD5 and `digests` of the range. Raises Unavailable if the version was deleted
@@ -39,21 +39,21 @@ class SharedRange:
         """
         try:
             with self.storage.blocks.leases.hold(self.bucket, self.version.id):
-                results = await self._digested(Digests({MD5, *digests}))
-                await self._share(attempt)
+                results = await self._compute_digests(MultiDigest({MD5, *digests}))
+                await self._share(writer)
         except RowsGone as error:
             raise Unavailable("the source of the copy changed; try again") from error
-        await attempt.end()
+        await writer.end()
         return results
 
-    async def _digested(self, digests: Digests) -> dict[str, bytes]:
+    async def _compute_digests(self, digests: MultiDigest) -> dict[str, bytes]:
         loop = asyncio.get_running_loop()
         async with aclosing(await self._read(self.start, self.end)) as stream:
             async for piece in stream:
                 await loop.run_in_executor(self.storage.pool, digests.update, [piece])
         return digests.results()
 
-    async def _share(self, attempt: Attempt) -> None:
+    async def _share(self, writer: DataWriter) -> None:
         spans = spans_of(self.storage, self.bucket, self.version, self.start, self.end)
         whole = []
         end = self.start
@@ -64,13 +64,13 @@ class SharedRange:
                     whole.append(span.block)
                     if len(whole) < PAGE_BLOCKS:
                         continue
-                await attempt.share(whole)
+                await writer.share(whole)
                 whole = []
                 if end - start < span.block.size:
                     async with aclosing(await self._read(start, end)) as stream:
                         async for piece in stream:
-                            await attempt.add(piece)
-        await attempt.share(whole)
+                            await writer.add(piece)
+        await writer.share(whole)
 
     async def _read(self, start: int, end: int) -> ByteStream:
         return await read_version(self.storage, self.bucket, self.version, start, end)

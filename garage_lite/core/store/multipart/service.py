@@ -26,16 +26,16 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
 from garage_lite.core.model.rowkeys import (
-    Stamp,
+    VersionTimestamp,
     after_prefix,
     object_prefix,
     part_number_prefix,
     part_row,
-    stamp_of,
+    timestamp_of,
     upload_row,
 )
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.store.catalog.bucket_deletion import end_abandoned
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.multipart.complete import (
     CompleteRequest,
     CompleteResult,
@@ -44,32 +44,32 @@ from garage_lite.core.store.multipart.complete import (
 )
 from garage_lite.core.store.multipart.listing import (
     PartsPage,
-    UploadMark,
+    UploadListMarker,
     UploadsPage,
     list_parts,
     list_uploads,
 )
 from garage_lite.core.store.multipart.part_copy import SharedRange
-from garage_lite.core.store.objects.checksums import MD5, combines
+from garage_lite.core.store.objects.checksums import MD5, is_combinable
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.core.store.objects.sse_c import (
-    Cipher,
     CustomerKey,
+    SseCipher,
     cipher_for,
     etag_of,
     new_encryption,
 )
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.table.preconditions import Check, Rule, bucket_exists
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind, bucket_exists
 from garage_lite.core.table.schema import Update
 
-_KNOWN_BYTES: Final = 256 * 1024
+_CACHE_BYTES: Final = 256 * 1024
 """Size of the cache of uploads in their initial state. It holds a few hundred."""
 _SETTLE_TRIES_MAX: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class CreateRequest:
+class CreateUploadRequest:
     bucket: Bucket
     key: bytes
     initiator: str
@@ -79,7 +79,7 @@ class CreateRequest:
     checksum_algorithm: str | None = None
     checksum_type: ChecksumType | None = None
     """None selects S3's default for the algorithm."""
-    registers: LwwMap[Any] = LwwMap()
+    attributes: LwwMap[Any] = LwwMap()
     """See `Upload.attributes`."""
 
 
@@ -117,7 +117,7 @@ def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> Chec
     if wanted is None:
         full = algorithm == "CRC64NVME"
         return ChecksumType.FULL_OBJECT if full else ChecksumType.COMPOSITE
-    if wanted is ChecksumType.FULL_OBJECT and not combines(algorithm):
+    if wanted is ChecksumType.FULL_OBJECT and not is_combinable(algorithm):
         raise InvalidArgument(f"The FULL_OBJECT checksum type cannot be used with {algorithm}.")
     if wanted is ChecksumType.COMPOSITE and algorithm == "CRC64NVME":
         raise InvalidArgument(f"The COMPOSITE checksum type cannot be used with {algorithm}.")
@@ -126,7 +126,7 @@ def checksum_type_of(algorithm: str | None, wanted: ChecksumType | None) -> Chec
 
 def _part_cipher(
     encryption: Encryption | None, key: CustomerKey | None, data: DataId
-) -> Cipher | None:
+) -> SseCipher | None:
     """Like `cipher_for`, with S3's error messages for a part whose encryption does not match its
     upload."""
     try:
@@ -151,11 +151,11 @@ class Uploads:
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
         self._tables = storage.tables
-        self._known = ByteCache[Upload](_KNOWN_BYTES)
+        self._cache = ByteCache[Upload](_CACHE_BYTES)
         """Uploads by row key. An entry does not show whether the upload is still open; its other
         fields never change."""
 
-    async def create(self, request: CreateRequest) -> tuple[VersionId, Upload]:
+    async def create(self, request: CreateUploadRequest) -> tuple[VersionId, Upload]:
         """Start an upload. Its id becomes the id of the resulting version.
 
         In a cluster, raises NoSuchBucket or BucketClosing.
@@ -171,16 +171,16 @@ class Uploads:
             ObjectMeta(request.headers, None, encryption),
             request.checksum_algorithm,
             checksum_type_of(request.checksum_algorithm, request.checksum_type),
-            registers=request.registers,
+            attributes=request.attributes,
         )
         row = upload_row(request.bucket.id, request.key, upload_id)
-        checks = () if self._tables.alone else [bucket_exists(request.bucket.id)]
+        checks = () if self._tables.single_node else [bucket_exists(request.bucket.id)]
         try:
             await self._tables.write([Update(row, upload.encode())], checks=checks)
         except BucketClosing:
-            await end_abandoned(self._tables, request.bucket.id)
+            await resolve_abandoned_deletion(self._tables, request.bucket.id)
             raise
-        self._know(row, upload)
+        self._add_to_cache(row, upload)
         return upload_id, upload
 
     async def find(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> Upload:
@@ -189,15 +189,15 @@ class Uploads:
         upload = await stored_upload(self._tables, row)
         if upload.state is not UploadState.OPEN:
             raise NoSuchUpload
-        self._know(row, upload)
+        self._add_to_cache(row, upload)
         return upload
 
-    def _know(self, row: bytes, upload: Upload) -> None:
-        if self._known.get(row) is None:
-            self._known.put(row, upload, len(row) + len(upload.encode()))
+    def _add_to_cache(self, row: bytes, upload: Upload) -> None:
+        if self._cache.get(row) is None:
+            self._cache.put(row, upload, len(row) + len(upload.encode()))
 
     @contextlib.asynccontextmanager
-    async def _found(
+    async def _lookup_for_part(
         self, request: PartRequest
     ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload], asyncio.Task[int]]]:
         """Yield the upload, a task that checks that it is open, and a task for `_newest_clock`.
@@ -207,14 +207,14 @@ class Uploads:
         """
         bucket, key, upload_id = request.bucket.id, request.key, request.upload_id
         above = asyncio.create_task(self._newest_clock(bucket, upload_id, request.number))
-        looking = asyncio.create_task(self.find(bucket, key, upload_id))
+        open_check = asyncio.create_task(self.find(bucket, key, upload_id))
         try:
-            known = self._known.get(upload_row(bucket, key, upload_id))
-            yield known or await looking, looking, above
+            known = self._cache.get(upload_row(bucket, key, upload_id))
+            yield known or await open_check, open_check, above
         finally:
-            looking.cancel()
+            open_check.cancel()
             above.cancel()
-            await asyncio.gather(looking, above, return_exceptions=True)
+            await asyncio.gather(open_check, above, return_exceptions=True)
 
     async def _newest_clock(self, bucket: BucketId, upload_id: VersionId, number: int) -> int:
         """Return the clock value of the newest part with this number on a quorum, or 0 if there is
@@ -222,29 +222,29 @@ class Uploads:
 
         The node that stored that part may have a clock that is ahead of this node's.
         """
-        if not self._tables.alone:
+        if not self._tables.single_node:
             prefix = part_number_prefix(bucket, upload_id, number)
             async for keys, _ in self._tables.scan(prefix, after_prefix(prefix)):
                 if keys:
-                    return stamp_of(keys[0]).clock
+                    return timestamp_of(keys[0]).clock
         return 0
 
-    async def put_part(self, request: PartRequest) -> Part:
+    async def put_part(self, request: PartRequest) -> UploadPart:
         """Store a part, replacing any part with the same number. It is durable on return.
 
         Raises NoSuchUpload, also if the upload ended concurrently, and the errors of `Objects.put`.
         In these cases nothing of the part is left behind.
         """
-        async with self._found(request) as (upload, looking, above):
-            return await self._put_part(request, upload, looking, above)
+        async with self._lookup_for_part(request) as (upload, open_check, above):
+            return await self._put_part(request, upload, open_check, above)
 
     async def _put_part(
         self,
         request: PartRequest,
         upload: Upload,
-        looking: asyncio.Task[Upload],
+        open_check: asyncio.Task[Upload],
         above: asyncio.Task[int],
-    ) -> Part:
+    ) -> UploadPart:
         bucket, upload_id = request.bucket.id, request.upload_id
         data = DataId(self._tables.entropy.token(VERSION_ID_BYTES))
         encryption = upload.meta.encryption
@@ -254,18 +254,18 @@ class Uploads:
         digests = {algorithm} if algorithm else set()
         if not isinstance(body, SharedRange):
             digests |= body.digests
-        async with self._storage.attempt(bucket, data, digests, cipher) as attempt:
+        async with self._storage.data_writer(bucket, data, digests, cipher) as writer:
             if isinstance(body, SharedRange):
-                results = await body.fill(attempt, digests)
-                await looking
+                results = await body.fill(writer, digests)
+                await open_check
             else:
                 while chunk := await body.read():
-                    await attempt.add(chunk)
-                    if looking.done():
-                        looking.result()
-                results = await attempt.end()
-                await looking
-                checksum = body.finish(attempt.size, results)
+                    await writer.add(chunk)
+                    if open_check.done():
+                        open_check.result()
+                results = await writer.end()
+                await open_check
+                checksum = body.finish(writer.size, results)
             if algorithm is not None:
                 if checksum is not None and checksum.algorithm != algorithm:
                     raise NotAllowedHere(
@@ -274,11 +274,13 @@ class Uploads:
                     )
                 checksum = Checksum(algorithm, results[algorithm])
             etag = etag_of(results[MD5], request.customer_key)
-            part = Part(data, attempt.size, etag, self._tables.now_ms(), checksum)
-            stamp = Stamp(self._tables.stamp(await above), 0, VersionId(data))
+            part = UploadPart(data, writer.size, etag, self._tables.now_ms(), checksum)
+            stamp = VersionTimestamp(self._tables.next_timestamp(await above), 0, VersionId(data))
             row = part_row(bucket, upload_id, request.number, stamp)
-            is_open = Check(Rule.UPLOAD_OPEN, upload_row(bucket, request.key, upload_id))
-            await attempt.commit([Update(row, part.encode())], checks=[is_open])
+            is_open = Precondition(
+                PreconditionKind.UPLOAD_OPEN, upload_row(bucket, request.key, upload_id)
+            )
+            await writer.commit([Update(row, part.encode())], checks=[is_open])
         return part
 
     async def complete(self, request: CompleteRequest) -> CompleteResult:
@@ -309,7 +311,7 @@ class Uploads:
                 raise NoSuchUpload
             await self._tables.write(
                 [Update(row, upload.encode())],
-                checks=[Check(Rule.NOT_COMPLETED, row)],
+                checks=[Precondition(PreconditionKind.NOT_COMPLETED, row)],
                 deletes_only=True,
             )
 
@@ -332,7 +334,7 @@ class Uploads:
         *,
         prefix: bytes = b"",
         delimiter: bytes = b"",
-        after: UploadMark | None = None,
+        after: UploadListMarker | None = None,
         limit: int = LIST_KEYS_MAX,
     ) -> UploadsPage:
         """Return a page of the bucket's open uploads, starting after the marker `after`."""

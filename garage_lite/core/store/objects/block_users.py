@@ -11,20 +11,20 @@ from collections.abc import AsyncIterator, Iterable
 from typing import NamedTuple
 
 from garage_lite.core.block.refcount import Reference
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.ids import BucketId, DataId, VersionId
 from garage_lite.core.model.block_lists import decode_part_list
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
     in_bucket,
     object_name_of,
-    stamp_of,
+    timestamp_of,
     upload_id_of,
     upload_name_of,
 )
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 
 
 class ObjectUser(NamedTuple):
@@ -49,7 +49,7 @@ class BlockUser(NamedTuple):
     user: ObjectUser | UploadUser | None
 
 
-async def users_of(tables: Tables, references: Iterable[Reference]) -> list[BlockUser]:
+async def users_of(tables: TableCoordinator, references: Iterable[Reference]) -> list[BlockUser]:
     """Return the user of each reference, in the order given. Errors from reading rows propagate."""
     wanted = list(references)
     found: dict[tuple[BucketId, bytes], ObjectUser | UploadUser] = {}
@@ -61,12 +61,12 @@ async def users_of(tables: Tables, references: Iterable[Reference]) -> list[Bloc
 
 
 async def _users_in(
-    tables: Tables, bucket: BucketId, data: set[DataId]
+    tables: TableCoordinator, bucket: BucketId, data: set[DataId]
 ) -> dict[DataId, ObjectUser | UploadUser]:
     found: dict[DataId, ObjectUser | UploadUser] = {}
     uploads: dict[VersionId, DataId] = {}
     async for key, value in _rows(tables, Table.PART, bucket):
-        part = Part.decode(value) if value else None
+        part = UploadPart.decode(value) if value else None
         if part is not None and part.data in data:
             uploads[VersionId(key[34:50])] = part.data
     async for key, value in _rows(tables, Table.UPLOAD, bucket):
@@ -80,17 +80,17 @@ async def _users_in(
         if named:
             versions.setdefault(VersionId(key[34:50]), set()).update(named)
     async for key, value in _rows(tables, Table.OBJECT, bucket):
-        stamp = stamp_of(key)
+        stamp = timestamp_of(key)
         if stamp.id in versions:
             version = ObjectVersion.decode(stamp, value)
-            if version.kind in (Kind.BLOCKS, Kind.MULTIPART) and not version.removed:
+            if version.kind in (VersionKind.BLOCKS, VersionKind.MULTIPART) and not version.removed:
                 user = ObjectUser(object_name_of(key), version)
                 found.update(dict.fromkeys(versions[stamp.id], user))
     return found
 
 
 async def _rows(
-    tables: Tables, table: Table, bucket: BucketId
+    tables: TableCoordinator, table: Table, bucket: BucketId
 ) -> AsyncIterator[tuple[bytes, bytes]]:
     prefix = in_bucket(table, bucket)
     async for keys, values in tables.scan(prefix, after_prefix(prefix)):

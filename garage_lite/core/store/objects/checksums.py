@@ -42,7 +42,7 @@ _MODELS: Final[Mapping[str, Any]] = {
 }
 
 
-class Digest(Protocol):
+class RunningDigest(Protocol):
     def update(self, data: Buffer, /) -> None: ...
 
     def digest(self) -> bytes: ...
@@ -76,7 +76,7 @@ def _anycrc(name: str) -> Callable[[Buffer, int], int]:
     return proceed
 
 
-def new_digest(name: str) -> Digest:
+def new_digest(name: str) -> RunningDigest:
     """Return a new running digest. Raises KeyError if the name is not in DIGEST_BYTES."""
     if name == MD5:
         return hashlib.md5(usedforsecurity=False)
@@ -91,7 +91,7 @@ def new_digest(name: str) -> Digest:
     return _Crc(DIGEST_BYTES[name], _anycrc(name))
 
 
-class Digests:
+class MultiDigest:
     """Several running digests of one stream, updated in order. Not thread-safe."""
 
     __slots__ = ("_running", "size")
@@ -124,7 +124,7 @@ def digests_of(content: bytes, names: Iterable[str]) -> dict[str, bytes]:
     return results
 
 
-def combines(algorithm: str) -> bool:
+def is_combinable(algorithm: str) -> bool:
     """Return whether the checksum of an object can be computed from the checksums of its parts."""
     return algorithm in _MODELS
 

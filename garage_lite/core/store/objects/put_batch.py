@@ -11,13 +11,13 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import DamagedRow, VersioningChanged
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Checksum, Kind, ObjectMeta, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, inline_row, object_prefix, object_row
-from garage_lite.core.store.objects.commit import FLOORS, acting_on
+from garage_lite.core.model.objects import Checksum, ObjectMeta, ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
+from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING, versioning_preconditions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 
@@ -30,23 +30,23 @@ GROUPS_MAX: Final = 16
 behind a stalled disk. Beyond this limit each PUT writes on its own and is cancelled with its
 client."""
 
-Small = tuple[PutRequest, bytes, bytes, Checksum | None]
+SmallPut = tuple[PutRequest, bytes, bytes, Checksum | None]
 """A request, its verified content, the content's MD5, and its additional checksum."""
 _Outcome = asyncio.Future[ObjectVersion | None]
-_Group = list[tuple[Small, _Outcome]]
-_INLINE: Final = Kind.INLINE
+_Group = list[tuple[SmallPut, _Outcome]]
+_INLINE: Final = VersionKind.INLINE
 
 
-class PlainPuts:
+class PutBatcher:
     """Batches the small PUTs of one node."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
-        self._under_way = 0
+        self._in_flight = 0
         self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
         self._groups: set[asyncio.Task[None]] = set()
 
-    async def put(self, small: Small) -> ObjectVersion | None:
+    async def put(self, small: SmallPut) -> ObjectVersion | None:
         """Store a small object and return its version, which is durable and current.
 
         Return None if nothing was written, because the fast path does not apply or the PUT must be
@@ -54,16 +54,16 @@ class PlainPuts:
         allocation.
         """
         bucket = small[0].bucket
-        self._under_way += 1
+        self._in_flight += 1
         try:
-            group = self._group_for(bucket) if self._under_way > FEW_PUTS else None
+            group = self._group_for(bucket) if self._in_flight > FEW_PUTS else None
             if group is None:
                 return (await self._write(bucket, [small]))[0]
             outcome: _Outcome = asyncio.get_running_loop().create_future()
             group.append((small, outcome))
             return await outcome
         finally:
-            self._under_way -= 1
+            self._in_flight -= 1
 
     def _group_for(self, bucket: Bucket) -> _Group | None:
         """Return the bucket's open batch, starting one if needed, or None if there are too many.
@@ -99,22 +99,28 @@ class PlainPuts:
                 if not outcome.done():
                     outcome.set_result(version)
 
-    async def _write(self, bucket: Bucket, puts: Sequence[Small]) -> Sequence[ObjectVersion | None]:
+    async def _write(
+        self, bucket: Bucket, puts: Sequence[SmallPut]
+    ) -> Sequence[ObjectVersion | None]:
         """Write the PUTs in one record.
 
         Timestamps are assigned only now. A conditional write that was decided while these PUTs
         waited did not see them, and must be ordered before them.
         """
         tables = self._tables
-        if not tables.alone:
+        if not tables.single_node:
             return [None] * len(puts)
-        floor, now_ms, bucket_id = FLOORS[bucket.versioning.value], tables.now_ms(), bucket.id
+        floor, now_ms, bucket_id = (
+            SUPERSEDES_BY_VERSIONING[bucket.versioning.value],
+            tables.now_ms(),
+            bucket.id,
+        )
         null = bool(floor)
         ids = tables.entropy.token(VERSION_ID_BYTES * len(puts))
         versions, rows, at = [], [], 0
         for request, content, md5, checksum in puts:
             version_id = VersionId(ids[at : (at := at + VERSION_ID_BYTES)])
-            stamp = Stamp(tables.stamp(), 0, version_id)
+            stamp = VersionTimestamp(tables.next_timestamp(), 0, version_id)
             version = ObjectVersion(
                 stamp,
                 _INLINE,
@@ -122,9 +128,9 @@ class PlainPuts:
                 len(content),
                 md5,
                 null=null,
-                floor=floor,
+                supersedes=floor,
                 meta=ObjectMeta(request.headers, checksum),
-                registers=request.registers,
+                attributes=request.attributes,
             )
             versions.append(version)
             rows.append(
@@ -132,7 +138,7 @@ class PlainPuts:
             )
             rows.append(Update(inline_row(bucket_id, version_id), content))
         try:
-            await tables.write(rows, checks=acting_on(bucket))
+            await tables.write(rows, checks=versioning_preconditions(bucket))
         except (VersioningChanged, DamagedRow):  # one damaged key must not fail the whole batch
             return [None] * len(puts)
         return versions

@@ -22,7 +22,7 @@ from garage_lite.core.cluster.table.prefetch import Row
 from garage_lite.core.errors import BlockMissing, DamagedRow, StorageFailed, Unavailable
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import BlockEntry, PartEntry, decode_page, decode_part_list
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     after_prefix,
     end_of_page,
@@ -32,7 +32,7 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
-from garage_lite.core.store.objects.sse_c import OVERHEAD, Cipher, CustomerKey, cipher_for
+from garage_lite.core.store.objects.sse_c import OVERHEAD, CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
@@ -42,12 +42,12 @@ _PIECE_BYTES_MIN: Final = 32 * 1024
 _PIECES_BYTES: Final = 32 * PIECE_BYTES
 """Total size of the pieces, divided among all blocks in flight. A piece stays in memory for as long
 as its client takes to receive it."""
-_AHEAD: Final = 3
+_BLOCKS_IN_FLIGHT: Final = 3
 """Blocks per stream that are being fetched or sent. Two would not fill 50 Mbit/s on a 200 ms
 link."""
 
 
-class Span(NamedTuple):
+class BlockSpan(NamedTuple):
     """The plaintext bytes [first, last) of a block that starts at `offset` within its data id."""
 
     data: DataId
@@ -61,7 +61,7 @@ class RowsGone(BlockMissing):
     """The version's pages or part lists are not there: it was removed, or they are damaged."""
 
 
-class PlacedPart(NamedTuple):
+class PartAtOffset(NamedTuple):
     """A part of a multipart version and its offset in the object."""
 
     part: PartEntry
@@ -70,13 +70,13 @@ class PlacedPart(NamedTuple):
 
 async def parts_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int = 0
-) -> AsyncIterator[PlacedPart]:
+) -> AsyncIterator[PartAtOffset]:
     """Yield the parts of a multipart version in order, starting with the one that contains byte
     `start`."""
     seen, reached = False, start
-    for key, value in [*_lists_here(storage, bucket, version, start)]:
+    for key, value in [*_local_part_lists(storage, bucket, version, start)]:
         parts = decode_part_list(value)
-        for placed in _placed(parts, end_of_page(key), start):
+        for placed in _with_offsets(parts, end_of_page(key), start):
             yield placed
         seen, reached = True, end_of_page(key)
     if seen and reached >= version.size:
@@ -85,26 +85,26 @@ async def parts_of(
     end = after_prefix(part_lists_prefix(bucket, version.id))
     async for keys, values in storage.tables.scan(first, end):
         for key, value in zip(keys, values, strict=True):
-            for placed in _placed(decode_part_list(value), end_of_page(key), start):
+            for placed in _with_offsets(decode_part_list(value), end_of_page(key), start):
                 yield placed
 
 
-def _placed(parts: list[PartEntry], end: int, start: int) -> Iterator[PlacedPart]:
+def _with_offsets(parts: list[PartEntry], end: int, start: int) -> Iterator[PartAtOffset]:
     """Yield the parts of one part list that ends at object offset `end`, from byte `start` on."""
     offset = end - sum(part.size for part in parts)
     for part in parts:
         if offset + part.size > start or not start:
-            yield PlacedPart(part, offset)
+            yield PartAtOffset(part, offset)
         offset += part.size
 
 
-def _lists_here(
+def _local_part_lists(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int
 ) -> Iterator[Row]:
     """Yield the locally available part lists, like `_local_pages`."""
     reached = start
     first = part_list_row(bucket, version.id, end=start + 1 if start else 0)
-    for key, value in _rows_here(storage, first, part_lists_prefix(bucket, version.id)):
+    for key, value in _local_rows(storage, first, part_lists_prefix(bucket, version.id)):
         parts = decode_part_list(value) if value else []
         if not parts or end_of_page(key) - sum(part.size for part in parts) > reached:
             return
@@ -112,7 +112,7 @@ def _lists_here(
         reached = end_of_page(key)
 
 
-def _rows_here(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
+def _local_rows(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
     """Yield the rows of a list, from `first` on, that are stored locally or were prefetched with
     the version.
 
@@ -126,7 +126,7 @@ def _rows_here(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
     except DamagedRow:
         return
     if not here:
-        yield from (row for row in storage.tables.carried.run(prefix) if row[0] >= first)
+        yield from (row for row in storage.tables.prefetched.first_rows(prefix) if row[0] >= first)
 
 
 async def pages_of(
@@ -145,7 +145,7 @@ async def pages_of(
             yield end_of_page(key) - length, blocks
 
 
-async def _pages_here(
+async def _local_pages(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int, start: int
 ) -> AsyncIterator[tuple[int, list[BlockEntry]]]:
     """Like `pages_of`, but yield only locally available pages and stop at the first missing one.
@@ -155,7 +155,7 @@ async def _pages_here(
     """
     reached = start
     first = page_row(bucket, data, end=start + 1)
-    for key, value in _rows_here(storage, first, pages_prefix(bucket, data)):
+    for key, value in _local_rows(storage, first, pages_prefix(bucket, data)):
         blocks = decode_page(value) if value else []
         offset = end_of_page(key) - sum(block.size - overhead for block in blocks)
         if offset > reached or not blocks:
@@ -166,17 +166,17 @@ async def _pages_here(
 
 async def data_spans(
     storage: Storage, bucket: BucketId, data: DataId, overhead: int, start: int, end: int
-) -> AsyncIterator[Span]:
+) -> AsyncIterator[BlockSpan]:
     """Like `spans_of`, for one data id. Requires `start` < `end`. Raises RowsGone."""
     reached = start
-    for pages in (_pages_here, pages_of):
+    for pages in (_local_pages, pages_of):
         async for offset, blocks in pages(storage, bucket, data, overhead, reached):
             for block in blocks:
                 last = offset + block.size - overhead
                 if offset > reached:
                     raise RowsGone("a page of the object's block list is missing")
                 if last > reached:
-                    yield Span(data, block, offset, reached - offset, min(end, last) - offset)
+                    yield BlockSpan(data, block, offset, reached - offset, min(end, last) - offset)
                     reached = min(end, last)
                 if reached >= end:
                     return
@@ -186,10 +186,10 @@ async def data_spans(
 
 async def spans_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
-) -> AsyncGenerator[Span, None]:
+) -> AsyncGenerator[BlockSpan, None]:
     """Yield the spans that make up the plaintext bytes [start, end) of a version."""
     overhead = OVERHEAD if version.meta.encryption else 0
-    if version.kind is Kind.BLOCKS:
+    if version.kind is VersionKind.BLOCKS:
         data = DataId(version.id)
         async for span in data_spans(storage, bucket, data, overhead, start, end):
             yield span
@@ -198,7 +198,7 @@ async def spans_of(
     following = await anext(parts, None)
     while following is not None:
         (part, offset), following = following, await anext(parts, None)
-        ahead = _ask_ahead(storage, bucket, following.part.data) if following else None
+        ahead = _prefetch_pages(storage, bucket, following.part.data) if following else None
         first, last = max(start - offset, 0), min(end - offset, part.size)
         try:
             async for span in data_spans(storage, bucket, part.data, overhead, first, last):
@@ -213,7 +213,7 @@ async def spans_of(
 
 async def _parts_within(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
-) -> AsyncIterator[PlacedPart]:
+) -> AsyncIterator[PartAtOffset]:
     """Yield the contiguous parts that overlap the bytes [start, end). Raises RowsGone."""
     reached = start
     async for placed in parts_of(storage, bucket, version, start):
@@ -227,21 +227,21 @@ async def _parts_within(
     raise RowsGone("the object's part list ends early")
 
 
-def _ask_ahead(storage: Storage, bucket: BucketId, data: DataId) -> asyncio.Task[None] | None:
+def _prefetch_pages(storage: Storage, bucket: BucketId, data: DataId) -> asyncio.Task[None] | None:
     """Start prefetching the first block-list pages of a part, unless they are available locally.
 
     Without this, the connection would be idle for one round trip between any two parts.
     """
     prefix = pages_prefix(bucket, data)
-    if storage.tables.alone or any(_rows_here(storage, prefix, prefix)):
+    if storage.tables.single_node or any(_local_rows(storage, prefix, prefix)):
         return None
 
-    async def ask() -> None:
+    async def request_next() -> None:
         keys, values = await anext(storage.tables.scan(prefix, after_prefix(prefix)), ([], []))
-        storage.tables.carried.take(zip(keys, values, strict=True))
+        storage.tables.prefetched.add(zip(keys, values, strict=True))
 
-    task = asyncio.create_task(ask())
-    task.add_done_callback(_noticed)
+    task = asyncio.create_task(request_next())
+    task.add_done_callback(_retrieve_exception)
     return task
 
 
@@ -249,19 +249,19 @@ class _Fetch:
     """The fetch of one span. Its block is either in memory or still has to be fetched, possibly
     again."""
 
-    def __init__(self, storage: Storage, span: Span, cipher: Cipher | None) -> None:
+    def __init__(self, storage: Storage, span: BlockSpan, cipher: SseCipher | None) -> None:
         self._storage = storage
         self._span = span
         self._cipher = cipher
         self._content: memoryview | None = None
-        self._hold = storage.budget.hold(self._let_go)
-        self._early: asyncio.Task[None] | None = None
+        self._reservation = storage.budget.reservation(self._drop_block)
+        self._prefetch_task: asyncio.Task[None] | None = None
 
-    def start_early(self) -> None:
+    def prefetch(self) -> None:
         """Start fetching the block if memory is available now."""
-        if self._hold.try_take(self._span.block.size):
-            self._early = asyncio.create_task(self._load())
-            self._early.add_done_callback(_noticed)
+        if self._reservation.try_acquire(self._span.block.size):
+            self._prefetch_task = asyncio.create_task(self._load())
+            self._prefetch_task.add_done_callback(_retrieve_exception)
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         position, last = self._span.first, self._span.last
@@ -269,7 +269,7 @@ class _Fetch:
             if self._content is None:
                 await self._get()
             assert self._content is not None
-            share = max(_PIECES_BYTES // self._storage.budget.holds, _PIECE_BYTES_MIN)
+            share = max(_PIECES_BYTES // self._storage.budget.reservation_count, _PIECE_BYTES_MIN)
             piece = bytes(self._content[position : min(last, position + min(share, PIECE_BYTES))])
             position += len(piece)
             if position == last:
@@ -277,13 +277,13 @@ class _Fetch:
             yield piece
 
     async def _get(self) -> None:
-        if self._early is not None:
-            early, self._early = self._early, None
+        if self._prefetch_task is not None:
+            early, self._prefetch_task = self._prefetch_task, None
             await early
             if self._content is not None:
                 return
         size = self._span.block.size
-        await self._hold.take(size, size)
+        await self._reservation.acquire(size, size)
         await self._load()
 
     async def _load(self) -> None:
@@ -295,25 +295,25 @@ class _Fetch:
                 self._storage.pool, self._cipher.decrypt, content, self._span.offset
             )
         self._content = memoryview(content)
-        self.moves()
+        self.touch()
 
-    def moves(self) -> None:
-        self._hold.moves()
+    def touch(self) -> None:
+        self._reservation.touch()
 
-    def _let_go(self) -> None:
+    def _drop_block(self) -> None:
         if self._content is not None:
             self._content = None
-            self._hold.drop()
+            self._reservation.drop()
 
     def close(self) -> None:
-        if self._early is not None:
-            self._early.cancel()
-            self._early = None
+        if self._prefetch_task is not None:
+            self._prefetch_task.cancel()
+            self._prefetch_task = None
         self._content = None
-        self._hold.close()
+        self._reservation.close()
 
 
-def _noticed(task: asyncio.Task[None]) -> None:
+def _retrieve_exception(task: asyncio.Task[None]) -> None:
     """Mark the task's exception as retrieved. If the client disconnected, nothing else awaits
     it."""
     if not task.cancelled():
@@ -407,7 +407,7 @@ class ObjectStream:
         while True:
             if self._pieces is not None:
                 async for piece in self._pieces:
-                    self._fetches[0].moves()
+                    self._fetches[0].touch()
                     return piece
                 self._fetches.popleft().close()
                 self._pieces = None
@@ -425,7 +425,7 @@ class ObjectStream:
         50% more expensive.
         """
         new = []
-        while self._unplanned > 0 and len(self._fetches) < _AHEAD:
+        while self._unplanned > 0 and len(self._fetches) < _BLOCKS_IN_FLIGHT:
             span = await anext(self._spans, None)
             if span is None:
                 break
@@ -436,7 +436,7 @@ class ObjectStream:
             new.append(fetch)
         if len(self._fetches) > 1:
             for fetch in new:
-                fetch.start_early()
+                fetch.prefetch()
 
 
 async def read_version(
@@ -453,8 +453,8 @@ async def read_version(
     does not read to the end. The first chunk has been fetched on return, so the first read cannot
     fail.
     """
-    if version.kind is Kind.INLINE:
-        return _Once((await _inline(storage, bucket, version, key))[start:end])
+    if version.kind is VersionKind.INLINE:
+        return _SingleChunkStream((await _inline(storage, bucket, version, key))[start:end])
     stream = ObjectStream(storage, bucket, version, start, end, key)
     if start < end:
         await stream.begin()
@@ -473,13 +473,13 @@ async def _inline(
     return content if cipher is None else cipher.decrypt(content, 0)
 
 
-class _Once:
+class _SingleChunkStream:
     """A stream of one chunk, or of none if the content is empty."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
 
-    def __aiter__(self) -> _Once:
+    def __aiter__(self) -> _SingleChunkStream:
         return self
 
     async def __anext__(self) -> bytes:

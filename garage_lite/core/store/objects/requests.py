@@ -54,10 +54,10 @@ def check_write(condition: WriteCondition | None, current: ObjectVersion | None)
     """
     if condition is None:
         return
-    meant = condition.if_version
-    if meant is not None and (current is None or current.stamp != meant.stamp):
+    expected = condition.if_version
+    if expected is not None and (current is None or current.timestamp != expected.timestamp):
         raise PreconditionFailed("Another version is current by now.")
-    if meant is not None and current is not None and current.registers != meant.registers:
+    if expected is not None and current is not None and current.attributes != expected.attributes:
         raise PreconditionFailed("The current version was changed meanwhile.")
     exists = current is not None and current.has_data
     unwanted = condition.if_none_match
@@ -70,7 +70,7 @@ def check_write(condition: WriteCondition | None, current: ObjectVersion | None)
             raise PreconditionFailed(condition="If-Match")
 
 
-class Outcome(Enum):
+class ConditionOutcome(Enum):
     PROCEED = "proceed"
     NOT_MODIFIED = "not modified"
     FAILED = "failed"
@@ -85,7 +85,7 @@ class ReadCondition:
     if_modified_since: int | None = None
     if_unmodified_since: int | None = None
 
-    def outcome(self, version: ObjectVersion) -> tuple[Outcome, str]:
+    def outcome(self, version: ObjectVersion) -> tuple[ConditionOutcome, str]:
         """Evaluate the conditions. Return the outcome and the name of the deciding header.
 
         If-Unmodified-Since is ignored when If-Match holds. Likewise, If-Modified-Since is ignored
@@ -94,15 +94,15 @@ class ReadCondition:
         mtime = version.mtime_ms // 1000
         if self.if_match is not None:
             if not etag_matches(self.if_match, version):
-                return Outcome.FAILED, "If-Match"
+                return ConditionOutcome.FAILED, "If-Match"
         elif self.if_unmodified_since is not None and mtime > self.if_unmodified_since:
-            return Outcome.FAILED, "If-Unmodified-Since"
+            return ConditionOutcome.FAILED, "If-Unmodified-Since"
         if self.if_none_match is not None:
             if etag_matches(self.if_none_match, version):
-                return Outcome.NOT_MODIFIED, "If-None-Match"
+                return ConditionOutcome.NOT_MODIFIED, "If-None-Match"
         elif self.if_modified_since is not None and mtime <= self.if_modified_since:
-            return Outcome.NOT_MODIFIED, "If-Modified-Since"
-        return Outcome.PROCEED, ""
+            return ConditionOutcome.NOT_MODIFIED, "If-Modified-Since"
+        return ConditionOutcome.PROCEED, ""
 
 
 def check_source(condition: ReadCondition | None, source: ObjectVersion) -> None:
@@ -110,7 +110,7 @@ def check_source(condition: ReadCondition | None, source: ObjectVersion) -> None
     if condition is None:
         return
     outcome, header = condition.outcome(source)
-    if outcome is not Outcome.PROCEED:
+    if outcome is not ConditionOutcome.PROCEED:
         raise PreconditionFailed(condition=f"x-amz-copy-source-{header}")
 
 
@@ -151,7 +151,7 @@ class PutRequest(NamedTuple):
     """See `ObjectMeta.headers`."""
     customer_key: CustomerKey | None = None
     guard: WriteCondition | None = None
-    registers: LwwMap[Any] = LwwMap()
+    attributes: LwwMap[Any] = LwwMap()
     """See `ObjectVersion.attributes`."""
     content: bytes | None = None
     """The complete content, if the caller has already read it from `body`."""

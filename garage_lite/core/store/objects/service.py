@@ -16,32 +16,32 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import (
     Checksum,
     Encryption,
-    Kind,
     ObjectMeta,
     ObjectVersion,
-    survivors,
+    VersionKind,
+    live_versions,
 )
 from garage_lite.core.model.rowkeys import inline_row, object_prefix
-from garage_lite.core.store.objects.attributes import set_register
+from garage_lite.core.store.objects.attributes import set_attribute
 from garage_lite.core.store.objects.checksums import MD5, digests_of
 from garage_lite.core.store.objects.commit import (
-    FLOORS,
-    asking,
+    SUPERSEDES_BY_VERSIONING,
     check_quota,
-    counted,
-    decoded,
+    commit_version,
+    decode_versions,
     find,
     has_quotas,
-    publish,
-    unplaced,
+    placeholder_timestamp,
+    prefetch_newest_clock,
+    read_counters,
 )
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult, delete_many
-from garage_lite.core.store.objects.put_batch import PlainPuts
-from garage_lite.core.store.objects.reader import ByteStream, PlacedPart, parts_of, read_version
+from garage_lite.core.store.objects.put_batch import PutBatcher
+from garage_lite.core.store.objects.reader import ByteStream, PartAtOffset, parts_of, read_version
 from garage_lite.core.store.objects.requests import Body, PutRequest, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_c import (
-    Cipher,
     CustomerKey,
+    SseCipher,
     check_key,
     etag_of,
     new_encryption,
@@ -55,7 +55,7 @@ class Objects:
         self._storage = storage
         self._tables = storage.tables
         self._inline_bytes = storage.options.inline_bytes
-        self._plain = PlainPuts(storage.tables)
+        self._batcher = PutBatcher(storage.tables)
 
     # --- put
 
@@ -67,8 +67,8 @@ class Objects:
         is left behind.
         """
         body = request.body
-        is_judged = request.guard is not None or has_quotas(request.bucket)
-        if is_judged:
+        needs_checks = request.guard is not None or has_quotas(request.bucket)
+        if needs_checks:
             await self._check_early(request, body.size or 0)
         if request.content is None:
             chunks, ended = await self._first_chunks(body)
@@ -79,8 +79,8 @@ class Objects:
             digests = digests_of(content, body.digests)
             small = request, content, digests[MD5], body.finish(len(content), digests)
             version = None
-            if not is_judged and request.customer_key is None and self._tables.alone:
-                version = await self._plain.put(small)
+            if not needs_checks and request.customer_key is None and self._tables.single_node:
+                version = await self._batcher.put(small)
             return version or await self._put_inline(*small)
         return await self._put_in_blocks(request, chunks)
 
@@ -91,46 +91,56 @@ class Objects:
         data = DataId(version_id)
         prefix = object_prefix(request.bucket.id, request.key)
         async with (
-            asking(self._tables, prefix) as above,
-            self._storage.attempt(request.bucket.id, data, body.digests, cipher) as attempt,
+            prefetch_newest_clock(self._tables, prefix) as above,
+            self._storage.data_writer(request.bucket.id, data, body.digests, cipher) as writer,
         ):
             for chunk in chunks:
-                await attempt.add(chunk)
+                await writer.add(chunk)
             chunks.clear()
             while chunk := await body.read():
-                await attempt.add(chunk)
-            digests = await attempt.end()
-            checksum = body.finish(attempt.size, digests)
+                await writer.add(chunk)
+            digests = await writer.end()
+            checksum = body.finish(writer.size, digests)
             version = self._version(
-                request, version_id, Kind.BLOCKS, attempt.size, digests[MD5], checksum, encryption
+                request,
+                version_id,
+                VersionKind.BLOCKS,
+                writer.size,
+                digests[MD5],
+                checksum,
+                encryption,
             )
-            return await publish(
+            return await commit_version(
                 self._tables,
                 request.bucket,
                 request.key,
                 version,
-                commit=attempt.commit,
+                commit=writer.commit,
                 condition=request.guard,
                 above=above,
             )
 
-    def _begin(self, request: PutRequest) -> tuple[VersionId, Encryption | None, Cipher | None]:
+    def _begin(self, request: PutRequest) -> tuple[VersionId, Encryption | None, SseCipher | None]:
         version_id = VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
         if request.customer_key is None:
             return version_id, None, None
         encryption = new_encryption(request.customer_key, self._tables.entropy)
-        return version_id, encryption, Cipher(encryption, request.customer_key, DataId(version_id))
+        return (
+            version_id,
+            encryption,
+            SseCipher(encryption, request.customer_key, DataId(version_id)),
+        )
 
     async def _put_inline(
         self, request: PutRequest, content: bytes, md5: bytes, checksum: Checksum | None
     ) -> ObjectVersion:
         version_id, encryption, cipher = self._begin(request)
         version = self._version(
-            request, version_id, Kind.INLINE, len(content), md5, checksum, encryption
+            request, version_id, VersionKind.INLINE, len(content), md5, checksum, encryption
         )
         stored = content if cipher is None else cipher.encrypt(content, 0)
         inline = Update(inline_row(request.bucket.id, version_id), stored)
-        return await publish(
+        return await commit_version(
             self._tables,
             request.bucket,
             request.key,
@@ -143,20 +153,20 @@ class Objects:
         self,
         request: PutRequest,
         version_id: VersionId,
-        kind: Kind,
+        kind: VersionKind,
         size: int,
         md5: bytes,
         checksum: Checksum | None,
         encryption: Encryption | None,
     ) -> ObjectVersion:
         return ObjectVersion(
-            stamp=unplaced(version_id),
+            timestamp=placeholder_timestamp(version_id),
             kind=kind,
             mtime_ms=self._tables.now_ms(),
             size=size,
             etag=etag_of(md5, request.customer_key),
             meta=ObjectMeta(request.headers, checksum, encryption),
-            registers=request.registers,
+            attributes=request.attributes,
         )
 
     async def _check_early(self, request: PutRequest, size: int) -> None:
@@ -166,21 +176,23 @@ class Objects:
         """
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._inline_bytes
-        if not limited and short and not self._tables.alone:
+        if not limited and short and not self._tables.single_node:
             return
         rows = await self._tables.versions(object_prefix(request.bucket.id, request.key), ())
-        alive = survivors(decoded(rows))
+        alive = live_versions(decode_versions(rows))
         check_write(request.guard, alive[0] if alive else None)
         if not limited:
             return
         version = ObjectVersion(
-            unplaced(VersionId(b"")),
-            Kind.BLOCKS,
+            placeholder_timestamp(VersionId(b"")),
+            VersionKind.BLOCKS,
             0,
             size,
-            floor=FLOORS[request.bucket.versioning.value],
+            supersedes=SUPERSEDES_BY_VERSIONING[request.bucket.versioning.value],
         )
-        check_quota(request.bucket, await counted(self._tables, request.bucket.id), alive, version)
+        check_quota(
+            request.bucket, await read_counters(self._tables, request.bucket.id), alive, version
+        )
 
     async def _first_chunks(self, body: Body) -> tuple[list[bytes], bool]:
         """Read the body up to the inline limit. Return the chunks and whether the body ended."""
@@ -212,7 +224,7 @@ class Objects:
 
         In a cluster the lookups run concurrently.
         """
-        if self._tables.alone:
+        if self._tables.single_node:
             return [await self._current(bucket, key) for key in keys]
         return list(await asyncio.gather(*[self._current(bucket, key) for key in keys]))
 
@@ -244,18 +256,18 @@ class Objects:
 
     def part_ranges(
         self, bucket: BucketId, version: ObjectVersion, start: int = 0
-    ) -> AsyncIterator[PlacedPart]:
+    ) -> AsyncIterator[PartAtOffset]:
         """Iterate over the parts of a multipart version and their offsets.
 
         Iteration starts at the part that contains byte `start`. Part lists are read page by page.
         """
         return parts_of(self._storage, bucket, version, start)
 
-    async def set_register(
+    async def set_attribute(
         self, bucket: BucketId, key: bytes, version_id: str | None, name: str, value: Any
     ) -> ObjectVersion:
         """Set an attribute of a version. See `attributes.set_attribute`."""
-        return await set_register(self._tables, bucket, key, version_id, name, value)
+        return await set_attribute(self._tables, bucket, key, version_id, name, value)
 
     # --- delete
 

@@ -108,7 +108,7 @@ def check_key(encryption: Encryption | None, key: CustomerKey | None) -> None:
         )
 
 
-class Cipher:
+class SseCipher:
     """Encrypts and decrypts the blocks of one data id. Thread-safe."""
 
     __slots__ = ("_data", "_key")
@@ -118,19 +118,19 @@ class Cipher:
         self._key = blake3(_DATA_LABEL + encryption.salt + data, key=key.key).digest()
 
     def encrypt(self, plain: bytes, offset: int) -> bytes:
-        place = offset.to_bytes(8, "big")
+        position = offset.to_bytes(8, "big")
         sealed: bytes = crypto_aead_xchacha20poly1305_ietf_encrypt(
-            plain, self._data + place, place + bytes(16), self._key
+            plain, self._data + position, position + bytes(16), self._key
         )
         return sealed
 
     def decrypt(self, sealed: bytes, offset: int) -> bytes:
         """Decrypt a block. Raises BlockCorrupt if it is not the ciphertext written for this
         position."""
-        place = offset.to_bytes(8, "big")
+        position = offset.to_bytes(8, "big")
         try:
             plain: bytes = crypto_aead_xchacha20poly1305_ietf_decrypt(
-                sealed, self._data + place, place + bytes(16), self._key
+                sealed, self._data + position, position + bytes(16), self._key
             )
         except CryptoError as error:
             raise BlockCorrupt("an encrypted block does not decrypt") from error
@@ -139,7 +139,7 @@ class Cipher:
 
 def cipher_for(
     encryption: Encryption | None, key: CustomerKey | None, data: DataId
-) -> Cipher | None:
+) -> SseCipher | None:
     """Return the cipher for a data id, or None if its version is not encrypted. See `check_key`."""
     check_key(encryption, key)
-    return Cipher(encryption, key, data) if encryption and key else None
+    return SseCipher(encryption, key, data) if encryption and key else None

@@ -35,8 +35,8 @@ from typing import Final
 from blake3 import blake3
 
 from garage_lite.core.block.chunker import Chunker
-from garage_lite.core.cluster.block.coordinator import Blocks
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.block.coordinator import BlockCoordinator
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
@@ -56,11 +56,11 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer
-from garage_lite.core.store.objects.checksums import MD5, Digests
-from garage_lite.core.store.objects.commit import Write
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.store.objects.sse_c import Cipher
-from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.commit import WriteFunction
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.objects.sse_c import SseCipher
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update
 
 log = logging.getLogger("garage_lite.core.store.writing")
@@ -81,9 +81,9 @@ class StoreOptions:
 class Storage:
     """The node-wide dependencies of every operation that reads or writes object data."""
 
-    tables: Tables
-    blocks: Blocks
-    budget: Budget
+    tables: TableCoordinator
+    blocks: BlockCoordinator
+    budget: MemoryBudget
     node: NodeId
     boot: bytes
     """Random id of this run of the process."""
@@ -92,29 +92,29 @@ class Storage:
     options: StoreOptions = StoreOptions()
     _cleanups: set[asyncio.Task[None]] = field(default_factory=set, init=False)
 
-    def attempt(
+    def data_writer(
         self,
         bucket: BucketId,
         data: DataId,
         digests: Iterable[str] = (),
-        cipher: Cipher | None = None,
-    ) -> Attempt:
+        cipher: SseCipher | None = None,
+    ) -> DataWriter:
         """Return a writer for `data` that computes the MD5 and `digests` of the plaintext."""
-        return Attempt(self, bucket, data, Digests({MD5, *digests}), cipher)
+        return DataWriter(self, bucket, data, MultiDigest({MD5, *digests}), cipher)
 
-    async def settle(self) -> None:
+    async def wait_for_cleanups(self) -> None:
         """Wait until every failed write has been handed to its cascade."""
         while self._cleanups:
             await asyncio.wait(self._cleanups)
 
-    def clean_up(self, attempt: Attempt) -> asyncio.Task[None]:
-        task = asyncio.create_task(attempt.abandon())
+    def clean_up(self, writer: DataWriter) -> asyncio.Task[None]:
+        task = asyncio.create_task(writer.abandon())
         self._cleanups.add(task)
         task.add_done_callback(self._cleanups.discard)
         return task
 
 
-class Attempt:
+class DataWriter:
     """Writes one byte stream. Call `add` for chunks or `share` for blocks, then `end`, then
     `commit`.
 
@@ -126,8 +126,8 @@ class Attempt:
         storage: Storage,
         bucket: BucketId,
         data: DataId,
-        digests: Digests,
-        cipher: Cipher | None,
+        digests: MultiDigest,
+        cipher: SseCipher | None,
     ) -> None:
         self.data = data
         self._storage = storage
@@ -135,24 +135,24 @@ class Attempt:
         self._digests = digests
         self._cipher = cipher
         self._chunker = Chunker(storage.options.block_bytes)
-        self._hold = storage.budget.hold(self._cut)
+        self._reservation = storage.budget.reservation(self._cut)
         self._offset = 0
         self._hashing = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._travelling: dict[int, list[Change]] = {}
+        self._in_flight: dict[int, list[Change]] = {}
         """Rows of the blocks that were sent but not yet acknowledged, by offset."""
         self._unsent = 0
-        self._moved = asyncio.Event()
+        self._progress = asyncio.Event()
         self._failure: BaseException | None = None
         self._lease_until_ms = 0
         self._begun: asyncio.Task[None] | None = None
         self._last_write: asyncio.Task[None] | None = None
-        self._only_offered = False
+        self._only_pipelined = False
         """Whether the final write was only pipelined to peers and never sent, because its blocks
         were not acknowledged."""
         self._committed = False
 
-    async def __aenter__(self) -> Attempt:
+    async def __aenter__(self) -> DataWriter:
         return self
 
     async def __aexit__(
@@ -162,7 +162,7 @@ class Attempt:
         trace: TracebackType | None,
     ) -> None:
         if self._committed:
-            self._hold.close()
+            self._reservation.close()
         else:
             # Shielded, so that cancelling the request does not cancel the cleanup.
             await asyncio.shield(self._storage.clean_up(self))
@@ -181,7 +181,9 @@ class Attempt:
     async def add(self, chunk: Buffer) -> None:
         """Append a chunk, waiting while too much data is in flight. Raises any error from storing a
         block."""
-        await self._hold.take(len(chunk), self._storage.options.block_bytes - self._chunker.held)
+        await self._reservation.acquire(
+            len(chunk), self._storage.options.block_bytes - self._chunker.held
+        )
         for parts in self._chunker.feed(chunk):
             self._begin_soon()
             self._launch(parts)
@@ -196,21 +198,21 @@ class Attempt:
         if not page:
             return
         self._cut()
-        self._hold.trim()
+        self._reservation.trim()
         self._offset += sum(block.size for block in page)
         if self._begun is None:
-            self._begun = asyncio.create_task(self._refer(page, self._offset))
+            self._begun = asyncio.create_task(self._add_references(page, self._offset))
             await self.begin()
         else:
             await self.begin()
-            await self._refer(page, self._offset)
+            await self._add_references(page, self._offset)
 
-    async def _refer(self, page: Sequence[BlockEntry], end: int) -> None:
+    async def _add_references(self, page: Sequence[BlockEntry], end: int) -> None:
         """Add references to existing blocks. Like a first block, the first call also writes the
         pending row."""
         blocks = self._storage.blocks
         rows = self._rows_of(page, end)
-        for block in await blocks.refer([block.hash for block in page], rows):
+        for block in await blocks.add_references([block.hash for block in page], rows):
             # The block file is about to be deleted or is on other nodes. Fetch it while it still
             # exists.
             await blocks.put(block, [await blocks.get(block)], [])
@@ -222,11 +224,11 @@ class Attempt:
         latter.
         """
         self._cut()
-        self._hold.close()
+        self._reservation.close()
         while self._unsent and self._failure is None:
-            self._moved.clear()
-            await self._moved.wait()
-        if not self._may_offer:
+            self._progress.clear()
+            await self._progress.wait()
+        if not self._can_pipeline:
             await self._wait_below(1)
         return self._digests.results()
 
@@ -240,8 +242,8 @@ class Attempt:
         changes: Sequence[Change],
         guard: Callable[[], None] | None = None,
         *,
-        checks: Sequence[Check] = (),
-        by: Write | None = None,
+        checks: Sequence[Precondition] = (),
+        by: WriteFunction | None = None,
         new: bool = True,
     ) -> None:
         """Make the final write, which gives the data an owner and ends its pending state.
@@ -250,48 +252,52 @@ class Attempt:
         errors. After an error, `commit` may be called again. Once started, the write is not
         cancelled with the request, because committed data must not be rolled back.
         """
-        if by is not None or guard is not None or not self._may_offer:
+        if by is not None or guard is not None or not self._can_pipeline:
             await self._wait_below(1)
         if self._begun is not None:
             if self._storage.tables.now_ms() > self._lease_until_ms:
                 raise Unavailable("this upload took too long and was given up")
-            checks = [Check(Rule.STILL_WRITING, self._row), *checks]
-        write: Write = by or partial(self._write_behind, new=new)
+            checks = [Precondition(PreconditionKind.NOT_ABORTED, self._row), *checks]
+        write: WriteFunction = by or partial(self._write_pipelined, new=new)
         self._last_write = asyncio.create_task(_awaited(write(changes, guard, checks=checks)))
         await asyncio.shield(self._last_write)
         self._committed = True
 
     @property
     def _unacknowledged(self) -> list[bytes]:
-        return [row.key for rows in self._travelling.values() for row in rows]
+        return [row.key for rows in self._in_flight.values() for row in rows]
 
     @property
-    def _may_offer(self) -> bool:
+    def _can_pipeline(self) -> bool:
         is_sent = self._failure is None and not self._unsent
-        return is_sent and bool(self._storage.blocks.offers.takers(self._unacknowledged))
+        return is_sent and bool(
+            self._storage.blocks.pipelined_commit.recipients(self._unacknowledged)
+        )
 
-    async def _write_behind(
+    async def _write_pipelined(
         self,
         changes: Sequence[Change],
         guard: Callable[[], None] | None,
         *,
-        checks: Sequence[Check],
+        checks: Sequence[Precondition],
         new: bool,
     ) -> None:
         offering: AbstractContextManager[Offered | None] = nullcontext()
-        if self._may_offer:
-            offering = self._storage.blocks.offers.made(self._unacknowledged, changes, checks, new)
+        if self._can_pipeline:
+            offering = self._storage.blocks.pipelined_commit.offer(
+                self._unacknowledged, changes, checks, new
+            )
         with offering as offered:
-            self._only_offered = bool(offered)
+            self._only_pipelined = bool(offered)
             await self._wait_below(1)
-            self._only_offered = False
+            self._only_pipelined = False
             await self._storage.tables.write(
                 changes, guard, checks=checks, new=new, offered=offered
             )
 
     async def abandon(self) -> None:
         """Wait for the writes in flight, then hand all written data to the cascade for deletion."""
-        self._hold.close()
+        self._reservation.close()
         while self._tasks:
             await asyncio.wait(self._tasks)
         try:
@@ -300,21 +306,25 @@ class Attempt:
             if self._begun is None:
                 return
             tables = self._storage.tables
-            if await _failed(self._begun) and tables.alone and not tables.latest().get(self._row):
+            if (
+                await _failed(self._begun)
+                and tables.single_node
+                and not tables.latest().get(self._row)
+            ):
                 # Nothing was written. Tombstones of rejected writes must not use up the space that
                 # a full disk reserves for deletions.
                 return
-            if self._only_offered:
+            if self._only_pipelined:
                 # Peers may have applied the commit although this node has not. If this node is
                 # partitioned, a fence stored only here would later keep it from reading that
                 # version in a quorum with one of them.
                 row = await tables.get(self._row)
                 if row is not None and Pending.decode(row).state is PendingState.DONE:
                     return
-            if self._last_write is not None and not tables.alone:
+            if self._last_write is not None and not tables.single_node:
                 # The commit may have reached some replicas. If too many have applied it, the fence
                 # fails and the data stays.
-                fence = Check(Rule.NOT_DONE, self._row)
+                fence = Precondition(PreconditionKind.NOT_DONE, self._row)
                 fenced = self._pending(PendingState.FENCED)
                 await tables.write([fenced], checks=[fence], deletes_only=True)
             await tables.write([self._pending(PendingState.REMOVED)], deletes_only=True)
@@ -333,7 +343,9 @@ class Attempt:
         size = sum(len(part) for part in parts)
         offset, self._offset = self._offset, self._offset + size
         first = self._begun is None
-        task = asyncio.create_task(self._store(parts, offset, size, self._hold.leave(size), first))
+        task = asyncio.create_task(
+            self._store(parts, offset, size, self._reservation.detach(size), first)
+        )
         if first:
             self._begun = task
         self._unsent += 1
@@ -342,7 +354,7 @@ class Attempt:
 
     def _stored(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        self._moved.set()
+        self._progress.set()
         if task.cancelled():
             self._failure = self._failure or asyncio.CancelledError()
         elif error := task.exception():
@@ -370,14 +382,14 @@ class Attempt:
             if not first:
                 await self.begin()
             rows = self._rows_of([BlockEntry(sum(map(len, stored)), block)], offset + size)
-            self._travelling[offset] = rows
+            self._in_flight[offset] = rows
             self._unsent -= 1
-            self._moved.set()
+            self._progress.set()
             compress = self._storage.options.compress and self._cipher is None
             await self._storage.blocks.put(block, stored, rows, compress=compress)
-            del self._travelling[offset]
+            del self._in_flight[offset]
         finally:
-            self._storage.budget.give(borrowed)
+            self._storage.budget.release_detached(borrowed)
 
     def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Change]:
         reference = BlockRef(self._bucket).encode()
@@ -404,7 +416,7 @@ class Attempt:
 
 
 def hash_block(
-    digests: Digests, parts: list[Buffer], cipher: Cipher | None, offset: int
+    digests: MultiDigest, parts: list[Buffer], cipher: SseCipher | None, offset: int
 ) -> tuple[BlockHash, list[Buffer]]:
     """Update the digests, encrypt the block if requested, and hash it. Runs in a thread.
 

@@ -89,12 +89,12 @@ def _consul_name(node: NodeId) -> str:
     return f"garage:{node[:8].hex()}"
 
 
-def read_consul(answer: Any) -> list[Peer]:
+def read_consul(response: Any) -> list[Peer]:
     """Return the nodes in a Consul catalog response, skipping unrelated entries.
 
     Raises WireDamaged if the response is not a list.
     """
-    return _peers(answer, _read_consul_entry)
+    return _peers(response, _read_consul_entry)
 
 
 def _read_consul_entry(entry: Any) -> Peer | None:
@@ -194,12 +194,12 @@ def make_crd() -> HttpCall:
     return HttpCall("PATCH", f"{path}?fieldManager=garage.{_GROUP}&force=true", crd, APPLY)
 
 
-def read_kubernetes(answer: Any) -> list[Peer]:
+def read_kubernetes(response: Any) -> list[Peer]:
     """Return the nodes in a list of GarageNodes, skipping invalid entries.
 
     Raises WireDamaged if the response is not such a list.
     """
-    return _peers(answer.get("items") if isinstance(answer, dict) else None, _read_object)
+    return _peers(response.get("items") if isinstance(response, dict) else None, _read_object)
 
 
 def _read_object(item: Any) -> Peer | None:

@@ -29,7 +29,7 @@ RECORDS_MAX: Final = 64
 _CLASS_IN: Final = 1
 _TOP_BIT: Final = 0x8000
 """Top bit of the class field: cache-flush in a record, unicast-response in a question."""
-_IS_ANSWER: Final = 0x8000
+_IS_RESPONSE: Final = 0x8000
 _AUTHORITATIVE: Final = 0x0400
 _NAME_BYTES_MAX: Final = 255
 _POINTER: Final = 0xC0
@@ -40,14 +40,14 @@ class BadMessage(BadContent):
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class DnsQuestion:
     name: Name
     type: int
     unicast: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class DnsRecord:
     """A resource record. `data` is in wire format, with any names in it uncompressed."""
 
     name: Name
@@ -59,13 +59,13 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
-    questions: tuple[Question, ...] = ()
-    answers: tuple[Record, ...] = ()
-    proposed: tuple[Record, ...] = ()
+class DnsMessage:
+    questions: tuple[DnsQuestion, ...] = ()
+    answers: tuple[DnsRecord, ...] = ()
+    authority: tuple[DnsRecord, ...] = ()
     """The authority section. In a probe, it holds the records that the sender intends to claim."""
-    more: tuple[Record, ...] = ()
-    is_answer: bool = False
+    additional: tuple[DnsRecord, ...] = ()
+    is_response: bool = False
     id: int = 0
 
 
@@ -94,9 +94,9 @@ def name_bytes(name: Name) -> bytes:
     return bytes(packed) + b"\0"
 
 
-def encode(message: Message) -> bytes:
-    flags = _IS_ANSWER | _AUTHORITATIVE if message.is_answer else 0
-    sections = (message.answers, message.proposed, message.more)
+def encode(message: DnsMessage) -> bytes:
+    flags = _IS_RESPONSE | _AUTHORITATIVE if message.is_response else 0
+    sections = (message.answers, message.authority, message.additional)
     counts = (len(message.questions), *map(len, sections))
     packed = bytearray(struct.pack("!6H", message.id, flags, *counts))
     for question in message.questions:
@@ -118,16 +118,16 @@ def txt_data(values: dict[str, str]) -> bytes:
     return b"".join(bytes([len(text)]) + text for text in strings) or b"\0"
 
 
-def address_record(name: Name, host: str, ttl: int) -> Record:
+def address_record(name: Name, host: str, ttl: int) -> DnsRecord:
     if ":" in host:
-        return Record(name, AAAA, IPv6Address(host).packed, ttl, unique=True)
-    return Record(name, A, IPv4Address(host).packed, ttl, unique=True)
+        return DnsRecord(name, AAAA, IPv6Address(host).packed, ttl, unique=True)
+    return DnsRecord(name, A, IPv4Address(host).packed, ttl, unique=True)
 
 
 # --- decoding
 
 
-def decode(data: bytes) -> Message:
+def decode(data: bytes) -> DnsMessage:
     """Decode a message. Raises BadMessage."""
     try:
         return _decode(data)
@@ -135,7 +135,7 @@ def decode(data: bytes) -> Message:
         raise BadMessage from error
 
 
-def _decode(data: bytes) -> Message:
+def _decode(data: bytes) -> DnsMessage:
     if len(data) > MESSAGE_BYTES_MAX:
         raise BadMessage
     id, flags, *counts = struct.unpack_from("!6H", data)
@@ -146,7 +146,7 @@ def _decode(data: bytes) -> Message:
     for _ in range(counts[0]):
         name, at = _read_name(data, at)
         type, kind = struct.unpack_from("!HH", data, at)
-        questions.append(Question(name, type, bool(kind & _TOP_BIT)))
+        questions.append(DnsQuestion(name, type, bool(kind & _TOP_BIT)))
         at += 4
     sections = []
     for count in counts[1:]:
@@ -155,11 +155,13 @@ def _decode(data: bytes) -> Message:
             record, at = _read_record(data, at)
             records.append(record)
         sections.append(tuple(records))
-    answers, proposed, more = sections
-    return Message(tuple(questions), answers, proposed, more, bool(flags & _IS_ANSWER), id)
+    answers, authority, additional = sections
+    return DnsMessage(
+        tuple(questions), answers, authority, additional, bool(flags & _IS_RESPONSE), id
+    )
 
 
-def _read_record(data: bytes, at: int) -> tuple[Record, int]:
+def _read_record(data: bytes, at: int) -> tuple[DnsRecord, int]:
     name, at = _read_name(data, at)
     type, kind, ttl, length = struct.unpack_from("!HHIH", data, at)
     begin = at + 10
@@ -177,7 +179,7 @@ def _read_record(data: bytes, at: int) -> tuple[Record, int]:
         after = end
     if after != end:
         raise BadMessage
-    return Record(name, type, found, ttl, bool(kind & _TOP_BIT)), end
+    return DnsRecord(name, type, found, ttl, bool(kind & _TOP_BIT)), end
 
 
 def _read_name(data: bytes, at: int) -> tuple[Name, int]:
@@ -205,7 +207,7 @@ def _read_name(data: bytes, at: int) -> tuple[Name, int]:
     return tuple(labels), end or at + 1
 
 
-def target_of(record: Record) -> tuple[int, Name]:
+def target_of(record: DnsRecord) -> tuple[int, Name]:
     """Return (port, host) of an SRV record, or (0, name) of a PTR record. Raises BadMessage."""
     try:
         if record.type == PTR:
@@ -215,7 +217,7 @@ def target_of(record: Record) -> tuple[int, Name]:
         raise BadMessage from error
 
 
-def host_of(record: Record) -> str | None:
+def host_of(record: DnsRecord) -> str | None:
     """Return the IP address of an A or AAAA record, or None for any other record."""
     if record.type == A and len(record.data) == 4:
         return str(IPv4Address(record.data))
@@ -224,7 +226,7 @@ def host_of(record: Record) -> str | None:
     return None
 
 
-def txt_of(record: Record) -> dict[str, str]:
+def txt_of(record: DnsRecord) -> dict[str, str]:
     """Return the `key=value` strings of a TXT record, skipping strings of any other form."""
     values: dict[str, str] = {}
     at, data = 0, record.data

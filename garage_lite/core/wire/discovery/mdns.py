@@ -24,10 +24,10 @@ from garage_lite.core.wire.discovery.dns import (
     PTR,
     SRV,
     TXT,
-    Message,
+    DnsMessage,
+    DnsQuestion,
+    DnsRecord,
     Name,
-    Question,
-    Record,
     address_record,
     host_of,
     name_bytes,
@@ -42,7 +42,7 @@ SERVICE: Final[Name] = ("_garage-lite", "_tcp", "local")
 _ALL_SERVICES: Final[Name] = ("_services", "_dns-sd", "_udp", "local")
 PROBES: Final = 3
 PROBE_MS: Final = 250
-TELLINGS: Final = 2
+ANNOUNCEMENTS: Final = 2
 SECOND_MS: Final = 1000
 HOST_TTL_S: Final = 120
 OTHER_TTL_S: Final = 4500
@@ -52,14 +52,14 @@ NAMES_MAX: Final = 99
 NEIGHBOURS_MAX: Final = 64
 
 
-class Phase(Enum):
+class MdnsPhase(Enum):
     PROBING = "probing"
-    TELLING = "telling"
+    ANNOUNCING = "telling"
     SETTLED = "settled"
 
 
 @dataclass(frozen=True, slots=True)
-class Offer:
+class ServiceInfo:
     """The service data that a node advertises. It includes no secret and no cluster name."""
 
     instance: str
@@ -71,20 +71,20 @@ class Offer:
     """IP addresses."""
 
 
-class Answer(NamedTuple):
+class MdnsResponse(NamedTuple):
     """A response, sent only to the querier if `unicast` is set and multicast otherwise."""
 
-    message: Message
+    message: DnsMessage
     unicast: bool = False
 
 
 class Announcer:
     """The mDNS state machine that claims a name and responds to queries. A node has one."""
 
-    def __init__(self, wanted: str, offer: Offer, now_ms: int) -> None:
+    def __init__(self, wanted: str, offer: ServiceInfo, now_ms: int) -> None:
         """`wanted` is the preferred host name, without `.local`."""
         self.offer = offer
-        self.phase = Phase.PROBING
+        self.phase = MdnsPhase.PROBING
         self.due_ms = now_ms
         """Time at which `tick` next has a message to send. Unused in the SETTLED phase."""
         self._wanted = wanted
@@ -98,101 +98,109 @@ class Announcer:
         suffix = "" if self._number == 1 else f"-{self._number}"
         return (f"{self._wanted}{suffix}", "local")
 
-    def tick(self, now_ms: int) -> list[Message]:
+    def tick(self, now_ms: int) -> list[DnsMessage]:
         """Return the messages to multicast now."""
-        if self.phase is Phase.SETTLED or now_ms < self.due_ms:
+        if self.phase is MdnsPhase.SETTLED or now_ms < self.due_ms:
             return []
         self._sent += 1
-        if self.phase is Phase.PROBING and self._sent <= PROBES:
+        if self.phase is MdnsPhase.PROBING and self._sent <= PROBES:
             self.due_ms = now_ms + PROBE_MS
-            probe = Question(self.host, ANY, unicast=self._sent == 1)
-            return [Message(questions=(probe,), proposed=tuple(self._addresses()))]
-        if self.phase is Phase.PROBING:
-            self.phase, self._sent = Phase.TELLING, 1
-        if self._sent >= TELLINGS:
-            self.phase = Phase.SETTLED
+            probe = DnsQuestion(self.host, ANY, unicast=self._sent == 1)
+            return [DnsMessage(questions=(probe,), authority=tuple(self._addresses()))]
+        if self.phase is MdnsPhase.PROBING:
+            self.phase, self._sent = MdnsPhase.ANNOUNCING, 1
+        if self._sent >= ANNOUNCEMENTS:
+            self.phase = MdnsPhase.SETTLED
         self.due_ms = now_ms + SECOND_MS
-        return [self._all()]
+        return [self._announcement()]
 
-    def goodbye(self) -> list[Message]:
+    def goodbye(self) -> list[DnsMessage]:
         """Return the messages that withdraw this node's records from other hosts' caches."""
-        if self.phase is Phase.PROBING:
+        if self.phase is MdnsPhase.PROBING:
             return []
         gone = tuple(replace(record, ttl=0) for record in self._records())
-        return [Message(answers=gone, is_answer=True)]
+        return [DnsMessage(answers=gone, is_response=True)]
 
-    def changed(self, offer: Offer, now_ms: int) -> None:
+    def changed(self, offer: ServiceInfo, now_ms: int) -> None:
         """Announce new service data. If the addresses have changed, probe for the name again."""
         moved = offer.hosts != self.offer.hosts
         self.offer = offer
         if moved:
-            self._claim_again(now_ms)
-        elif self.phase is not Phase.PROBING:
-            self.phase, self._sent, self.due_ms = Phase.TELLING, 0, now_ms
+            self._restart_probing(now_ms)
+        elif self.phase is not MdnsPhase.PROBING:
+            self.phase, self._sent, self.due_ms = MdnsPhase.ANNOUNCING, 0, now_ms
 
-    def received(self, message: Message, now_ms: int, *, legacy: bool = False) -> list[Answer]:
+    def received(
+        self, message: DnsMessage, now_ms: int, *, legacy: bool = False
+    ) -> list[MdnsResponse]:
         """Return the responses to a message. `legacy` means that its source was not the mDNS
         port."""
-        if message.is_answer:
-            if self.is_rival(message):
-                if self.phase is Phase.PROBING:
+        if message.is_response:
+            if self.is_conflict(message):
+                if self.phase is MdnsPhase.PROBING:
                     self._number = self._number % NAMES_MAX + 1
-                self._claim_again(now_ms)
+                self._restart_probing(now_ms)
             return []
-        if self.phase is Phase.PROBING:
-            self._give_way(message, now_ms)
+        if self.phase is MdnsPhase.PROBING:
+            self._break_tie(message, now_ms)
             return []
         wanted = [record for record in self._records() if _is_wanted(record, message)]
         if not wanted:
             return []
         if legacy:
-            told = tuple(replace(each, unique=False, ttl=LEGACY_TTL_S) for each in wanted)
-            return [Answer(Message(message.questions, told, (), (), True, message.id), True)]
-        if not message.proposed and now_ms - self._answered_ms < SECOND_MS:
+            records = tuple(replace(each, unique=False, ttl=LEGACY_TTL_S) for each in wanted)
+            return [
+                MdnsResponse(DnsMessage(message.questions, records, (), (), True, message.id), True)
+            ]
+        if not message.authority and now_ms - self._answered_ms < SECOND_MS:
             return []  # all hosts have just received the response
         self._answered_ms = now_ms
-        more = tuple(record for record in self._records() if record not in wanted)
-        return [Answer(Message(answers=tuple(wanted), more=more, is_answer=True))]
+        additional = tuple(record for record in self._records() if record not in wanted)
+        return [
+            MdnsResponse(DnsMessage(answers=tuple(wanted), additional=additional, is_response=True))
+        ]
 
-    def is_rival(self, message: Message) -> bool:
+    def is_conflict(self, message: DnsMessage) -> bool:
         """Return whether the message maps this node's host name to a foreign address."""
         own = {record.data for record in self._addresses()}
         return any(
             record.ttl and host_of(record) and record.data not in own
-            for record in (*message.answers, *message.more)
+            for record in (*message.answers, *message.additional)
             if same_name(record.name, self.host)
         )
 
-    def _claim_again(self, now_ms: int) -> None:
-        self.phase, self._sent, self.due_ms = Phase.PROBING, 0, now_ms + PROBE_MS
+    def _restart_probing(self, now_ms: int) -> None:
+        self.phase, self._sent, self.due_ms = MdnsPhase.PROBING, 0, now_ms + PROBE_MS
 
-    def _give_way(self, message: Message, now_ms: int) -> None:
+    def _break_tie(self, message: DnsMessage, now_ms: int) -> None:
         """Break the tie between simultaneous probes for one name (RFC 6762, 8.2).
 
         The host with the greater addresses wins. The loser probes again after one second and then
         receives a conflicting response.
         """
-        theirs = [record for record in message.proposed if same_name(record.name, self.host)]
+        theirs = [record for record in message.authority if same_name(record.name, self.host)]
         if theirs and _order(theirs) > _order(self._addresses()):
             self._sent, self.due_ms = 0, now_ms + SECOND_MS
 
-    def _all(self) -> Message:
-        return Message(answers=tuple(self._records()), is_answer=True)
+    def _announcement(self) -> DnsMessage:
+        return DnsMessage(answers=tuple(self._records()), is_response=True)
 
-    def _addresses(self) -> Iterator[Record]:
+    def _addresses(self) -> Iterator[DnsRecord]:
         for host in self.offer.hosts:
             yield address_record(self.host, host, HOST_TTL_S)
 
-    def _records(self) -> Iterator[Record]:
+    def _records(self) -> Iterator[DnsRecord]:
         instance = (self.offer.instance, *SERVICE)
-        yield Record(SERVICE, PTR, name_bytes(instance), OTHER_TTL_S)
-        yield Record(_ALL_SERVICES, PTR, name_bytes(SERVICE), OTHER_TTL_S)
-        yield Record(instance, SRV, srv_data(self.offer.port, self.host), HOST_TTL_S, unique=True)
-        yield Record(instance, TXT, txt_data(self.offer.facts), OTHER_TTL_S, unique=True)
+        yield DnsRecord(SERVICE, PTR, name_bytes(instance), OTHER_TTL_S)
+        yield DnsRecord(_ALL_SERVICES, PTR, name_bytes(SERVICE), OTHER_TTL_S)
+        yield DnsRecord(
+            instance, SRV, srv_data(self.offer.port, self.host), HOST_TTL_S, unique=True
+        )
+        yield DnsRecord(instance, TXT, txt_data(self.offer.facts), OTHER_TTL_S, unique=True)
         yield from self._addresses()
 
 
-def _is_wanted(record: Record, message: Message) -> bool:
+def _is_wanted(record: DnsRecord, message: DnsMessage) -> bool:
     """Return whether the message queries the record and does not list it as a known answer."""
     asked = any(
         question.type in (record.type, ANY) and same_name(question.name, record.name)
@@ -207,7 +215,7 @@ def _is_wanted(record: Record, message: Message) -> bool:
     )
 
 
-def _order(records: Iterable[Record]) -> list[tuple[int, bytes]]:
+def _order(records: Iterable[DnsRecord]) -> list[tuple[int, bytes]]:
     return sorted((record.type, record.data) for record in records)
 
 
@@ -228,28 +236,28 @@ class Neighbours:
     """A cache of discovered nodes. It is bounded, so a flood of names can only evict entries."""
 
     def __init__(self) -> None:
-        self._heard: dict[str, Neighbour] = {}
+        self._entries: dict[str, Neighbour] = {}
 
     @staticmethod
-    def question() -> Message:
-        return Message(questions=(Question(SERVICE, PTR),))
+    def question() -> DnsMessage:
+        return DnsMessage(questions=(DnsQuestion(SERVICE, PTR),))
 
-    def received(self, message: Message, now_ms: int) -> None:
+    def received(self, message: DnsMessage, now_ms: int) -> None:
         """Update the cache from the service records of a response. Never raises."""
-        if not message.is_answer:
+        if not message.is_response:
             return
-        records = (*message.answers, *message.more)
+        records = (*message.answers, *message.additional)
         for record in records:
             if record.type == SRV and same_name(record.name[1:], SERVICE):
                 try:
-                    self._take(record, records, now_ms)
+                    self._update(record, records, now_ms)
                 except GarageLiteError:
                     continue
 
-    def _take(self, record: Record, records: Sequence[Record], now_ms: int) -> None:
+    def _update(self, record: DnsRecord, records: Sequence[DnsRecord], now_ms: int) -> None:
         instance = record.name[0]
         if record.ttl == 0:
-            self._heard.pop(instance, None)
+            self._entries.pop(instance, None)
             return
         port, target = target_of(record)
         hosts = [host_of(each) for each in records if same_name(each.name, target)]
@@ -258,14 +266,14 @@ class Neighbours:
             if each.type == TXT and same_name(each.name, record.name):
                 facts = txt_of(each)
         until_ms = now_ms + 1000 * min(record.ttl, HOST_TTL_S)
-        self._heard.pop(instance, None)
-        self._heard[instance] = Neighbour(
+        self._entries.pop(instance, None)
+        self._entries[instance] = Neighbour(
             instance, target[0] if target else "", port, tuple(filter(None, hosts)), facts, until_ms
         )
-        if len(self._heard) > NEIGHBOURS_MAX:
-            del self._heard[next(iter(self._heard))]
+        if len(self._entries) > NEIGHBOURS_MAX:
+            del self._entries[next(iter(self._entries))]
 
     def now(self, now_ms: int) -> list[Neighbour]:
         """Return the unexpired entries, sorted by name."""
-        living = [each for each in self._heard.values() if each.until_ms > now_ms]
+        living = [each for each in self._entries.values() if each.until_ms > now_ms]
         return sorted(living, key=lambda each: (each.name, each.instance))

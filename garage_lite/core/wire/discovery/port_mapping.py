@@ -14,14 +14,14 @@ from garage_lite.core.errors import BadContent, Unavailable
 
 ROUTER_PORT: Final = 5351
 NONCE_BYTES: Final = 12
-ANSWER_BYTES_MAX: Final = 1100
+RESPONSE_BYTES_MAX: Final = 1100
 _TCP: Final = 6
 _PCP_MAP: Final = 1
 _PMP_ADDRESS: Final = 0
 _PMP_MAP_TCP: Final = 2
-_IS_ANSWER: Final = 0x80
+_IS_RESPONSE: Final = 0x80
 _PCP_HEAD: Final = struct.Struct("!BBHI16s")
-_PCP_ANSWER: Final = struct.Struct("!BBxBII12x")
+_PCP_RESPONSE: Final = struct.Struct("!BBxBII12x")
 _PCP_MAPPING: Final = struct.Struct("!12sB3xHH16s")
 _REASONS: Final = {
     2: "it does not allow it",
@@ -55,18 +55,18 @@ def pcp_request(own_host: str, port: int, seconds: int, nonce: bytes) -> bytes:
     return head + _PCP_MAPPING.pack(nonce, _TCP, port, port, _v6("0.0.0.0"))
 
 
-def read_pcp(answer: bytes, port: int, nonce: bytes) -> Mapping:
+def read_pcp(response: bytes, port: int, nonce: bytes) -> Mapping:
     """Parse a PCP response.
 
     Raises OtherProtocol or RouterRefused, or BadContent if it does not match the request.
     """
-    if len(answer) >= 4 and answer[0] == 0:
+    if len(response) >= 4 and response[0] == 0:
         raise OtherProtocol
-    if len(answer) < _PCP_ANSWER.size + _PCP_MAPPING.size:
+    if len(response) < _PCP_RESPONSE.size + _PCP_MAPPING.size:
         raise BadContent("the router's answer is too short")
-    version, operation, result, seconds, _ = _PCP_ANSWER.unpack_from(answer)
-    theirs, protocol, inner, outer, host = _PCP_MAPPING.unpack_from(answer, _PCP_ANSWER.size)
-    if (version, operation) != (2, _PCP_MAP | _IS_ANSWER):
+    version, operation, result, seconds, _ = _PCP_RESPONSE.unpack_from(response)
+    theirs, protocol, inner, outer, host = _PCP_MAPPING.unpack_from(response, _PCP_RESPONSE.size)
+    if (version, operation) != (2, _PCP_MAP | _IS_RESPONSE):
         raise BadContent("the router answers something else")
     if (theirs, protocol, inner) != (nonce, _TCP, port):
         raise BadContent("the router answers somebody else")
@@ -83,29 +83,29 @@ def pmp_request(port: int, seconds: int) -> bytes:
     return struct.pack("!BBHHHI", 0, _PMP_MAP_TCP, 0, port, port if seconds else 0, seconds)
 
 
-def read_pmp_address(answer: bytes) -> str:
+def read_pmp_address(response: bytes) -> str:
     """Return the router's external address. Raises the same errors as `read_pmp`."""
-    _check(_pmp_result(answer, _PMP_ADDRESS, 12))
-    return str(IPv4Address(answer[8:12]))
+    _check(_pmp_result(response, _PMP_ADDRESS, 12))
+    return str(IPv4Address(response[8:12]))
 
 
-def read_pmp(answer: bytes, port: int) -> Mapping:
+def read_pmp(response: bytes, port: int) -> Mapping:
     """Parse a NAT-PMP mapping response.
 
     Raises RouterRefused, or BadContent if it does not match the request.
     """
-    _check(_pmp_result(answer, _PMP_MAP_TCP, 16))
-    inner, outer, seconds = struct.unpack_from("!HHI", answer, 8)
+    _check(_pmp_result(response, _PMP_MAP_TCP, 16))
+    inner, outer, seconds = struct.unpack_from("!HHI", response, 8)
     if inner != port:
         raise BadContent("the router answers somebody else")
     return Mapping(None, outer, seconds)
 
 
-def _pmp_result(answer: bytes, operation: int, size: int) -> int:
-    if len(answer) < 4 or answer[0] != 0 or answer[1] != operation | _IS_ANSWER:
+def _pmp_result(response: bytes, operation: int, size: int) -> int:
+    if len(response) < 4 or response[0] != 0 or response[1] != operation | _IS_RESPONSE:
         raise BadContent("the router answers something else")
-    result = int.from_bytes(answer[2:4], "big")
-    if result == 0 and len(answer) < size:
+    result = int.from_bytes(response[2:4], "big")
+    if result == 0 and len(response) < size:
         raise BadContent("the router's answer is too short")
     return result
 

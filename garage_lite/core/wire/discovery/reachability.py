@@ -7,26 +7,26 @@ from enum import Enum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
-SHARED: Final = IPv4Network("100.64.0.0/10")
+CGNAT_NETWORK: Final = IPv4Network("100.64.0.0/10")
 """The address range for carrier-grade NAT (RFC 6598)."""
 
 
-class Tried(NamedTuple):
+class DialAttempt(NamedTuple):
     address: str
     reached: bool
     why_not: str
 
 
-class DialledBack(NamedTuple):
+class DialBackResult(NamedTuple):
     """The result of one peer's attempts to connect to this node."""
 
     peer: str
-    tried: tuple[Tried, ...]
+    tried: tuple[DialAttempt, ...]
     seen: str | None
     """Source address of this node's outgoing connections, as seen by the peer."""
 
 
-class Verdict(Enum):
+class ReachabilityStatus(Enum):
     REACHABLE = "reachable"
     """Reachable from the Internet."""
     REACHABLE_AT_HOME = "reachable_at_home"
@@ -51,34 +51,36 @@ class Advice(Enum):
 
 
 class Reachability(NamedTuple):
-    verdict: Verdict
+    verdict: ReachabilityStatus
     advice: tuple[Advice, ...]
     public_host: str | None
     """Public source address of the network's outgoing connections."""
 
 
-def judge(
-    own_hosts: Sequence[str], answers: Sequence[DialledBack], router_host: str | None = None
+def assess_reachability(
+    own_hosts: Sequence[str], results: Sequence[DialBackResult], router_host: str | None = None
 ) -> Reachability:
     """Return the node's reachability and the applicable advice.
 
     `own_hosts` are the machine's IP addresses. `router_host` is the external address that the
     router reported, if it was queried.
     """
-    if not answers:
-        return Reachability(Verdict.ALONE, (), None)
-    outside = [answer for answer in answers if answer.seen and is_public(answer.seen)]
-    seen = next((answer.seen for answer in outside), None)
-    if any(tried.reached for answer in outside for tried in answer.tried):
-        return Reachability(Verdict.REACHABLE, (), seen)
-    if not outside and any(tried.reached for answer in answers for tried in answer.tried):
-        return Reachability(Verdict.REACHABLE_AT_HOME, (), None)
-    return Reachability(Verdict.NOT_REACHABLE, _advice(own_hosts, answers, seen, router_host), seen)
+    if not results:
+        return Reachability(ReachabilityStatus.ALONE, (), None)
+    outside = [result for result in results if result.seen and is_public(result.seen)]
+    seen = next((result.seen for result in outside), None)
+    if any(tried.reached for result in outside for tried in result.tried):
+        return Reachability(ReachabilityStatus.REACHABLE, (), seen)
+    if not outside and any(tried.reached for result in results for tried in result.tried):
+        return Reachability(ReachabilityStatus.REACHABLE_AT_HOME, (), None)
+    return Reachability(
+        ReachabilityStatus.NOT_REACHABLE, _advice(own_hosts, results, seen, router_host), seen
+    )
 
 
 def _advice(
     own_hosts: Sequence[str],
-    answers: Sequence[DialledBack],
+    results: Sequence[DialBackResult],
     seen: str | None,
     router_host: str | None,
 ) -> tuple[Advice, ...]:
@@ -89,8 +91,10 @@ def _advice(
         router_host is not None and (not is_public(router_host) or router_host != (seen or ""))
     )
     found.append(Advice.SHARED_ADDRESS if is_shared else Advice.FORWARD_PORT)
-    told = {tried.address.rpartition(":")[0].strip("[]") for a in answers for tried in a.tried}
-    if seen is not None and not is_shared and seen not in told:
+    advertised = {
+        tried.address.rpartition(":")[0].strip("[]") for a in results for tried in a.tried
+    }
+    if seen is not None and not is_shared and seen not in advertised:
         found.append(Advice.SET_PUBLIC_ADDRESS)
     return (*found, Advice.RELAY)
 
@@ -103,7 +107,7 @@ def is_public(host: str) -> bool:
 
 def is_shared_address(host: str) -> bool:
     address = _parsed(host)
-    return isinstance(address, IPv4Address) and address in SHARED
+    return isinstance(address, IPv4Address) and address in CGNAT_NETWORK
 
 
 def _parsed(host: str) -> IPv4Address | IPv6Address | None:

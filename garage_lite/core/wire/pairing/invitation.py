@@ -34,9 +34,9 @@ NAME_BYTES_MAX: Final = 64
 TEXT_CHARS_MAX: Final = 4096
 """Enough for eight addresses with host names of maximum length."""
 _VERSION: Final = 1
-_CHECK_BYTES: Final = 4
+_CHECKSUM_BYTES: Final = 4
 _DIGITS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
-_READ: Final = {
+_DIGIT_VALUES: Final = {
     **{digit: value for value, digit in enumerate(_DIGITS)},
     **{"O": 0, "I": 1, "L": 1},
 }
@@ -59,12 +59,14 @@ class Invitation:
     inviter_name: str = ""
     """The inviting node's host name. Both names are only for display and are not authenticated."""
 
-    def named(self, cluster: str, inviter_name: str) -> Invitation:
+    def with_names(self, cluster: str, inviter_name: str) -> Invitation:
         """Return a copy with the given names, truncated to fit in a join string."""
-        return replace(self, cluster=_short(cluster), inviter_name=_short(inviter_name))
+        return replace(
+            self, cluster=_sanitize_name(cluster), inviter_name=_sanitize_name(inviter_name)
+        )
 
 
-def _short(name: str) -> str:
+def _sanitize_name(name: str) -> str:
     """Remove unprintable characters from a name and truncate it to NAME_BYTES_MAX."""
     shown = "".join(letter for letter in name if letter.isprintable())
     while len(shown.encode()) > NAME_BYTES_MAX:
@@ -96,7 +98,7 @@ def encode(invitation: Invitation) -> str:
     if invitation.cluster or invitation.inviter_name:
         fields += [invitation.cluster, invitation.inviter_name]
     body: bytes = msgpack.packb(fields, use_bin_type=True)
-    return PREFIX + _to_base32(body + _check(body))
+    return PREFIX + _to_base32(body + _checksum(body))
 
 
 def decode(text: str) -> Invitation:
@@ -107,8 +109,8 @@ def decode(text: str) -> Invitation:
     if len(compact) > TEXT_CHARS_MAX:
         raise InvalidArgument("This is no join string: it is too long.")
     raw = _from_base32(compact[len(PREFIX) :])
-    body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
-    if _check(body) != check:
+    body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
+    if _checksum(body) != check:
         raise InvalidArgument("The join string has a typing error, or a part of it is missing.")
     try:
         return _read(msgpack.unpackb(body, raw=False))
@@ -131,19 +133,21 @@ def _read(fields: Any) -> Invitation:
             and 0 < len(addresses) <= ADDRESSES_MAX
             and (not names or _are_names(names))
         ):
-            places = tuple(read_address(each) for each in addresses)
-            return Invitation(NodeId(inviter), secret, places, expires, *names)
+            parsed_addresses = tuple(read_address(each) for each in addresses)
+            return Invitation(NodeId(inviter), secret, parsed_addresses, expires, *names)
         case [int() as version, *_] if version != _VERSION:
             raise InvalidArgument("The join string is of a newer version of Garage Lite.")
     raise InvalidArgument("The join string can't be read.")
 
 
 def _are_names(found: list[Any]) -> bool:
-    return len(found) == 2 and all(isinstance(name, str) and _short(name) == name for name in found)
+    return len(found) == 2 and all(
+        isinstance(name, str) and _sanitize_name(name) == name for name in found
+    )
 
 
-def _check(body: bytes) -> bytes:
-    return hashlib.blake2b(body, digest_size=_CHECK_BYTES).digest()
+def _checksum(body: bytes) -> bytes:
+    return hashlib.blake2b(body, digest_size=_CHECKSUM_BYTES).digest()
 
 
 def _to_base32(data: bytes) -> str:
@@ -156,9 +160,9 @@ def _from_base32(text: str) -> bytes:
     """Decode base32. Raises InvalidArgument for an invalid character, length or first digit."""
     number = 0
     for letter in text:
-        if letter not in _READ:
+        if letter not in _DIGIT_VALUES:
             raise InvalidArgument(f"The join string holds {letter!r}, which no join string has.")
-        number = number << 5 | _READ[letter]
+        number = number << 5 | _DIGIT_VALUES[letter]
     length = len(text) * 5 // 8
     if (length * 8 + 4) // 5 != len(text) or number >> 8 * length:
         raise InvalidArgument("The join string has a typing error, or a part of it is missing.")

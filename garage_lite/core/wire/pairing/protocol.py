@@ -27,11 +27,11 @@ from nacl.exceptions import CryptoError
 from nacl.secret import SecretBox
 
 from garage_lite.core.errors import InvalidArgument, TooBusy
-from garage_lite.core.wire.pairing.spake2 import Agreed, Exchange, WrongCode
+from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Result, WrongCode
 
 ID_BYTES: Final = 16
 SPACING_MS: Final = 2_000
-RUN_MS: Final = 60_000
+ATTEMPT_TIMEOUT_MS: Final = 60_000
 SEALED_BYTES_MAX: Final = 16 * 1024
 
 
@@ -40,35 +40,35 @@ class NoRun(InvalidArgument):
 
 
 @dataclass(slots=True)
-class Run:
+class PairingAttempt:
     """The appliance's state for one pairing attempt."""
 
     begun_ms: int
-    agreed: Agreed
+    agreed: Spake2Result
     confirmed: bool = False
 
 
-class Adoption:
+class PairingResponder:
     """The new appliance's side of the protocol."""
 
     def __init__(self, random: Callable[[int], bytes]) -> None:
         self.id = random(ID_BYTES)
         """A random id that changes each time the appliance starts."""
-        self._run: Run | None = None
+        self._attempt: PairingAttempt | None = None
         self._begun_ms = -SPACING_MS
 
-    def may_begin(self, now_ms: int) -> None:
+    def check_rate_limit(self, now_ms: int) -> None:
         """Raise TooBusy if the last attempt started too recently. Otherwise start a new waiting
         period."""
         if now_ms - self._begun_ms < SPACING_MS:
             raise TooBusy("Somebody is trying just now: wait two seconds.")
         self._begun_ms = now_ms
 
-    def begin(self, exchange: Exchange, theirs: bytes, now_ms: int) -> bytes:
+    def begin(self, exchange: Spake2Exchange, peer_message: bytes, now_ms: int) -> bytes:
         """Start an attempt, ending any previous one, and return the appliance's message. Raises
         WrongCode."""
-        self._run = None
-        self._run = Run(now_ms, exchange.finish(theirs))
+        self._attempt = None
+        self._attempt = PairingAttempt(now_ms, exchange.finish(peer_message))
         return exchange.message
 
     def confirm(self, confirmation: bytes, now_ms: int) -> bytes:
@@ -77,23 +77,27 @@ class Adoption:
 
         Raises NoRun or WrongCode.
         """
-        run, self._run = self._run, None
-        if run is None or run.confirmed or now_ms - run.begun_ms > RUN_MS:
+        attempt, self._attempt = self._attempt, None
+        if attempt is None or attempt.confirmed or now_ms - attempt.begun_ms > ATTEMPT_TIMEOUT_MS:
             raise NoRun
-        run.agreed.check(confirmation)
-        run.confirmed = True
-        self._run = run
-        return run.agreed.confirmation
+        attempt.agreed.check(confirmation)
+        attempt.confirmed = True
+        self._attempt = attempt
+        return attempt.agreed.confirmation
 
-    def opened(self, sealed: bytes, now_ms: int) -> tuple[Any, bytes]:
+    def open_request(self, sealed: bytes, now_ms: int) -> tuple[Any, bytes]:
         """Decrypt A's sealed message and return it with the key for the response.
 
         This works only once per attempt. Raises NoRun or WrongCode.
         """
-        run, self._run = self._run, None
-        if run is None or not run.confirmed or now_ms - run.begun_ms > RUN_MS:
+        attempt, self._attempt = self._attempt, None
+        if (
+            attempt is None
+            or not attempt.confirmed
+            or now_ms - attempt.begun_ms > ATTEMPT_TIMEOUT_MS
+        ):
             raise NoRun
-        return unseal(run.agreed.key, b"A", sealed), run.agreed.key
+        return unseal(attempt.agreed.key, b"A", sealed), attempt.agreed.key
 
 
 def seal(key: bytes, sender: bytes, value: Any, random: Callable[[int], bytes]) -> bytes:
@@ -112,6 +116,6 @@ def unseal(key: bytes, sender: bytes, sealed: bytes) -> Any:
     except (CryptoError, ValueError, TypeError, msgpack.UnpackException) as error:
         raise WrongCode from error
     match found:
-        case [who, value] if who == sender:
+        case [sealed_by, value] if sealed_by == sender:
             return value
     raise WrongCode

@@ -27,7 +27,7 @@ from nacl.secret import SecretBox
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
-from garage_lite.core.wire.pairing.wordlist import normal_phrase
+from garage_lite.core.wire.pairing.wordlist import normalize_phrase
 
 MARK: Final = "GLK1"
 KIT_CHARS_MAX: Final = 256 * KIB
@@ -89,11 +89,11 @@ def seal(kit: RecoveryKit, phrase: str, title: str, random: Callable[[int], byte
     `title` is stored unencrypted for human readers. `random(n)` returns n random bytes.
     """
     salt = random(argon2id.SALTBYTES)
-    box = SecretBox(_key(phrase, salt, KDF_PASSES, KDF_KIB))
-    inside = msgpack.packb({each.name: getattr(kit, each.name) for each in fields(kit)})
-    sealed = bytes(box.encrypt(inside, random(SecretBox.NONCE_SIZE)))
-    outside = msgpack.packb([_VERSION, salt, KDF_PASSES, KDF_KIB, sealed])
-    text = base64.b64encode(outside).decode("ascii")
+    box = SecretBox(_derive_key(phrase, salt, KDF_PASSES, KDF_KIB))
+    plaintext = msgpack.packb({each.name: getattr(kit, each.name) for each in fields(kit)})
+    sealed = bytes(box.encrypt(plaintext, random(SecretBox.NONCE_SIZE)))
+    envelope = msgpack.packb([_VERSION, salt, KDF_PASSES, KDF_KIB, sealed])
+    text = base64.b64encode(envelope).decode("ascii")
     lines = [text[at : at + _LINE_CHARS] for at in range(0, len(text), _LINE_CHARS)]
     return "\n".join((title.strip(), "", MARK, *lines, ""))
 
@@ -101,13 +101,13 @@ def seal(kit: RecoveryKit, phrase: str, title: str, random: Callable[[int], byte
 def unseal(text: str, phrase: str) -> RecoveryKit:
     """Decrypt the text of a kit file. Raises WrongPhrase, or InvalidArgument if it is not a valid
     kit."""
-    salt, passes, kib, sealed = _outside(text)
+    salt, passes, kib, sealed = _parse_envelope(text)
     try:
-        inside = SecretBox(_key(phrase, salt, passes, kib)).decrypt(sealed)
+        plaintext = SecretBox(_derive_key(phrase, salt, passes, kib)).decrypt(sealed)
     except CryptoError as error:
         raise WrongPhrase from error
     try:
-        found = msgpack.unpackb(inside, raw=False)
+        found = msgpack.unpackb(plaintext, raw=False)
         known = {name: found[name] for name in _TYPES}
     except (ValueError, TypeError, LookupError, msgpack.UnpackException) as error:
         raise InvalidArgument("The recovery kit can't be read.") from error
@@ -116,7 +116,7 @@ def unseal(text: str, phrase: str) -> RecoveryKit:
     return RecoveryKit(**known)
 
 
-def _outside(text: str) -> tuple[bytes, int, int, bytes]:
+def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:
     """Parse a kit file into salt, passes, KiB and the sealed box. Raises InvalidArgument."""
     _, mark, rest = text[: KIT_CHARS_MAX + 1].partition(f"\n{MARK}")
     if not mark or len(text) > KIT_CHARS_MAX:
@@ -138,6 +138,6 @@ def _outside(text: str) -> tuple[bytes, int, int, bytes]:
     raise InvalidArgument("The recovery kit is damaged, or a part of it is missing.")
 
 
-def _key(phrase: str, salt: bytes, passes: int, kib: int) -> bytes:
-    secret = normal_phrase(phrase).encode()
+def _derive_key(phrase: str, salt: bytes, passes: int, kib: int) -> bytes:
+    secret = normalize_phrase(phrase).encode()
     return bytes(argon2id.kdf(SecretBox.KEY_SIZE, secret, salt, passes, kib * KIB))

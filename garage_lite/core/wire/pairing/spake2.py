@@ -37,7 +37,7 @@ _COFACTOR: Final = (8).to_bytes(32, "little")
 _SALT_DOMAIN: Final = b"garage-lite code"
 
 
-class Role(Enum):
+class Spake2Role(Enum):
     """A side of the exchange. The value is the point that masks its message, M or N (RFC 9382,
     section 6)."""
 
@@ -45,8 +45,8 @@ class Role(Enum):
     B = bytes.fromhex("d3bfb518f44f3430f29d0c92af503865a1ed3281dc69b35dd868ba85f886c4ab")
 
     @property
-    def other(self) -> Role:
-        return Role.B if self is Role.A else Role.A
+    def other(self) -> Spake2Role:
+        return Spake2Role.B if self is Spake2Role.A else Spake2Role.A
 
 
 class WrongCode(InvalidArgument):
@@ -54,7 +54,7 @@ class WrongCode(InvalidArgument):
 
 
 @dataclass(frozen=True, slots=True)
-class Agreed:
+class Spake2Result:
     """One side's result of the exchange. It must not be used until `check` has passed."""
 
     key: bytes = field(repr=False)
@@ -69,11 +69,15 @@ class Agreed:
             raise WrongCode
 
 
-class Exchange:
+class Spake2Exchange:
     """One side of one SPAKE2 run. It must never be reused, whatever the outcome."""
 
     def __init__(
-        self, role: Role, code: str, names: tuple[bytes, bytes], random: Callable[[int], bytes]
+        self,
+        role: Spake2Role,
+        code: str,
+        names: tuple[bytes, bytes],
+        random: Callable[[int], bytes],
     ) -> None:
         """Start a run. This takes about 20 ms and CODE_HASH_BYTES of memory.
 
@@ -89,42 +93,46 @@ class Exchange:
         )
         """The message to send to the other side."""
 
-    def finish(self, theirs: bytes) -> Agreed:
+    def finish(self, peer_message: bytes) -> Spake2Result:
         """Derive the keys from the other side's message. Raises WrongCode if the message is
         invalid."""
-        if theirs == self.message:
+        if peer_message == self.message:
             raise WrongCode  # our own message was reflected
         try:
-            if not bindings.crypto_core_ed25519_is_valid_point(theirs):
+            if not bindings.crypto_core_ed25519_is_valid_point(peer_message):
                 raise WrongCode
             mask = bindings.crypto_scalarmult_ed25519_noclamp(self._code, self._role.other.value)
-            bare = bindings.crypto_core_ed25519_sub(theirs, mask)
+            bare = bindings.crypto_core_ed25519_sub(peer_message, mask)
             scalar = bindings.crypto_core_ed25519_scalar_mul(self._secret, _COFACTOR)
             shared = bindings.crypto_scalarmult_ed25519_noclamp(scalar, bare)
         except (CryptoError, TypeError, ValueError) as error:
             raise WrongCode from error
-        messages = (self.message, theirs) if self._role is Role.A else (theirs, self.message)
-        return self._agreed(_lengthened(*self._names, *messages, shared, self._code))
+        messages = (
+            (self.message, peer_message)
+            if self._role is Spake2Role.A
+            else (peer_message, self.message)
+        )
+        return self._derive_keys(_length_prefixed(*self._names, *messages, shared, self._code))
 
-    def _agreed(self, transcript: bytes) -> Agreed:
+    def _derive_keys(self, transcript: bytes) -> Spake2Result:
         digest = hashlib.sha512(transcript).digest()
         extracted = hmac.digest(bytes(32), digest[32:], "sha256")
         first = hmac.digest(extracted, b"ConfirmationKeys\x01", "sha256")
         second = hmac.digest(extracted, first + b"ConfirmationKeys\x02", "sha256")
-        shown = {
-            Role.A: hmac.digest(first, transcript, "sha256"),
-            Role.B: hmac.digest(second, transcript, "sha256"),
+        confirmations = {
+            Spake2Role.A: hmac.digest(first, transcript, "sha256"),
+            Spake2Role.B: hmac.digest(second, transcript, "sha256"),
         }
-        return Agreed(digest[:32], shown[self._role], shown[self._role.other])
+        return Spake2Result(digest[:32], confirmations[self._role], confirmations[self._role.other])
 
 
 def _scalar_of(code: str, names: tuple[bytes, bytes]) -> bytes:
     salt = hashlib.blake2b(
-        _lengthened(*names), digest_size=argon2id.SALTBYTES, person=_SALT_DOMAIN
+        _length_prefixed(*names), digest_size=argon2id.SALTBYTES, person=_SALT_DOMAIN
     ).digest()
     wide = argon2id.kdf(64, code.encode(), salt, CODE_PASSES, CODE_HASH_BYTES)
     return bytes(bindings.crypto_core_ed25519_scalar_reduce(wide))
 
 
-def _lengthened(*parts: bytes) -> bytes:
+def _length_prefixed(*parts: bytes) -> bytes:
     return b"".join(len(part).to_bytes(8, "little") + part for part in parts)

@@ -42,7 +42,7 @@ def new_phrase(random: Callable[[int], bytes], words: int = PHRASE_WORDS) -> str
     return " ".join(chosen)
 
 
-def normal_phrase(text: str) -> str:
+def normalize_phrase(text: str) -> str:
     """Return a typed phrase in canonical form, ignoring case, dashes and spacing."""
     letters = re.sub(r"[\s\-_.,]+", "", text.lower())
     return " ".join(letters[at : at + 4] for at in range(0, len(letters), 4))

@@ -11,7 +11,7 @@ from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 POLL_SECONDS: Final = 20.0
 EMPTY_POLLS: Final = 30
@@ -27,14 +27,14 @@ class DrainWatch:
     def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
         self._store = store
         self._layout = layout
-        self._at: dict[str, int] = {}
+        self._first_leaf: dict[str, int] = {}
         """The leaf in which a block was last seen, by data directory. Earlier leaves are empty."""
         self._polls = 0
         self.empty: bool | None = None
         """Whether no block is left. None if this node still owns a partition or has not been
         checked yet."""
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         if self._owns_something():
             self.empty = None
             return IDLE
@@ -48,9 +48,9 @@ class DrainWatch:
     async def wait(self) -> None:
         await asyncio.sleep(POLL_SECONDS)
 
-    def progress(self) -> Progress:
-        said = {True: "nothing is left on this node", False: "blocks are left on this node"}
-        return Progress(freeform=() if self.empty is None else (said[self.empty],))
+    def progress(self) -> WorkerProgress:
+        messages = {True: "nothing is left on this node", False: "blocks are left on this node"}
+        return WorkerProgress(freeform=() if self.empty is None else (messages[self.empty],))
 
     def _owns_something(self) -> bool:
         lookup, here = self._layout.lookup, self._layout.node
@@ -61,11 +61,11 @@ class DrainWatch:
     async def _any_block(self) -> bool:
         """Return whether any block remains. Raises StorageFailed."""
         for directory in self._store.files.directories:
-            leaf = self._at.pop(directory.path, 0)
+            leaf = self._first_leaf.pop(directory.path, 0)
             while (found := await self._store.files.next_leaf(directory, leaf)) is not None:
                 number, copies = found
                 if any(not copy.name.corrupted for copy in copies):
-                    self._at[directory.path] = number
+                    self._first_leaf[directory.path] = number
                     return True
                 leaf = number + 1
         return False

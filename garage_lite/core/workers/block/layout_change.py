@@ -31,7 +31,7 @@ from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.workers.block.resync import ResyncQueue
-from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.block_moves")
 
@@ -65,7 +65,7 @@ class BlockMoveWorker:
         self._files_of = self._held | self._read(_FILES_ROW)
         """Bit p is set if blocks of partition p may have arrived since it was last walked as a lost
         partition."""
-        self._kept = (self._held, self._files_of)
+        self._saved = (self._held, self._files_of)
         self._partition: int | None = None
         self._next = 0
         """Next partition in round-robin order, so that one that cannot be walked does not block the
@@ -80,23 +80,23 @@ class BlockMoveWorker:
         self.queued = 0
         layout.on_change(self._wake.set)
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         before = self.queued
         for _ in range(WALKED_AT_ONCE):
-            if not await self._walk_on():
+            if not await self._advance():
                 return IDLE
             if self.queued > before:
                 break
         return BUSY
 
-    async def _walk_on(self) -> bool:
+    async def _advance(self) -> bool:
         """Queue the next blocks of a partition. Return False if there is nothing to do now."""
         if self._queue.left >= QUEUE_LENGTH_MAX:
             return False
         if self._blocks is None:
             changed = self._changed()
             if not changed:
-                await self._keep()
+                await self._save()
                 return False
             changed = changed >> self._next << self._next or changed
             self._partition = (changed & -changed).bit_length() - 1
@@ -107,12 +107,12 @@ class BlockMoveWorker:
         try:
             more = await self._queue_some(self._blocks)
         except NodeError:
-            self._partition_walked()  # incomplete, so the walk will start over
+            self._end_partition()  # incomplete, so the walk will start over
             raise
         if not more:
-            self._has_walked(1 << self._partition_walked())
+            self._mark_walked(1 << self._end_partition())
             if self.queued > before:
-                await self._keep()
+                await self._save()
         return True
 
     async def wait(self) -> None:
@@ -123,10 +123,12 @@ class BlockMoveWorker:
             return
         self._wake.clear()
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         left = self._changed().bit_count()
         line = f"{self.queued} blocks queued since the start"
-        return Progress(progress=f"{left} partitions left" if left else None, freeform=(line,))
+        return WorkerProgress(
+            progress=f"{left} partitions left" if left else None, freeform=(line,)
+        )
 
     def _changed(self) -> int:
         """Return a bitmask of the partitions to walk now."""
@@ -138,18 +140,18 @@ class BlockMoveWorker:
             here = self._layout.node
             self._wanted = sum(1 << held for held in lookup.partitions_of(here, data=True))
             self._files_of |= self._wanted
-        went = self._files_of & ~self._wanted
-        came = self._wanted & ~self._held
-        return went | came if len(lookup.versions) == 1 else went
+        lost = self._files_of & ~self._wanted
+        gained = self._wanted & ~self._held
+        return lost | gained if len(lookup.versions) == 1 else lost
 
-    def _has_walked(self, bit: int) -> None:
+    def _mark_walked(self, bit: int) -> None:
         if self._walks_files:
             self._held &= ~bit
             self._files_of &= ~bit | self._wanted
         else:
             self._held |= bit
 
-    def _partition_walked(self) -> int:
+    def _end_partition(self) -> int:
         partition, self._partition, self._blocks = self._partition, None, None
         assert partition is not None
         return partition
@@ -204,9 +206,9 @@ class BlockMoveWorker:
     def _read(self, row: str) -> int:
         return int.from_bytes(self._state.get(row) or b"", "big")
 
-    async def _keep(self) -> None:
+    async def _save(self) -> None:
         now = (self._held, self._files_of)
-        if now != self._kept:
+        if now != self._saved:
             for row, bits in zip((_ROW, _FILES_ROW), now, strict=True):
                 await self._state.set(row, bits.to_bytes(PARTITIONS // 8, "big"))
-            self._kept = now
+            self._saved = now

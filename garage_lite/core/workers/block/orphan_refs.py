@@ -28,7 +28,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.ids import BlockHash, BucketId, DataId
@@ -42,14 +42,14 @@ from garage_lite.core.model.rowkeys import (
     ref_check_row,
 )
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import side_by_side
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, State, Step
+from garage_lite.core.tasks import map_bounded
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 
 POLL_SECONDS: Final = 60.0
 BATCH: Final = 64
 _TRANQUILITY: Final = 2
 _START: Final = local_row(Table.REF_CHECK, b"")
-_UNDER_WAY: Final = (PendingState.WRITING, PendingState.FENCED)
+_IN_FLIGHT_STATES: Final = (PendingState.WRITING, PendingState.FENCED)
 
 
 class RefCheckWorker:
@@ -60,30 +60,30 @@ class RefCheckWorker:
     def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
         self._store = store
         self._layout = layout
-        self._pace = Pace()
+        self._pace = Tranquilizer()
         self._checked = 0
-        self._lost = 0
+        self._orphans = 0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         clock = self._store.tables.clock
         start_us = clock.monotonic_us()
         due = self._due(clock.now_us())
         if not due:
             return IDLE
         done = [(key, b"") for key, _ in due]
-        async for again in side_by_side(self._check, due):
+        async for again in map_bounded(self._check, due):
             done += again
         await self._store.write(done)
         self._checked += len(due)
         rest = self._pace.rest_us(clock.monotonic_us() - start_us, _TRANQUILITY)
-        return Step(State.THROTTLED, rest)
+        return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
         await asyncio.sleep(POLL_SECONDS)
 
-    def progress(self) -> Progress:
-        lines = (f"{self._checked} checked since the start, {self._lost} led nowhere",)
-        return Progress(freeform=lines)
+    def progress(self) -> WorkerProgress:
+        lines = (f"{self._checked} checked since the start, {self._orphans} led nowhere",)
+        return WorkerProgress(freeform=lines)
 
     def _due(self, now_us: int) -> list[tuple[bytes, bytes]]:
         found: list[tuple[bytes, bytes]] = []
@@ -101,24 +101,28 @@ class RefCheckWorker:
         reference = checked_ref(key)
         block, data = BlockHash(reference[2:34]), DataId(reference[34:])
         bucket = BucketId(page_key[2:34])
-        if _names(tables.durable().get(page_key), block):
+        if _lists_block(tables.durable().get(page_key), block):
             return []
         # The partition may have moved in the meantime, and its new owners have no note of the
         # reference.
         row = tables.durable().get(reference) or await tables.get(reference)
-        if row is None or BlockRef.decode(row).deleted or _names(await tables.get(page_key), block):
+        if (
+            row is None
+            or BlockRef.decode(row).deleted
+            or _lists_block(await tables.get(page_key), block)
+        ):
             return []
         owner = await tables.get(pending_row(bucket, data))
-        under_way = owner is not None and Pending.decode(owner).state in _UNDER_WAY
-        if under_way or not self._reads_meet_writes(bucket):
+        in_flight = owner is not None and Pending.decode(owner).state in _IN_FLIGHT_STATES
+        if in_flight or not self._quorums_intersect(bucket):
             due_us = tables.clock.now_us() + PENDING_LEASE_MS * 1000
             return [(ref_check_row(due_us, reference), page_key)]
         dead = BlockRef(bucket, deleted=True).encode()
         await tables.write([Update(reference, dead)], deletes_only=True)
-        self._lost += 1
+        self._orphans += 1
         return []
 
-    def _reads_meet_writes(self, bucket: BucketId) -> bool:
+    def _quorums_intersect(self, bucket: BucketId) -> bool:
         lookup = self._layout.lookup
         read = lookup.read_set(bucket[0])
         if read is None:
@@ -130,7 +134,7 @@ class RefCheckWorker:
         )
 
 
-def _names(page: bytes | None, block: BlockHash) -> bool:
+def _lists_block(page: bytes | None, block: BlockHash) -> bool:
     """Return whether a page row lists the block. None means no row, and an empty value a deleted
     page."""
     return bool(page) and any(entry.hash == block for entry in decode_page(page or b""))

@@ -10,13 +10,19 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
-from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.disk.block.blocking_io import Copy, UnreadableFolder
+from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, State, Step
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    DONE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
 
 log = logging.getLogger("garage_lite.core.workers.rebalance")
@@ -25,7 +31,7 @@ QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record. Each needs two rows of about 100 bytes."""
 
 
-async def walk(store: BlockStore) -> AsyncIterator[Copy]:
+async def walk(store: BlockStore) -> AsyncIterator[BlockCopy]:
     """Yield every block file of this node, including quarantined ones.
 
     Raises StorageFailed. The error for an unreadable subdirectory is raised only after all others
@@ -33,7 +39,7 @@ async def walk(store: BlockStore) -> AsyncIterator[Copy]:
     """
     failed: UnreadableFolder | None = None
     for directory in store.files.directories:
-        found: tuple[int, list[Copy]] | None = (-1, [])
+        found: tuple[int, list[BlockCopy]] | None = (-1, [])
         while found is not None:
             number, copies = found
             for copy in copies:
@@ -55,12 +61,12 @@ class RebalanceWorker:
         self._store = store
         self._variables = variables
         self._walk = walk(store)
-        self._pace = Pace()
+        self._pace = Tranquilizer()
         self.moved = 0
         self.stayed = 0
         """Number of misplaced files that could not be moved."""
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         try:
             copy = await anext(self._walk, None)
         except NodeError:
@@ -68,7 +74,7 @@ class RebalanceWorker:
             raise
         if copy is None:
             if not self.stayed:
-                await self._store.files.rebalanced()
+                await self._store.files.finish_rebalance()
             log.info("rebalance ended: %d blocks moved, %d stay", self.moved, self.stayed)
             return DONE
         if copy.name.corrupted or self._store.files.home(copy.name.block) is copy.directory:
@@ -77,9 +83,9 @@ class RebalanceWorker:
         start = clock.monotonic_us()
         await self._move(copy)
         rest = self._pace.rest_us(clock.monotonic_us() - start, self._variables[SCRUB_TRANQUILITY])
-        return Step(State.THROTTLED, rest)
+        return StepResult(WorkerState.THROTTLED, rest)
 
-    async def _move(self, copy: Copy) -> None:
+    async def _move(self, copy: BlockCopy) -> None:
         try:
             moved = await self._store.files.move_home(copy)
         except NodeError as error:
@@ -91,9 +97,9 @@ class RebalanceWorker:
     async def wait(self) -> None:
         return
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         lines = [f"{self.moved} blocks moved, {self.stayed} stay where they are"]
-        return Progress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
+        return WorkerProgress(tranquility=self._variables[SCRUB_TRANQUILITY], freeform=lines)
 
 
 class BlockRepairWorker:
@@ -118,13 +124,15 @@ class BlockRepairWorker:
         """Rows that are not yet written. They are kept so that a failed write can be retried."""
         self.queued = 0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         now_us = self._store.tables.clock.now_us()
         rows = self._rows
         async for block in self._blocks:
             entry = self._store.entry(block)
             if entry is None or entry.errors:
-                rows[block] = resync_rows(block, now_us, 0, entry.dead_us if entry else 0)
+                rows[block] = resync_rows(
+                    block, now_us, 0, entry.unreferenced_since_us if entry else 0
+                )
             if len(rows) >= QUEUE_BLOCKS:
                 break
         if not rows:
@@ -147,5 +155,5 @@ class BlockRepairWorker:
     async def wait(self) -> None:
         return
 
-    def progress(self) -> Progress:
-        return Progress(freeform=[f"{self.queued} blocks queued"])
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=[f"{self.queued} blocks queued"])

@@ -18,8 +18,8 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
-from garage_lite.core.workers.runtime.repair import breathe
-from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, Step
+from garage_lite.core.workers.runtime.repair import yield_to_loop
+from garage_lite.core.workers.runtime.runner import BUSY, DONE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.repair_blocks")
 
@@ -43,22 +43,22 @@ class BlockCountRepair:
         self.counted = 0
         self.queued = 0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         now_us = self._store.tables.clock.now_us()
         rows: list[Row] = []
-        looked_at = 0
+        examined = 0
         async for block in self._blocks:
-            looked_at += 1
+            examined += 1
             if await self._is_wrong(block):
                 rows += resync_rows(block, now_us)
-            if looked_at == BATCH_BLOCKS:
+            if examined == BATCH_BLOCKS:
                 break
         if rows:
             await self._store.write(rows)
             self._queue.notify()
-        self.counted += looked_at
+        self.counted += examined
         self.queued += len(rows) // 2
-        if looked_at:
+        if examined:
             return BUSY
         log.info("%s: finished, done %d, fixed %d", self.name, self.counted, self.queued)
         return DONE
@@ -66,15 +66,15 @@ class BlockCountRepair:
     async def wait(self) -> None:
         return
 
-    def progress(self) -> Progress:
-        return Progress(
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(
             progress=f"{self.counted} ({self.queued})",
             freeform=("no counters to repair: blocks are counted from their references",),
         )
 
     async def _is_wrong(self, block: BlockHash) -> bool:
         async with self._store.locks.hold(block):
-            facts = self._store.facts(block)
+            facts = self._store.local_state(block)
             if self._store.entry(block) is not None:
                 return False
         needed = facts.owner and facts.live > 0
@@ -88,7 +88,7 @@ class BlockCountRepair:
                 if key[_BLOCK_OF_REF] != last:
                     last = key[_BLOCK_OF_REF]
                     yield BlockHash(last)
-            await breathe()
+            await yield_to_loop()
         async for copy in walk(self._store):
             yield copy.name.block
 
@@ -102,7 +102,7 @@ class ClearResyncQueue:
         self._store = store
         self.cleared = 0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         some: list[bytes] = []
         for keys, _ in self._store.tables.durable().scan(*_QUEUE):
             some += keys
@@ -118,5 +118,5 @@ class ClearResyncQueue:
     async def wait(self) -> None:
         return
 
-    def progress(self) -> Progress:
-        return Progress(freeform=(f"{self.cleared} rows cleared",))
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=(f"{self.cleared} rows cleared",))

@@ -16,31 +16,31 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pacing import Cost, Pace, Stride, busy_us
+from garage_lite.core.block.pacing import BatchSizer, Tranquilizer, TransferCost, busy_us
 from garage_lite.core.block.resync import (
-    Action,
+    ResyncAction,
+    ResyncDecision,
     ResyncEntry,
     Row,
-    Verdict,
-    after_asking,
     after_failure,
     block_of,
-    counts,
     decide,
+    decide_handoff,
+    dequeue_rows,
     due_key,
     due_of,
+    is_index_row_valid,
     requeued_rows,
-    settled_rows,
     stale_rows,
 )
-from garage_lite.core.cluster.block.handoff import Owners
+from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
-from garage_lite.core.tasks import side_by_side
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, State, Step
+from garage_lite.core.tasks import map_bounded
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 from garage_lite.core.workers.runtime.variables import (
     RESYNC_TRANQUILITY,
     RESYNC_WORKER_COUNT,
@@ -51,9 +51,9 @@ log = logging.getLogger("garage_lite.core.workers.resync")
 
 Fetch = Callable[[BlockHash], Awaitable[StoredBlock]]
 """Function that fetches a verified block from a peer. It raises BlockMissing if no peer has it."""
-Offer = Callable[[BlockHash], Awaitable[Owners]]
+OfferBlock = Callable[[BlockHash], Awaitable[OwnerStatuses]]
 """Function that sends a block to the owners that need it, and returns what the owners then have."""
-Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[Cost]]]
+Estimate = Callable[[Sequence[BlockHash]], Awaitable[list[TransferCost]]]
 """Function that returns the expected cost of each of some blocks."""
 
 AHEAD_BLOCKS: Final = 128
@@ -74,21 +74,23 @@ _ENTRIES_END: Final = after_prefix(_ENTRIES_START)
 class _Due(NamedTuple):
     block: BlockHash
     due_us: int
-    cost: Cost
+    cost: TransferCost
 
 
-class Overtaken(Exception):
+class ResyncEntryChanged(Exception):
     """The block was queued again or is no longer settled, so its entry must be kept."""
 
 
 class ResyncQueue:
     """The resync queue, shared by several workers so that no two process the same block."""
 
-    def __init__(self, store: BlockStore, fetch: Fetch, offer: Offer, estimate: Estimate) -> None:
+    def __init__(
+        self, store: BlockStore, fetch: Fetch, offer: OfferBlock, estimate: Estimate
+    ) -> None:
         self.store = store
         self.length = 0
         self.persistent_errors = 0
-        self.looks = Histogram()
+        self.durations = Histogram()
         """Duration of each resync attempt since startup."""
         self.failed = 0
         """Number of failed attempts since startup."""
@@ -99,7 +101,7 @@ class ResyncQueue:
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
-        self._stride = Stride()
+        self._batch_sizer = BatchSizer()
         self._ahead: deque[_Due] = deque()
         self._reading = asyncio.Lock()
         self._done = 0
@@ -108,7 +110,7 @@ class ResyncQueue:
         """Number of blocks that were due when the queue was last counted."""
         self._per_second = 0.0
         self._busy: set[BlockHash] = set()
-        self._from = _QUEUE_START
+        self._scan_from = _QUEUE_START
         self._rescan_us = 0
         self._measure_us = 0
         self._measured_us = 0
@@ -141,15 +143,17 @@ class ResyncQueue:
         clock = self.store.tables.clock
         begun, failed = clock.monotonic_us(), self.failed
         try:
-            async for _ in side_by_side(self._look_at, [(one.block, one.due_us) for one in taken]):
+            async for _ in map_bounded(
+                self._resync_block, [(one.block, one.due_us) for one in taken]
+            ):
                 self._done += 1
         finally:
             took_us = clock.monotonic_us() - begun
             for one in taken:
                 self._busy.discard(one.block)
-                self.looks.observe(took_us)
+                self.durations.observe(took_us)
         costs = [one.cost for one in taken]
-        self._stride.learn(costs, took_us, failed=self.failed != failed)
+        self._batch_sizer.record_step(costs, took_us, failed=self.failed != failed)
         return max(busy_us(costs, took_us), 1)
 
     def queued(self, count: int) -> None:
@@ -177,7 +181,7 @@ class ResyncQueue:
                     return []
                 costs = await self._estimate(list(found))
                 self._ahead.extend(map(_Due, found, found.values(), costs))
-        count = self._stride.fitting((one.cost for one in self._ahead), len(self._busy))
+        count = self._batch_sizer.batch_size((one.cost for one in self._ahead), len(self._busy))
         taken = [self._ahead.popleft() for _ in range(count)]
         self._busy.update(one.block for one in taken)
         return taken
@@ -191,55 +195,55 @@ class ResyncQueue:
         """
         clock = self.store.tables.clock
         if clock.monotonic_us() >= self._rescan_us:
-            self._from = _QUEUE_START
+            self._scan_from = _QUEUE_START
         found = await self._scan(clock.now_us())
-        if not found and self._from != _QUEUE_START:
-            self._from = _QUEUE_START
+        if not found and self._scan_from != _QUEUE_START:
+            self._scan_from = _QUEUE_START
             found = await self._scan(clock.now_us())
         return found
 
     async def _scan(self, now_us: int) -> dict[BlockHash, int]:
-        if self._from == _QUEUE_START:
+        if self._scan_from == _QUEUE_START:
             self._rescan_us = self.store.tables.clock.monotonic_us() + RESCAN_US
         end = due_key(now_us + 1, BlockHash(b""))
         found: dict[BlockHash, int] = {}
-        for keys, _ in self.store.tables.latest().scan(self._from, end):
+        for keys, _ in self.store.tables.latest().scan(self._scan_from, end):
             for key in keys:
                 due_us, block = due_of(key)
                 if block not in self._busy:
-                    self._from = key
+                    self._scan_from = key
                     found.setdefault(block, due_us)
                     if len(found) == AHEAD_BLOCKS:
                         return found
             await asyncio.sleep(0)
         return found
 
-    async def _look_at(self, block: BlockHash, due_us: int) -> None:
+    async def _resync_block(self, block: BlockHash, due_us: int) -> None:
         """Resync one due block, from gathering its facts to replacing its entry."""
         store = self.store
         try:
             async with store.locks.hold(block):
                 entry = store.entry(block)
-                if entry is None or not counts(due_us, entry):
-                    await self._forget(block, due_us, entry)
+                if entry is None or not is_index_row_valid(due_us, entry):
+                    await self._drop_stale_row(block, due_us, entry)
                     return
-                verdict = decide(entry, store.facts(block), store.tables.clock.now_us())
-                if verdict.action not in (Action.FETCH, Action.OFFLOAD):
-                    await self._carry_out(block, due_us, entry, verdict)
+                decision = decide(entry, store.local_state(block), store.tables.clock.now_us())
+                if decision.action not in (ResyncAction.FETCH, ResyncAction.HANDOFF):
+                    await self._apply_decision(block, due_us, entry, decision)
                     return
-            if verdict.action is Action.OFFLOAD:
-                await self._hand_over(block, due_us, entry)
+            if decision.action is ResyncAction.HANDOFF:
+                await self._hand_off(block, due_us, entry)
                 return
-            stored = await self._found(block)
+            stored = await self._read_or_fetch(block)
             async with store.locks.hold(block):
                 await store.files.put_stored(block, stored, verify=False)
                 await self._replace(block, due_us, entry, None)
         except NodeError as error:
             log.warning("block %s: %s", block.hex(), error.message)
             self.failed += 1
-            await self._failed(block, due_us)
+            await self._record_failure(block, due_us)
 
-    async def _found(self, block: BlockHash) -> StoredBlock:
+    async def _read_or_fetch(self, block: BlockHash) -> StoredBlock:
         """Return the block from the local disk if it is readable again, or else from a peer."""
         try:
             return await self.store.files.get_stored(block)
@@ -249,36 +253,40 @@ class ResyncQueue:
         self.is_fetching = True
         return stored
 
-    async def _hand_over(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:
+    async def _hand_off(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:
         """Ensure that the block's owners have it, then release the local copy."""
         store = self.store
         owners = await self._offer(block)
         async with store.locks.hold(block):
-            facts = store.facts(block)
+            facts = store.local_state(block)
             if facts.owner or store.entry(block) != entry:
                 raise Unavailable("the layout changed while the block was handed over")
             now_us = store.tables.clock.now_us()
-            said, write, read = owners
-            verdict = after_asking(entry, said, write, read, leased=facts.leased, now_us=now_us)
-            if verdict is None:
+            responses, write, read = owners
+            decision = decide_handoff(
+                entry, responses, write, read, leased=facts.leased, now_us=now_us
+            )
+            if decision is None:
                 raise Unavailable("too few of the block's owners have it, or answer")
-            await self._carry_out(block, due_us, entry, verdict)
+            await self._apply_decision(block, due_us, entry, decision)
 
-    async def _carry_out(
-        self, block: BlockHash, due_us: int, entry: ResyncEntry, verdict: Verdict
+    async def _apply_decision(
+        self, block: BlockHash, due_us: int, entry: ResyncEntry, decision: ResyncDecision
     ) -> None:
         """Delete the file if the decision says so, and replace the entry. The caller holds the
         block's lock."""
-        if verdict.action is Action.DELETE:
+        if decision.action is ResyncAction.DELETE:
             await self.store.files.delete(block)
-        await self._replace(block, due_us, entry, verdict.entry)
+        await self._replace(block, due_us, entry, decision.entry)
 
-    async def _forget(self, block: BlockHash, due_us: int, seen: ResyncEntry | None) -> None:
+    async def _drop_stale_row(
+        self, block: BlockHash, due_us: int, seen: ResyncEntry | None
+    ) -> None:
         """Delete a stale index row, unless the block's entry has changed in the meantime."""
 
         def guard() -> None:
             if self.store.entry(block) != seen:
-                raise Overtaken
+                raise ResyncEntryChanged
 
         await self._write(stale_rows(block, due_us), guard)
 
@@ -291,24 +299,24 @@ class ResyncQueue:
 
         def guard() -> None:
             if self.store.entry(block) != seen:
-                raise Overtaken
+                raise ResyncEntryChanged
             if entry is None and not later:
-                facts = self.store.facts(block)
+                facts = self.store.local_state(block)
                 if facts.owner and facts.live and not facts.present:
-                    raise Overtaken
+                    raise ResyncEntryChanged
 
         if entry is not None:
             rows = requeued_rows(block, due_us, entry)
         else:
             # If a later check was requested too, its entry is kept.
-            rows = stale_rows(block, due_us) if later else settled_rows(block, due_us)
+            rows = stale_rows(block, due_us) if later else dequeue_rows(block, due_us)
         await self._write(rows, guard)
 
-    async def _failed(self, block: BlockHash, due_us: int) -> None:
+    async def _record_failure(self, block: BlockHash, due_us: int) -> None:
         store = self.store
         async with store.locks.hold(block):
             entry = store.entry(block)
-            if entry is None or not counts(due_us, entry):
+            if entry is None or not is_index_row_valid(due_us, entry):
                 return
             await self._replace(
                 block, due_us, entry, after_failure(entry, store.tables.clock.now_us())
@@ -317,8 +325,8 @@ class ResyncQueue:
     async def _write(self, rows: list[Row], guard: Callable[[], None]) -> None:
         try:
             await self.store.write(rows, guard)
-        except Overtaken:
-            self._from = _QUEUE_START
+        except ResyncEntryChanged:
+            self._scan_from = _QUEUE_START
 
     async def _measure(self) -> None:
         """Count the entries, at most once a minute and yielding to other tasks."""
@@ -366,16 +374,16 @@ class ResyncWorker:
         self._queue = queue
         self._number = number
         self._variables = variables
-        self._pace = Pace()
+        self._pace = Tranquilizer()
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
             return IDLE
         took = await self._queue.step()
         if not took:
             return IDLE
         rest = self._pace.rest_us(took, self._variables[RESYNC_TRANQUILITY])
-        return Step(State.THROTTLED, rest)
+        return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
@@ -383,10 +391,10 @@ class ResyncWorker:
         else:
             await self._queue.until_due()
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
-            return Progress(freeform=("not in use",))
-        return Progress(
+            return WorkerProgress(freeform=("not in use",))
+        return WorkerProgress(
             tranquility=self._variables[RESYNC_TRANQUILITY],
             queue_length=self._queue.left,
             persistent_errors=self._queue.persistent_errors,

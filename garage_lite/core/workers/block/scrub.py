@@ -18,21 +18,27 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from garage_lite.core.block.pacing import Pace
+from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.scrub import (
     CHECKPOINT_US,
     RANDOM_BYTES,
-    Phase,
+    ScrubPhase,
     ScrubState,
     first_state,
 )
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.disk.block.blocking_io import Copy, UnreadableFolder
+from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import SmallState
-from garage_lite.core.disk.block.files import Checked
+from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, State, Step
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    IDLE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
 
 log = logging.getLogger("garage_lite.core.workers.scrub")
@@ -54,23 +60,23 @@ class ScrubWorker:
         self._rows = state
         self._variables = variables
         self._enabled = enabled
-        self._pace = Pace()
+        self._pace = Tranquilizer()
         self._wake = asyncio.Event()
-        self._batch: list[Copy] = []
+        self._batch: list[BlockCopy] = []
         """Remaining files of the current leaf directory."""
         self._unreadable = 0
-        self._sought: BlockHash | None = None
+        self._last_probed: BlockHash | None = None
         """The last block whose existence was checked, in the phase after all files are verified."""
         self._checkpoint_us = 0
         stored = state.get(_ROW)
-        self._kept = stored is not None
+        self._is_saved = stored is not None
         self.state = (
             ScrubState.decode(stored) if stored is not None else first_state(*self._now_random())
         )
-        variables.facts |= {
+        variables.read_only |= {
             "scrub-corruptions_detected": lambda: str(self.state.corruptions),
-            "scrub-last-completed": lambda: _moment(self.state.completed_us) or "never",
-            "scrub-next-run": lambda: _moment(self.state.due_us) or "now",
+            "scrub-last-completed": lambda: _format_time(self.state.completed_us) or "never",
+            "scrub-next-run": lambda: _format_time(self.state.due_us) or "now",
         }
 
     async def command(self, command: str) -> None:
@@ -87,35 +93,35 @@ class ScrubWorker:
             return
         if command in ("start", "cancel"):
             self._batch = []
-            self._sought = None
+            self._last_probed = None
             self._unreadable = 0
-        await self._keep(state)
+        await self._save(state)
         self._wake.set()
 
     async def count_damage(self) -> None:
         """Count a damaged file that this worker or any read has found."""
-        await self._keep(replace(self.state, corruptions=self.state.corruptions + 1))
+        await self._save(replace(self.state, corruptions=self.state.corruptions + 1))
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         clock = self._store.tables.clock
-        due = self.state.on_time(clock.now_us())
-        if not self._enabled and self.state.phase is Phase.WAITING:
+        due = self.state.advanced(clock.now_us())
+        if not self._enabled and self.state.phase is ScrubPhase.WAITING:
             return IDLE  # an operator can still start it manually
-        if due != self.state or not self._kept:
-            await self._keep(due)
-        if due.phase is not Phase.RUNNING:
+        if due != self.state or not self._is_saved:
+            await self._save(due)
+        if due.phase is not ScrubPhase.RUNNING:
             return IDLE
-        if self._sought is not None:
-            return await self._seek_next()
+        if self._last_probed is not None:
+            return await self._probe_next_blocks()
         if not self._batch:
             return await self._next_folder()
         start = clock.monotonic_us()
         await self._check_next()
         if clock.monotonic_us() >= self._checkpoint_us:
-            await self._keep(self.state)
+            await self._save(self.state)
         took = clock.monotonic_us() - start
         rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
-        return Step(State.THROTTLED, rest)
+        return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
         try:
@@ -125,20 +131,20 @@ class ScrubWorker:
             return
         self._wake.clear()
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         state = self.state
         lines = [f"{state.corruptions} corrupted files found so far"]
         if self._unreadable:
             lines.append(f"{self._unreadable} files could not be read in this run")
-        running = state.phase is not Phase.WAITING
+        running = state.phase is not ScrubPhase.WAITING
         ids = [directory.id for directory in self._store.files.directories]
-        return Progress(
+        return WorkerProgress(
             tranquility=self._variables[SCRUB_TRANQUILITY],
             progress=f"{100 * state.progress(ids):.2f}%" if running else None,
             freeform=lines,
         )
 
-    async def _next_folder(self) -> Step:
+    async def _next_folder(self) -> StepResult:
         """Advance to the next leaf directory, or to the existence check after the last one."""
         state = self.state
         for directory in self._store.files.directories:
@@ -163,42 +169,42 @@ class ScrubWorker:
                 self.state = replace(state, directory=directory.id, leaf=reached)
                 self._batch = batch
                 return BUSY
-        return await self._seek_next()
+        return await self._probe_next_blocks()
 
-    async def _seek_next(self) -> Step:
+    async def _probe_next_blocks(self) -> StepResult:
         """Queue the missing blocks among the next referenced ones, or finish the run if none are
         left."""
         state, clock = self.state, self._store.tables.clock
         start, count = clock.monotonic_us(), 0
         try:
-            async with aclosing(self._store.referenced(self._sought)) as blocks:
+            async with aclosing(self._store.referenced(self._last_probed)) as blocks:
                 async for block in blocks:
                     if self.state is not state:
                         break
-                    self._sought, count = block, count + 1
-                    await self._seek(block)
+                    self._last_probed, count = block, count + 1
+                    await self._probe_block(block)
                     if count == SOUGHT_AT_ONCE:
                         took = clock.monotonic_us() - start
                         rest = self._pace.rest_us(took, self._variables[SCRUB_TRANQUILITY])
-                        return Step(State.THROTTLED, rest)
+                        return StepResult(WorkerState.THROTTLED, rest)
         except DamagedRow as error:  # may be permanent, and must not block later runs
             log.warning("scrub: not all blocks were looked for: %s", error.message)
         if self.state is not state:
             return BUSY  # a command changed the state in the meantime
-        self._sought = None
-        await self._keep(state.completed(*self._now_random()))
+        self._last_probed = None
+        await self._save(state.completed(*self._now_random()))
         log.info(
             "scrub ended: %d corrupted files found so far, %d could not be read",
             *(state.corruptions, self._unreadable),
         )
         return IDLE
 
-    async def _seek(self, block: BlockHash) -> None:
+    async def _probe_block(self, block: BlockHash) -> None:
         await asyncio.sleep(0)  # each lookup may cause a disk seek
         try:
             if not self._store.files.has(block):
                 async with self._store.locks.hold(block):
-                    await self._store.heal(block)
+                    await self._store.queue_if_missing(block)
         except StorageFailed as error:
             log.warning("scrub: %s", error.message)
 
@@ -210,27 +216,27 @@ class ScrubWorker:
         except NodeError as error:
             self._unreadable += 1
             log.warning("scrub: %s", error.message)
-            checked = Checked.GONE
-        if checked in (Checked.GOOD, Checked.ASIDE):
-            await self._ask_after_orphan(copy.name.block, checked)
+            checked = FileCheckResult.GONE
+        if checked in (FileCheckResult.GOOD, FileCheckResult.QUARANTINED):
+            await self._check_orphan(copy.name.block, checked)
         if not batch and batch is self._batch:
             self.state = replace(self.state, leaf=self.state.leaf + 1)
 
-    async def _ask_after_orphan(self, block: BlockHash, checked: Checked) -> None:
+    async def _check_orphan(self, block: BlockHash, checked: FileCheckResult) -> None:
         """Queue an orphaned file for resync, or delete it if it is quarantined and not needed."""
         async with self._store.locks.hold(block):
-            facts = self._store.facts(block)
+            facts = self._store.local_state(block)
             kept = facts.owner and facts.live
             if kept or self._store.entry(block) is not None:
                 return
-            if checked is Checked.ASIDE and not facts.present:
+            if checked is FileCheckResult.QUARANTINED and not facts.present:
                 await self._store.files.delete(block)
             else:
-                await self._store.look_again(block)
+                await self._store.queue_resync(block)
 
-    async def _keep(self, state: ScrubState) -> None:
+    async def _save(self, state: ScrubState) -> None:
         self.state = state
-        self._kept = True
+        self._is_saved = True
         self._checkpoint_us = self._store.tables.clock.monotonic_us() + CHECKPOINT_US
         await self._rows.set(_ROW, state.encode())
 
@@ -239,7 +245,7 @@ class ScrubWorker:
         return tables.clock.now_us(), tables.entropy.token(RANDOM_BYTES)
 
 
-def _moment(at_us: int) -> str:
+def _format_time(at_us: int) -> str:
     """Format a time as the Admin API does, or return "" for 0."""
     if not at_us:
         return ""

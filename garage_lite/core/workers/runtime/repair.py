@@ -15,15 +15,21 @@ import logging
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from typing import Final, Protocol
 
-from garage_lite.core.block.pacing import Pace
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.table.schema import Change
-from garage_lite.core.workers.runtime.runner import BUSY, DONE, Progress, State, Step
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    DONE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
 
 log = logging.getLogger("garage_lite.core.workers.repair")
 
-SETTLE_US: Final = 600_000_000
+RECHECK_AFTER_US: Final = 600_000_000
 """Ten minutes. Every phase of a write has a deadline of seconds, so by then all its rows have
 reached their quorums or the writer has given up."""
 SUSPECTS_MAX: Final = 20_000
@@ -42,7 +48,7 @@ class Repair(Protocol):
         ...
 
     @property
-    def looked_at(self) -> int:
+    def scanned(self) -> int:
         """Number of items scanned so far."""
         ...
 
@@ -53,7 +59,7 @@ class Repair(Protocol):
         """
         ...
 
-    async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
+    async def fixes(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
         """Return the corrective rows for each suspect that a quorum confirms as inconsistent.
 
         Raises Unavailable or StorageFailed.
@@ -64,68 +70,68 @@ class Repair(Protocol):
 class RepairWorker:
     """Runs one repair. Each step scans one batch or rechecks all suspects that are due."""
 
-    def __init__(self, repair: Repair, tables: Tables) -> None:
+    def __init__(self, repair: Repair, tables: TableCoordinator) -> None:
         self._repair = repair
         self._tables = tables
         self._found = repair.find()
-        self._walking = True
+        self._scanning = True
         self._suspects: dict[bytes, int] = {}
         """Monotonic time at which each suspect is due, in order of discovery and so ascending."""
-        self._pace = Pace()
-        self.mended = 0
+        self._pace = Tranquilizer()
+        self.fixed = 0
 
     @property
     def name(self) -> str:
         return self._repair.name
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         now_us = self._tables.clock.monotonic_us()
         due = [suspect for suspect, due_us in self._suspects.items() if due_us <= now_us]
         if due:
-            await self._judge(due)
+            await self._recheck(due)
             return BUSY
-        if self._walking and len(self._suspects) < SUSPECTS_MAX:
-            return await self._walk()
+        if self._scanning and len(self._suspects) < SUSPECTS_MAX:
+            return await self._scan()
         if not self._suspects:
             log.info("%s: finished, done %d, fixed %d", *self._numbers())
             return DONE
         first = next(iter(self._suspects.values()))
-        return Step(State.THROTTLED, min(first - now_us, REST_US_MAX))
+        return StepResult(WorkerState.THROTTLED, min(first - now_us, REST_US_MAX))
 
     async def wait(self) -> None:
         return
 
-    def progress(self) -> Progress:
-        _, looked_at, mended = self._numbers()
+    def progress(self) -> WorkerProgress:
+        _, scanned, fixed = self._numbers()
         lines = [f"{len(self._suspects)} wait to be looked at again"] if self._suspects else []
-        return Progress(progress=f"{looked_at} ({mended})", freeform=lines)
+        return WorkerProgress(progress=f"{scanned} ({fixed})", freeform=lines)
 
     def _numbers(self) -> tuple[str, int, int]:
-        return self.name, self._repair.looked_at, self.mended
+        return self.name, self._repair.scanned, self.fixed
 
-    async def _walk(self) -> Step:
+    async def _scan(self) -> StepResult:
         start_us = self._tables.clock.monotonic_us()
         batch = await anext(self._found, None)
         if batch is None:
-            self._walking = False
+            self._scanning = False
             return BUSY
         end_us = self._tables.clock.monotonic_us()
         for suspect in batch:
-            self._suspects.setdefault(suspect, end_us + SETTLE_US)
-        return Step(State.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
+            self._suspects.setdefault(suspect, end_us + RECHECK_AFTER_US)
+        return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
 
-    async def _judge(self, due: list[bytes]) -> None:
-        mends = await self._repair.mends(due)
+    async def _recheck(self, due: list[bytes]) -> None:
+        fixes = await self._repair.fixes(due)
         for suspect in due:
-            changes = mends.get(suspect)
+            changes = fixes.get(suspect)
             if changes:
                 await self._tables.write(changes, deletes_only=True)
                 log.info("%s: mended %s", self.name, suspect.hex())
-                self.mended += 1
+                self.fixed += 1
             del self._suspects[suspect]
 
 
-def reads_meet_writes(lookup: Lookup) -> bool:
+def quorums_intersect(lookup: Lookup) -> bool:
     """Return whether read and write quorums intersect, so that reads see every acknowledged write.
 
     This is false in the consistency modes `degraded` and `dangerous`, where a repair could delete
@@ -139,6 +145,6 @@ def reads_meet_writes(lookup: Lookup) -> bool:
     )
 
 
-async def breathe() -> None:
+async def yield_to_loop() -> None:
     """Yield to the event loop so that requests can run."""
     await asyncio.sleep(0)

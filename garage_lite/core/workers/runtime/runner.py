@@ -30,28 +30,28 @@ DONE_MAX: Final = 64
 """Maximum finished workers that are still listed. An operator may start any number of repairs."""
 
 
-class State(Enum):
+class WorkerState(Enum):
     BUSY = "busy"
     THROTTLED = "throttled"
     IDLE = "idle"
     DONE = "done"
 
 
-class Step(NamedTuple):
+class StepResult(NamedTuple):
     """The result of one step of a worker."""
 
-    state: State
+    state: WorkerState
     rest_us: int = 0
     """For THROTTLED, the delay before the next step."""
 
 
-BUSY: Final = Step(State.BUSY)
-IDLE: Final = Step(State.IDLE)
-DONE: Final = Step(State.DONE)
+BUSY: Final = StepResult(WorkerState.BUSY)
+IDLE: Final = StepResult(WorkerState.IDLE)
+DONE: Final = StepResult(WorkerState.DONE)
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class WorkerProgress:
     """The progress that a worker reports."""
 
     tranquility: int | None = None
@@ -67,7 +67,7 @@ class Worker(Protocol):
     @property
     def name(self) -> str: ...
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         """Perform one bounded step."""
         ...
 
@@ -75,7 +75,7 @@ class Worker(Protocol):
         """Return when there may be more work. Called after an IDLE step, and cancelled on stop."""
         ...
 
-    def progress(self) -> Progress: ...
+    def progress(self) -> WorkerProgress: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,21 +84,21 @@ class WorkerStatus:
 
     id: int
     name: str
-    state: State
+    state: WorkerState
     rest_us: int
     errors: int
     consecutive_errors: int
     last_error: str | None
     last_error_us: int | None
     """Wall clock time in microseconds."""
-    progress: Progress
+    progress: WorkerProgress
 
 
 @dataclass(slots=True)
 class _Entry:
     id: int
     worker: Worker
-    state: State = State.IDLE
+    state: WorkerState = WorkerState.IDLE
     rest_us: int = 0
     errors: int = 0
     consecutive: int = 0
@@ -126,7 +126,7 @@ class WorkerRunner:
         """
         self._added += 1
         entry = _Entry(self._added, worker)
-        ended = [one for one in self._entries if one.state is State.DONE]
+        ended = [one for one in self._entries if one.state is WorkerState.DONE]
         for one in ended[: max(0, len(ended) - DONE_MAX + 1)]:
             self._entries.remove(one)
         self._entries.append(entry)
@@ -179,21 +179,21 @@ class WorkerRunner:
 
     async def _run(self, entry: _Entry) -> None:
         while not self._stopping.is_set():
-            entry.state, entry.rest_us = State.BUSY, 0
+            entry.state, entry.rest_us = WorkerState.BUSY, 0
             step = await self._step(entry)
             entry.state, entry.rest_us = step
             match step.state:
-                case State.DONE:
+                case WorkerState.DONE:
                     return
-                case State.THROTTLED:
-                    await self._rest(step.rest_us / 1_000_000)
-                case State.IDLE:
-                    await self._until_work(entry)
-                case State.BUSY:
+                case WorkerState.THROTTLED:
+                    await self._sleep(step.rest_us / 1_000_000)
+                case WorkerState.IDLE:
+                    await self._wait_for_work(entry)
+                case WorkerState.BUSY:
                     await asyncio.sleep(0)
-        entry.state = State.DONE
+        entry.state = WorkerState.DONE
 
-    async def _step(self, entry: _Entry) -> Step:
+    async def _step(self, entry: _Entry) -> StepResult:
         try:
             step = await entry.worker.work()
         except Exception as error:
@@ -201,7 +201,7 @@ class WorkerRunner:
         entry.consecutive = 0
         return step
 
-    def _failed(self, entry: _Entry, error: Exception) -> Step:
+    def _failed(self, entry: _Entry, error: Exception) -> StepResult:
         entry.errors += 1
         entry.consecutive += 1
         entry.last_error = error.message if isinstance(error, GarageLiteError) else repr(error)
@@ -209,16 +209,16 @@ class WorkerRunner:
         expected = isinstance(error, GarageLiteError)
         log.error("%s: %s", entry.worker.name, entry.last_error, exc_info=not expected)
         power = min(entry.consecutive - 1, BACKOFF_POWER_MAX)
-        return Step(State.THROTTLED, int(BACKOFF_BASE**power * 1_000_000))
+        return StepResult(WorkerState.THROTTLED, int(BACKOFF_BASE**power * 1_000_000))
 
-    async def _rest(self, seconds: float) -> None:
+    async def _sleep(self, seconds: float) -> None:
         try:
             async with asyncio.timeout(seconds):
                 await self._stopping.wait()
         except TimeoutError:
             return
 
-    async def _until_work(self, entry: _Entry) -> None:
+    async def _wait_for_work(self, entry: _Entry) -> None:
         """Wait until the worker signals new work or the runner stops."""
         waits = [
             asyncio.create_task(entry.worker.wait()),
@@ -233,4 +233,4 @@ class WorkerRunner:
         for result in ended:
             if isinstance(result, Exception):
                 failed = self._failed(entry, result)
-                await self._rest(failed.rest_us / 1_000_000)
+                await self._sleep(failed.rest_us / 1_000_000)

@@ -11,15 +11,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from garage_lite.core.block.pacing import Bandwidth
+from garage_lite.core.block.pacing import BandwidthSchedule
 from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import InvalidArgument
 
 
 class Bounds(NamedTuple):
     default: int
-    least: int
-    most: int
+    minimum: int
+    maximum: int
 
 
 RESYNC_WORKERS_MAX: Final = 8
@@ -27,7 +27,7 @@ RESYNC_TRANQUILITY: Final = "resync-tranquility"
 RESYNC_WORKER_COUNT: Final = "resync-worker-count"
 RESYNC_BANDWIDTH: Final = "resync-bandwidth"
 """Bandwidth limit for background block transfers, in bytes per second, optionally by time of day.
-See `Bandwidth.parse`."""
+See `BandwidthSchedule.parse`."""
 PEER_BANDWIDTH: Final = "peer-bandwidth"
 """Bandwidth limit, in the same format, for all traffic sent to other nodes."""
 PEER_BANDWIDTH_MIN: Final = 125_000
@@ -52,8 +52,8 @@ class LiveVariables:
         self._numbers = {name: _stored(state, name, bounds) for name, bounds in NUMBERS.items()}
         kept = {name: state.get(_row(name)) for name in BANDWIDTHS}
         self._texts = {name: (text or NO_LIMIT.encode()).decode() for name, text in kept.items()}
-        self._limits = {name: Bandwidth.parse(text) for name, text in self._texts.items()}
-        self.facts: dict[str, Callable[[], str]] = {}
+        self._limits = {name: BandwidthSchedule.parse(text) for name, text in self._texts.items()}
+        self.read_only: dict[str, Callable[[], str]] = {}
         """Read-only variables for monitoring. As in Garage, they are listed with the other
         variables."""
 
@@ -74,19 +74,19 @@ class LiveVariables:
         return rate
 
     def all(self) -> dict[str, str]:
-        return {name: self.get(name) for name in sorted((*_NAMES, *self.facts))}
+        return {name: self.get(name) for name in sorted((*_NAMES, *self.read_only))}
 
     def get(self, name: str) -> str:
         """Return the value as text. Raises InvalidArgument if there is no such variable."""
-        if name in self.facts:
-            return self.facts[name]()
+        if name in self.read_only:
+            return self.read_only[name]()
         _check_known(name)
         return self._texts[name] if name in BANDWIDTHS else str(self._numbers[name])
 
     async def set(self, name: str, text: str) -> None:
         """Set a variable. It is in effect and durable on return. Raises InvalidArgument for a bad
         name or value."""
-        if name in self.facts:
+        if name in self.read_only:
             raise InvalidArgument(f"{name} can only be read")
         _check_known(name)
         if name in BANDWIDTHS:
@@ -107,16 +107,16 @@ def _check_known(name: str) -> None:
 def _number(name: str, text: str) -> int:
     bounds = NUMBERS[name]
     value = int(text) if text.isascii() and text.isdecimal() and len(text) < 10 else -1
-    if not bounds.least <= value <= bounds.most:
+    if not bounds.minimum <= value <= bounds.maximum:
         raise InvalidArgument(
-            f"{name} takes a whole number from {bounds.least} to {bounds.most}, not {text!r}"
+            f"{name} takes a whole number from {bounds.minimum} to {bounds.maximum}, not {text!r}"
         )
     return value
 
 
-def _bandwidth(name: str, text: str) -> Bandwidth:
+def _bandwidth(name: str, text: str) -> BandwidthSchedule:
     try:
-        limit = Bandwidth.parse(text)
+        limit = BandwidthSchedule.parse(text)
         least = PEER_BANDWIDTH_MIN if name == PEER_BANDWIDTH else 0
         if any(0 < window.rate < least for window in limit.windows):
             raise ValueError(f"at least {least // 1000}K, or nothing big can be stored")

@@ -16,48 +16,48 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
-from garage_lite.core.workers.runtime.runner import IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.pending")
 
 CHECK_SECONDS: Final = 3600.0
 
 
-class LostDataWorker:
+class AbandonedWriteWorker:
     """Scans for abandoned writes at startup and every hour. `boot` identifies the current run of
     `node`."""
 
     name = "Lost upload worker"
 
-    def __init__(self, tables: Tables, node: NodeId, boot: bytes) -> None:
+    def __init__(self, tables: TableCoordinator, node: NodeId, boot: bytes) -> None:
         self._tables = tables
         self._node = node
         self._boot = boot
-        self._lost = 0
+        self._removed_count = 0
 
-    def is_lost(self, key: bytes, pending: Pending, now_ms: int) -> bool:
+    def is_abandoned(self, key: bytes, pending: Pending, now_ms: int) -> bool:
         if pending.state >= PendingState.DONE:
             return False
         if pending.state is PendingState.FENCED:
             return True
         if pending.writer == self._node and pending.boot != self._boot:
             return True
-        return now_ms > pending.lease_until_ms and self._tables.leads(key)
+        return now_ms > pending.lease_until_ms and self._tables.is_first_replica(key)
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         now_ms = self._tables.now_ms()
         async for key, value in self._rows(Table.PENDING):
             pending = Pending.decode(value)
-            if self.is_lost(key, pending, now_ms):
-                await self._give_up(key, pending)
+            if self.is_abandoned(key, pending, now_ms):
+                await self._remove_pending(key, pending)
         async for key, value in self._rows(Table.UPLOAD):
             upload = Upload.decode(value)
             removed = upload.after("remove") if upload.state is UploadState.FENCED else None
@@ -72,31 +72,33 @@ class LostDataWorker:
                 yield key, value
             await asyncio.sleep(0)
 
-    async def _give_up(self, key: bytes, pending: Pending) -> None:
-        if not self._tables.alone:
+    async def _remove_pending(self, key: bytes, pending: Pending) -> None:
+        if not self._tables.single_node:
             fenced = replace(pending, state=PendingState.FENCED)
-            if not await self._fence(key, fenced.encode(), Rule.NOT_DONE):
+            if not await self._fence(key, fenced.encode(), PreconditionKind.NOT_DONE):
                 return
         removed = replace(pending, state=PendingState.REMOVED)
-        self._lost += await self._write(key, removed.encode())
+        self._removed_count += await self._write(key, removed.encode())
 
     async def _abort(self, key: bytes, upload: Upload, removed: Upload) -> None:
-        if self._tables.alone or await self._fence(key, upload.encode(), Rule.NOT_COMPLETED):
-            self._lost += await self._write(key, removed.encode())
+        if self._tables.single_node or await self._fence(
+            key, upload.encode(), PreconditionKind.NOT_COMPLETED
+        ):
+            self._removed_count += await self._write(key, removed.encode())
 
-    async def _fence(self, key: bytes, row: bytes, rule: Rule) -> bool:
+    async def _fence(self, key: bytes, row: bytes, rule: PreconditionKind) -> bool:
         """Write the fence and return whether a quorum has it.
 
         If so many replicas reject it that no quorum is possible, the commit has won and this node
         drops its fence.
         """
         try:
-            return await self._write(key, row, Check(rule, key))
+            return await self._write(key, row, Precondition(rule, key))
         except CallerError:
-            await self._tables.unlearn(key)
+            await self._tables.drop_local(key)
             return False
 
-    async def _write(self, key: bytes, row: bytes, *checks: Check) -> bool:
+    async def _write(self, key: bytes, row: bytes, *checks: Precondition) -> bool:
         """Write the row. Return False if that is not possible now, so that the next scan retries
         it."""
         try:
@@ -109,5 +111,5 @@ class LostDataWorker:
     async def wait(self) -> None:
         await asyncio.sleep(CHECK_SECONDS)
 
-    def progress(self) -> Progress:
-        return Progress(freeform=(f"{self._lost} since the start",))
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=(f"{self._removed_count} since the start",))

@@ -20,14 +20,14 @@ from typing import Any, Final
 
 from garage_lite.core.block.resync import ARRIVAL_US
 from garage_lite.core.cluster.layout.ownership import (
-    Pushes,
-    enough,
-    holders,
-    holds,
+    PushTracker,
+    handoff_quorum,
+    is_replica,
     nodes_of,
-    places_of,
+    replica_sets,
+    shards_of,
 )
-from garage_lite.core.cluster.sync.anti_entropy import TableSync
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.exchange import Comparison
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, Unavailable
@@ -35,50 +35,50 @@ from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import TABLES, Place, Realm
-from garage_lite.core.tasks import together
+from garage_lite.core.sync.digest import TABLES, Shard, TableGroup
+from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.sync")
 
-_ALONG: Final = {
-    Realm.EVERYWHERE: (),
-    Realm.METADATA: (
+_AUXILIARY_TABLES: Final = {
+    TableGroup.CATALOG: (),
+    TableGroup.METADATA: (
         Table.INLINE,
         Table.COUNTER,
         Table.K2V_COUNTER,
-        Table.BURIED,
+        Table.DEEP_VERSION,
         Table.BALLOT,
         Table.UNDECIDED,
     ),
-    Realm.DATA: (),
+    TableGroup.DATA: (),
 }
 """Auxiliary tables of each table group. They are partitioned like the group's tables and are
 meaningless without them."""
 
 
-def any_rows(store: MetadataStore, place: Place) -> bool:
+def any_rows(store: MetadataStore, shard: Shard) -> bool:
     """Return whether this node has any row of the shard. Raises StorageFailed."""
-    for table in _tables(place):
-        start = bytes((table, place.partition))
-        end = ((table << 8) + place.partition + 1).to_bytes(2, "big")
+    for table in _tables(shard):
+        start = bytes((table, shard.partition))
+        end = ((table << 8) + shard.partition + 1).to_bytes(2, "big")
         for keys, _ in store.scan(start, end):
             if keys:
                 return True
     return False
 
 
-async def drop_rows(store: MetadataStore, place: Place) -> None:
+async def drop_rows(store: MetadataStore, shard: Shard) -> None:
     """Drop all current rows of the shard.
 
     Writers see the drop immediately, and it is durable on return. Raises DiskFull or StorageFailed.
     """
-    await asyncio.gather(*(store.drop_partition(t, place.partition) for t in _tables(place)))
+    await asyncio.gather(*(store.drop_partition(t, shard.partition) for t in _tables(shard)))
 
 
-def _tables(place: Place) -> tuple[Table, ...]:
-    return (*TABLES[place.realm], *_ALONG[place.realm])
+def _tables(shard: Shard) -> tuple[Table, ...]:
+    return (*TABLES[shard.group], *_AUXILIARY_TABLES[shard.group])
 
 
 ROUND_SECONDS: Final = 600.0
@@ -87,21 +87,21 @@ lockstep."""
 RETRY_SECONDS: Final = 10.0
 """Interval between rounds while this node's rows are awaited, or after a peer failed in
 mid-round."""
-BATCH_PLACES: Final = 32
+BATCH_SHARDS: Final = 32
 PASSES: Final = 3
 """Maximum comparisons per batch. Clients keep writing, so two busy nodes may never compare
 equal."""
-_RECALLED_AT_ONCE: Final = 16
-JOINED_AT_ONCE: Final = 4
+_CONCURRENT_RECALLS_MAX: Final = 16
+CONCURRENT_SHARDS_MAX: Final = 4
 """Shards reconciled concurrently. Each needs about a megabyte of memory."""
 
 
-class SyncWorker:
+class AntiEntropyWorker:
     """The anti-entropy worker. Each step reconciles a batch of shards with one peer."""
 
     name = "Table sync worker"
 
-    def __init__(self, sync: TableSync, *, consistent: bool) -> None:
+    def __init__(self, sync: AntiEntropy, *, consistent: bool) -> None:
         """`consistent` says whether reads and writes use quorums.
 
         If they do not, a write may exist only on this node, so rows are pushed to other nodes
@@ -114,54 +114,54 @@ class SyncWorker:
         self._recovering = sync.recovering
         self._peers = sync.peers
         self._cluster = sync.cluster
-        self._here = sync.cluster.node
+        self._node = sync.cluster.node
         self._registers = sync.tables.registers
         self._clock = sync.tables.clock
         self._entropy = sync.tables.entropy
         self._consistent = consistent
-        self._pushes = Pushes()
-        self._queue: deque[tuple[NodeId, list[Place]]] = deque()
+        self._pushes = PushTracker()
+        self._queue: deque[tuple[NodeId, list[Shard]]] = deque()
         self._wanted: set[NodeId] = set()
         """Peers to sync with as soon as possible."""
         self._retry_us = 0
         self._round_us = 0
         """Monotonic time at which the next round is due. 0 means immediately."""
         self._layout_known: tuple[Any, ...] = ()
-        self._tidied: object = None
+        self._strays_checked_at: object = None
         """The layout versions and round of the last check for stray rows. None can have arrived
         while these are unchanged."""
         self._wake = asyncio.Event()
         self._synced = -1
         """The layout version for which this node remembers having handed over its rows. This does
         not include versions that an operator marked as synced on its behalf."""
-        self._asked: dict[Place, tuple[set[NodeId], set[NodeId]]] = {}
+        self._responders: dict[Shard, tuple[set[NodeId], set[NodeId]]] = {}
         """For each stale shard, the peers that responded: those with a complete copy, and the
         others."""
-        self._compared: set[Place] = set()
+        self._compared: set[Shard] = set()
         """Shards that were synced with a peer since startup and since they were assigned to this
         node."""
         self._behind_until_us = 0.0
-        sync.layout.on_change(self._look_at_layout)
-        sync.peers.on_met(self._met)
+        sync.layout.on_change(self._on_layout_change)
+        sync.peers.on_met(self._on_peer_connected)
 
     # --- triggers and status
 
-    def everything_now(self) -> None:
+    def sync_all_now(self) -> None:
         """Start syncing all shards with all peers now."""
         self._round_us = 0
         self._wake.set()
 
-    def _met(self, node: NodeId) -> None:
+    def _on_peer_connected(self, node: NodeId) -> None:
         self._wanted.add(node)
         self._wake.set()
 
-    def _look_at_layout(self) -> None:
+    def _on_layout_change(self) -> None:
         lookup = self._layout.lookup
         known = (lookup.versions, lookup.ack_floor)
         if known != self._layout_known:
             self._layout_known = known
-            self._compared.intersection_update(places_of(lookup, self._here))
-            self.everything_now()
+            self._compared.intersection_update(shards_of(lookup, self._node))
+            self.sync_all_now()
 
     @property
     def is_behind(self) -> bool:
@@ -176,52 +176,55 @@ class SyncWorker:
         self._behind_until_us = min(self._behind_until_us, self._now_us() + 2 * ARRIVAL_US)
 
     @property
-    def places_left(self) -> int:
+    def shards_left(self) -> int:
         """Number of queued shards, summed over all peers."""
-        return sum(len(places) for _, places in self._queue)
+        return sum(len(shards) for _, shards in self._queue)
 
-    def progress(self) -> Progress:
+    def progress(self) -> WorkerProgress:
         lines = [f"{self._exchange.moved} rows exchanged since the start"]
         lookup = self._layout.lookup
-        if len(lookup.versions) > 1 and (waiting := len(self._pushes.left(lookup, self._here))):
+        if len(lookup.versions) > 1 and (
+            waiting := len(self._pushes.remaining(lookup, self._node))
+        ):
             lines.append(f"{waiting} partitions to push for layout version {self._pushes.number}")
-        if self._recovering.why is not None:
+        if self._recovering.reason is not None:
             lines.append(
-                f"recovering {len(self._recovering.left())} partitions: {self._recovering.why}"
+                f"recovering {len(self._recovering.remaining())} partitions:"
+                f" {self._recovering.reason}"
             )
-        return Progress(queue_length=self.places_left, freeform=tuple(lines))
+        return WorkerProgress(queue_length=self.shards_left, freeform=tuple(lines))
 
     # --- steps
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         lookup = self._layout.lookup
-        if not lookup.ready or lookup.nodes == (self._here,):
+        if not lookup.ready or lookup.nodes == (self._node,):
             self._caught_up()
             self._next_round()
             self._pushes.begin(lookup.ack_floor)
-            await self._conclude()
+            await self._report_progress()
             return IDLE
-        if not self._recovering.sure:
+        if not self._recovering.confirmed:
             return IDLE
         self._plan()
         if not self._queue:
             self._caught_up()
             await self._drop_strays()
-            await self._conclude()
+            await self._report_progress()
             return IDLE
-        peer, places = self._queue.popleft()
+        peer, shards = self._queue.popleft()
         try:
-            await self._sync(peer, places)
+            await self._sync(peer, shards)
         except (Unavailable, PeerFailed) as error:
             log.debug("sync with node %s: %s", peer.hex()[:16], error)
             self._queue = deque(one for one in self._queue if one[0] != peer)
             self._wanted.add(peer)
             self._retry_us = self._now_us() + int(RETRY_SECONDS * 1_000_000)
         except DamagedRow:
-            if self._recovering.why is not None:
+            if self._recovering.reason is not None:
                 raise
             await self._recovering.begin("metadata is damaged", stale=True)
-        await self._conclude()
+        await self._report_progress()
         return BUSY
 
     async def wait(self) -> None:
@@ -242,8 +245,8 @@ class SyncWorker:
         """Return whether a layout transition waits for this node's rows, or this node is
         recovering."""
         lookup = self._layout.lookup
-        pushing = len(lookup.versions) > 1 and self._pushes.any_left(lookup, self._here)
-        return pushing or self._recovering.why is not None
+        pushing = len(lookup.versions) > 1 and self._pushes.any_remaining(lookup, self._node)
+        return pushing or self._recovering.reason is not None
 
     def _plan(self) -> None:
         """Queue the work that is due, unless a round is in progress."""
@@ -260,43 +263,45 @@ class SyncWorker:
         else:
             return
         self._wanted -= wanted
-        mine = places_of(lookup, self._here)
+        mine = shards_of(lookup, self._node)
         for peer in sorted(wanted):
-            theirs = set(places_of(lookup, peer))
-            shared = [place for place in mine if place in theirs]
-            for at in range(0, len(shared), BATCH_PLACES):
-                self._queue.append((peer, shared[at : at + BATCH_PLACES]))
+            theirs = set(shards_of(lookup, peer))
+            shared = [shard for shard in mine if shard in theirs]
+            for at in range(0, len(shared), BATCH_SHARDS):
+                self._queue.append((peer, shared[at : at + BATCH_SHARDS]))
 
     def _next_round(self) -> None:
         share = int.from_bytes(self._entropy.token(2), "big") / 0xFFFF
         self._round_us = self._now_us() + int(ROUND_SECONDS * (0.8 + 0.4 * share) * 1_000_000)
 
-    async def _sync(self, peer: NodeId, places: list[Place]) -> None:
+    async def _sync(self, peer: NodeId, shards: list[Shard]) -> None:
         number, begun = self._layout.lookup.ack_floor, self._recovering.round
         for _ in range(PASSES):
-            found = await self._exchange.compare(peer, places, self._recovering.is_stale)
-            await self._reveal(peer, found, places, begun)
-            shown = [place for place in places if not self._recovering.is_stale(place)]
-            if await self._recall(peer, shown):
+            found = await self._exchange.compare(peer, shards, self._recovering.is_stale)
+            await self._reset_stale_shards(peer, found, shards, begun)
+            shown = [shard for shard in shards if not self._recovering.is_stale(shard)]
+            if await self._recover_paxos_state(peer, shown):
                 found = await self._exchange.compare(peer, shown)
             joins = [(p, found.differing[p]) for p in shown if p in found.differing]
-            if any(p not in self._compared and p.realm is not Realm.EVERYWHERE for p, _ in joins):
+            if any(p not in self._compared and p.group is not TableGroup.CATALOG for p, _ in joins):
                 self._behind_until_us = math.inf
-            for at in range(0, len(joins), JOINED_AT_ONCE):
-                some = joins[at : at + JOINED_AT_ONCE]
-                await together(self._exchange.join(peer, place, theirs) for place, theirs in some)
-            same = [place for place in shown if place not in found.unknown]
+            for at in range(0, len(joins), CONCURRENT_SHARDS_MAX):
+                some = joins[at : at + CONCURRENT_SHARDS_MAX]
+                await gather_or_cancel(
+                    self._exchange.sync_shard(peer, shard, theirs) for shard, theirs in some
+                )
+            same = [shard for shard in shown if shard not in found.unknown]
             self._compared.update(same)
-            for place in same:
-                self._pushes.pushed(number, place, peer)
+            for shard in same:
+                self._pushes.pushed(number, shard, peer)
             await self._recovering.merged(same, peer, begun, found.recovering)
             if not joins:
                 break
-            places = [place for place, _ in joins]
+            shards = [shard for shard, _ in joins]
         if found.unknown:
             self._wanted.add(peer)
 
-    async def _recall(self, peer: NodeId, places: Iterable[Place]) -> bool:
+    async def _recover_paxos_state(self, peer: NodeId, shards: Iterable[Shard]) -> bool:
         """Settle the Paxos registers that the peer knows of, in shards where this node may have
         lost its Paxos state.
 
@@ -304,46 +309,46 @@ class SyncWorker:
         exchange includes the values chosen here.
         """
         lost = {
-            place.partition
-            for place in places
-            if place.realm is not Realm.DATA and self._recovering.is_recovering(place)
+            shard.partition
+            for shard in shards
+            if shard.group is not TableGroup.DATA and self._recovering.is_recovering(shard)
         }
         order = sorted(lost)
-        for at in range(0, len(order), _RECALLED_AT_ONCE):
-            some = order[at : at + _RECALLED_AT_ONCE]
-            await together(self._registers.recall(peer, each) for each in some)
+        for at in range(0, len(order), _CONCURRENT_RECALLS_MAX):
+            some = order[at : at + _CONCURRENT_RECALLS_MAX]
+            await gather_or_cancel(self._registers.recover_from(peer, each) for each in some)
         return bool(lost)
 
-    async def _reveal(
-        self, peer: NodeId, found: Comparison, places: Iterable[Place], begun: int
+    async def _reset_stale_shards(
+        self, peer: NodeId, found: Comparison, shards: Iterable[Shard], begun: int
     ) -> None:
         """Drop the local rows of stale shards, once enough peers have all acknowledged writes."""
         fresh = []
-        for place in filter(self._recovering.is_stale, places):
-            whole, partial = self._asked.setdefault(place, (set(), set()))
-            (partial if place in found.recovering else whole).add(peer)
-            empties = self._recovering.may_empty(place, whole, partial)
+        for shard in filter(self._recovering.is_stale, shards):
+            whole, partial = self._responders.setdefault(shard, (set(), set()))
+            (partial if shard in found.recovering else whole).add(peer)
+            empties = self._recovering.may_empty(shard, whole, partial)
             if empties is None:
                 continue
-            if empties and place.realm is not Realm.EVERYWHERE:
-                await drop_rows(self._store, place)
-            fresh.append(place)
-            del self._asked[place]
+            if empties and shard.group is not TableGroup.CATALOG:
+                await drop_rows(self._store, shard)
+            fresh.append(shard)
+            del self._responders[shard]
         if fresh:
-            await self._recovering.show(fresh, begun)
-            self.everything_now()
+            await self._recovering.mark_cleaned(fresh, begun)
+            self.sync_all_now()
 
-    async def _conclude(self) -> None:
+    async def _report_progress(self) -> None:
         """Report the progress made to the layout and to the recovery state."""
         await self._recovering.end_if_done()
         history, lookup = self._layout.history, self._layout.lookup
         number = self._pushes.number
         if number != lookup.ack_floor or number <= history.floor:
             return
-        reached = history.trackers.get(Tracker.SYNC, self._here, history.floor)
-        if reached < number and not self._pushes.any_left(lookup, self._here):
+        reached = history.trackers.get(Tracker.SYNC, self._node, history.floor)
+        if reached < number and not self._pushes.any_remaining(lookup, self._node):
             # A value accepted here may have been chosen without the new replicas knowing of it.
-            await self._registers.settle_left_behind()
+            await self._registers.settle_all_undecided()
             await self._layout.synced(number)
             self._synced = number
 
@@ -353,23 +358,23 @@ class SyncWorker:
         This check runs after each change of the layout versions, and once per round.
         """
         lookup = self._layout.lookup
-        tidied = (lookup.versions, self._round_us)
-        if self._tidied == tidied:
+        checked_at = (lookup.versions, self._round_us)
+        if self._strays_checked_at == checked_at:
             return
-        held = set(places_of(lookup, self._here))
-        for place in _all_places():
-            if place in held:
+        held = set(shards_of(lookup, self._node))
+        for shard in _all_shards():
+            if shard in held:
                 continue
             # the shard may have been assigned here in the meantime
-            if not self._holds(place) and any_rows(self._store, place):
-                if not (self._may_drop(lookup) or await self._given_up(place)):
-                    self._wanted.update(nodes_of(lookup, place))
+            if not self._holds(shard) and any_rows(self._store, shard):
+                if not (self._may_drop(lookup) or await self._hand_off(shard)):
+                    self._wanted.update(nodes_of(lookup, shard))
                     return
-                await drop_rows(self._store, place)
-                log.info("Dropped the rows of partition %d: it is held elsewhere.", place.partition)
+                await drop_rows(self._store, shard)
+                log.info("Dropped the rows of partition %d: it is held elsewhere.", shard.partition)
             await asyncio.sleep(0)
-        self._digests.forget(lambda place: not self._holds(place))
-        self._tidied = tidied
+        self._digests.forget(lambda shard: not self._holds(shard))
+        self._strays_checked_at = checked_at
 
     def _may_drop(self, lookup: Lookup) -> bool:
         """Return whether rows that this node no longer owns can be dropped without consulting
@@ -379,32 +384,32 @@ class SyncWorker:
         accept them.
         """
         handed_over = self._consistent and self._synced >= lookup.versions[0]
-        return handed_over or self._recovering.why is not None
+        return handed_over or self._recovering.reason is not None
 
-    async def _given_up(self, place: Place) -> bool:
+    async def _hand_off(self, shard: Shard) -> bool:
         """Push a shard that this node no longer owns to its replicas. Return whether enough of them
         have it."""
-        peers = holders(self._layout.lookup, place)[-1].nodes
+        peers = replica_sets(self._layout.lookup, shard)[-1].nodes
         have = 0
         for peer in set(peers) & set(self._cluster.peers.connected()):
             try:
-                found = await self._exchange.compare(peer, [place])
+                found = await self._exchange.compare(peer, [shard])
                 for theirs in found.differing.values():
-                    await self._exchange.join(peer, place, theirs)
+                    await self._exchange.sync_shard(peer, shard, theirs)
             except (Unavailable, PeerFailed) as error:
                 log.debug("giving rows to node %s: %s", peer.hex()[:16], error)
                 continue
             have += not found.unknown
-        return have >= enough(peers)
+        return have >= handoff_quorum(peers)
 
-    def _holds(self, place: Place) -> bool:
-        return holds(self._layout.lookup, self._here, place)
+    def _holds(self, shard: Shard) -> bool:
+        return is_replica(self._layout.lookup, self._node, shard)
 
     def _now_us(self) -> int:
         return self._clock.monotonic_us()
 
 
-def _all_places() -> Iterable[Place]:
-    for realm in (Realm.METADATA, Realm.DATA):
+def _all_shards() -> Iterable[Shard]:
+    for realm in (TableGroup.METADATA, TableGroup.DATA):
         for partition in range(PARTITIONS):
-            yield Place(realm, partition)
+            yield Shard(realm, partition)

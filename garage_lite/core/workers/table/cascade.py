@@ -21,7 +21,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.errors import CallerError, DamagedRow, NoSuchUpload, Unavailable
 from garage_lite.core.ids import BucketId, DataId, VersionId
@@ -33,50 +33,50 @@ from garage_lite.core.model.block_lists import (
     decode_page,
     decode_part_list,
 )
-from garage_lite.core.model.objects import ObjectVersion, survivors
+from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import CascadeKind, Table
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.tasks import together
-from garage_lite.core.workers.runtime.runner import BUSY, IDLE, Progress, Step
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.cascade")
 
-SURE: Final = b"\x01"
+CONFIRMED: Final = b"\x01"
 """Value of a cascade row that was created by a cascade whose cause was already on a quorum. Any
 other value is the row key of the cause."""
 
 
-class Verdict(Enum):
-    EAT = "eat"
+class CascadeAction(Enum):
+    DELETE = "eat"
     DROP = "drop"
     """Discard the cascade, because the data must not be deleted after all."""
     WAIT = "wait"
     """The cascade cannot be decided yet."""
 
 
-async def confirmed(tables: Tables, key: bytes) -> Verdict:
+async def check_cause(tables: TableCoordinator, key: bytes) -> CascadeAction:
     """Check the cause of a local cascade row and return what to do. Raises Unavailable or
     StorageFailed."""
     cause = tables.durable().get(key)
     if cause is None:
-        return Verdict.DROP
-    if tables.alone or cause == SURE:
-        return Verdict.EAT
+        return CascadeAction.DROP
+    if tables.single_node or cause == CONFIRMED:
+        return CascadeAction.DELETE
     bucket, removed, kind = rowkeys.cascade_of(key)
     if cause[0] == Table.OBJECT:
-        return await _version(tables, cause, removed)
+        return await _check_version(tables, cause, removed)
     if cause[0] == Table.PENDING:
         row = await tables.get(cause)
         gone = row is None or Pending.decode(row).state is PendingState.REMOVED
-        return Verdict.EAT if gone else Verdict.DROP
+        return CascadeAction.DELETE if gone else CascadeAction.DROP
     if cause[0] == Table.PART:
-        return await _part(tables, bucket, cause, DataId(removed))
-    return await _upload(tables, bucket, cause, kind)
+        return await _check_part(tables, bucket, cause, DataId(removed))
+    return await _check_upload(tables, bucket, cause, kind)
 
 
-async def decide_fence(tables: Tables, key: bytes) -> Verdict:
+async def decide_fence(tables: TableCoordinator, key: bytes) -> CascadeAction:
     """Resolve pending data or an upload that is fenced on this node.
 
     If a quorum accepts the fence, the data or upload is removed. If so many replicas reject it that
@@ -85,28 +85,30 @@ async def decide_fence(tables: Tables, key: bytes) -> Verdict:
     cause = tables.durable().get(key)
     row = tables.durable().get(cause) if cause is not None else None
     if cause is None or row is None:
-        return Verdict.DROP
+        return CascadeAction.DROP
     if cause[0] == Table.PENDING:
         pending = Pending.decode(row)
-        fenced, rule = pending.state is PendingState.FENCED, Rule.NOT_DONE
+        fenced, rule = pending.state is PendingState.FENCED, PreconditionKind.NOT_DONE
         removed = replace(pending, state=PendingState.REMOVED).encode()
     else:
         upload = Upload.decode(row)
-        fenced, rule = upload.state is UploadState.FENCED, Rule.NOT_COMPLETED
+        fenced, rule = upload.state is UploadState.FENCED, PreconditionKind.NOT_COMPLETED
         removed = replace(upload, state=UploadState.REMOVED).encode()
     if not fenced:
-        return Verdict.DROP
+        return CascadeAction.DROP
     try:
-        await tables.write([Update(cause, row)], checks=[Check(rule, cause)], deletes_only=True)
+        await tables.write(
+            [Update(cause, row)], checks=[Precondition(rule, cause)], deletes_only=True
+        )
         await tables.write([Update(cause, removed)], deletes_only=True)
     except CallerError:
-        await tables.unlearn(cause)
+        await tables.drop_local(cause)
     except Unavailable:
-        return Verdict.WAIT
-    return Verdict.DROP
+        return CascadeAction.WAIT
+    return CascadeAction.DROP
 
 
-async def settle(tables: Tables, key: bytes) -> None:
+async def settle(tables: TableCoordinator, key: bytes) -> None:
     """Mark the versions that supersede the cascade's version as confirmed by a quorum.
 
     Reading them has brought them to a quorum, so they can no longer be aborted. The mark lets each
@@ -115,85 +117,95 @@ async def settle(tables: Tables, key: bytes) -> None:
     cause = tables.durable().get(key)
     if cause is None or tables.durable().get(cause) is None:
         return  # another replica has already done this
-    rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
-    sure: list[Update] = []
+    rows = await tables.versions(cause[: -rowkeys.TIMESTAMP_BYTES], [cause])
+    confirmations: list[Update] = []
     for row, value in rows:
-        version = ObjectVersion.decode(rowkeys.stamp_of(row), value)
-        if row < cause and version.may_be_void:
-            sure.append(Update(row, version._replace(sure=True).encode()))
-    if sure:
-        await tables.write(sure, deletes_only=True, new=False)
+        version = ObjectVersion.decode(rowkeys.timestamp_of(row), value)
+        if row < cause and version.may_be_aborted:
+            confirmations.append(Update(row, version._replace(quorum_confirmed=True).encode()))
+    if confirmations:
+        await tables.write(confirmations, deletes_only=True, new=False)
 
 
-async def _version(tables: Tables, cause: bytes, removed: bytes) -> Verdict:
+async def _check_version(tables: TableCoordinator, cause: bytes, removed: bytes) -> CascadeAction:
     """Allow the deletion if neither the version nor another version with the same data is live."""
-    rows = await tables.versions(cause[: -rowkeys.STAMP_BYTES], [cause])
-    versions = [ObjectVersion.decode(rowkeys.stamp_of(key), value) for key, value in rows]
-    alive = any(version.id == removed for version in survivors(versions))
-    return Verdict.DROP if alive else Verdict.EAT
+    rows = await tables.versions(cause[: -rowkeys.TIMESTAMP_BYTES], [cause])
+    versions = [ObjectVersion.decode(rowkeys.timestamp_of(key), value) for key, value in rows]
+    alive = any(version.id == removed for version in live_versions(versions))
+    return CascadeAction.DROP if alive else CascadeAction.DELETE
 
 
-async def _upload(tables: Tables, bucket: BucketId, cause: bytes, kind: bytes) -> Verdict:
+async def _check_upload(
+    tables: TableCoordinator, bucket: BucketId, cause: bytes, kind: bytes
+) -> CascadeAction:
     row = await tables.get(cause)
     upload = None if row is None else Upload.decode(row)
     if kind == CascadeKind.UPLOAD:
         gone = upload is None or upload.state is UploadState.REMOVED
-        return Verdict.EAT if gone else Verdict.DROP
+        return CascadeAction.DELETE if gone else CascadeAction.DROP
     if upload is None or upload.completed is None:
-        return Verdict.EAT
+        return CascadeAction.DELETE
     # Parts that the version refers to are kept, so its complete part list must be known first.
-    named = await _named(tables, bucket, rowkeys.upload_id_of(cause))
+    named = await _listed_data_ids(tables, bucket, rowkeys.upload_id_of(cause))
     if len(named) >= upload.completed.parts:
-        return Verdict.EAT
+        return CascadeAction.DELETE
     prefix = rowkeys.object_prefix(bucket, rowkeys.upload_name_of(cause))
-    stamp = upload.completed.stamp
+    stamp = upload.completed.timestamp
     rows = await tables.versions(prefix, [rowkeys.object_row(prefix, stamp)])
-    versions = [ObjectVersion.decode(rowkeys.stamp_of(key), value) for key, value in rows]
-    met = any(version.stamp >= stamp for version in versions)
-    alive = any(version.id == stamp.id for version in survivors(versions))
-    return Verdict.EAT if met and not alive else Verdict.WAIT
+    versions = [ObjectVersion.decode(rowkeys.timestamp_of(key), value) for key, value in rows]
+    met = any(version.timestamp >= stamp for version in versions)
+    alive = any(version.id == stamp.id for version in live_versions(versions))
+    return CascadeAction.DELETE if met and not alive else CascadeAction.WAIT
 
 
-async def _part(tables: Tables, bucket: BucketId, cause: bytes, data: DataId) -> Verdict:
+async def _check_part(
+    tables: TableCoordinator, bucket: BucketId, cause: bytes, data: DataId
+) -> CascadeAction:
     """Decide whether to delete the data of a part that was replaced by a newer part, `cause`.
 
     Once the newer part is on a quorum, it and a completion that names the replaced part are
     mutually exclusive. A part that turned out to be aborted replaced nothing.
     """
-    prefix = cause[: -2 - rowkeys.STAMP_BYTES]
+    prefix = cause[: -2 - rowkeys.TIMESTAMP_BYTES]
     upload = VersionId(prefix[-16:])
     lists = rowkeys.part_lists_prefix(bucket, upload)
     newer = tables.durable().get(cause)
     if rows_of_data(tables, cause, data):
         rows = live_parts(tables, cause)
         cause, newer = rows[0]
-        if Part.decode(newer).data == data:
-            return Verdict.DROP
+        if UploadPart.decode(newer).data == data:
+            return CascadeAction.DROP
     if newer:
         try:
-            check = Check(Rule.NOT_LISTED, lists)
+            check = Precondition(PreconditionKind.NO_PART_LISTS, lists)
             await tables.write([Update(cause, newer)], checks=[check], deletes_only=True)
         except NoSuchUpload:
-            named = await _named(tables, bucket, upload)
+            named = await _listed_data_ids(tables, bucket, upload)
             if not named:
-                return Verdict.WAIT
-            return Verdict.DROP if data in named else Verdict.EAT
-    return Verdict.DROP if data in await _named(tables, bucket, upload) else Verdict.EAT
+                return CascadeAction.WAIT
+            return CascadeAction.DROP if data in named else CascadeAction.DELETE
+    return (
+        CascadeAction.DROP
+        if data in await _listed_data_ids(tables, bucket, upload)
+        else CascadeAction.DELETE
+    )
 
 
-def live_parts(tables: Tables, row: bytes) -> list[tuple[bytes, bytes]]:
+def live_parts(tables: TableCoordinator, row: bytes) -> list[tuple[bytes, bytes]]:
     """Return the local rows with the same part number as `row`, newest first."""
-    number = row[: -rowkeys.STAMP_BYTES]
+    number = row[: -rowkeys.TIMESTAMP_BYTES]
     batches = tables.durable().scan(number, rowkeys.after_prefix(number))
     return [each for batch in batches for each in zip(*batch, strict=True) if each[1]]
 
 
-def rows_of_data(tables: Tables, row: bytes, data: DataId) -> list[bytes]:
+def rows_of_data(tables: TableCoordinator, row: bytes, data: DataId) -> list[bytes]:
     """Return the keys of those `live_parts` whose data id is `data`."""
-    return [key for key, value in live_parts(tables, row) if Part.decode(value).data == data]
+    return [key for key, value in live_parts(tables, row) if UploadPart.decode(value).data == data]
 
 
-async def _named(tables: Tables, bucket: BucketId, version: VersionId) -> set[DataId]:
+async def _listed_data_ids(
+    tables: TableCoordinator, bucket: BucketId, version: VersionId
+) -> set[DataId]:
     """Return the data ids that the part lists of a version refer to."""
     prefix = rowkeys.part_lists_prefix(bucket, version)
     named: set[DataId] = set()
@@ -203,22 +215,22 @@ async def _named(tables: Tables, bucket: BucketId, version: VersionId) -> set[Da
     return named
 
 
-BITE_CHANGES: Final = 96
+BATCH_CHANGES: Final = 96
 """Rows changed per WAL record. Their derived changes are computed without yielding, so this bounds
 how long the event loop is blocked."""
-AT_ONCE: Final = 8
-AT_ONCE_MAX: Final = 32
+CONCURRENCY_MIN: Final = 8
+CONCURRENCY_MAX: Final = 32
 """Bounds on the number of concurrent cascades in a cluster, where each waits for several round
 trips. Concurrency lets the worker keep up over slow links with clients that overwrite and delete
 many objects at once. A batch is about 20 KB."""
-EACH_SECONDS: Final = 0.005
+ROUND_TRIP_PER_TASK_SECONDS: Final = 0.005
 """One concurrent cascade is allowed per this much round-trip time. On fast links, more would only
 take CPU time from clients."""
 LEASE_SECONDS: Final = 5.0
 """Delay before retrying data that a reader has leased."""
-FOLLOW_US: Final = 30_000_000
+TAKEOVER_AFTER_US: Final = 30_000_000
 """Time that the first replica has to run a cascade before the other replicas do."""
-AGAIN_US: Final = 10_000_000
+RETRY_AFTER_US: Final = 10_000_000
 """Delay before retrying a cascade that cannot be decided yet."""
 _START: Final = bytes((Table.CASCADE,))
 _END: Final = bytes((Table.CASCADE + 1,))
@@ -230,7 +242,10 @@ class CascadeWorker:
     name = "Cascade worker"
 
     def __init__(
-        self, tables: Tables, leases: BlockLeases, round_trip: Callable[[], float] = lambda: 0.0
+        self,
+        tables: TableCoordinator,
+        leases: BlockLeases,
+        round_trip: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Data under one of the read `leases` is not deleted until the lease is released.
 
@@ -239,23 +254,28 @@ class CascadeWorker:
         self._round_trip = round_trip
         self._tables = tables
         self._leases = leases
-        self._eaten = 0
+        self._completed_count = 0
         self._waiting = False
         """Whether some cascade is left, because its data is being read or it is not due yet."""
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         self._waiting = False
-        keys = await self._some()
+        keys = await self._due_cascades()
         if not keys:
             return IDLE
         waiting = iter(keys)
 
-        async def eat_some() -> None:
+        async def process_keys() -> None:
             for key in waiting:
-                await self._try(key)
+                await self._process(key)
 
-        at_once = max(AT_ONCE, int(min(self._round_trip() / EACH_SECONDS, AT_ONCE_MAX)))
-        await together(eat_some() for _ in range(1 if self._tables.alone else at_once))
+        concurrency = max(
+            CONCURRENCY_MIN,
+            int(min(self._round_trip() / ROUND_TRIP_PER_TASK_SECONDS, CONCURRENCY_MAX)),
+        )
+        await gather_or_cancel(
+            process_keys() for _ in range(1 if self._tables.single_node else concurrency)
+        )
         return BUSY
 
     async def wait(self) -> None:
@@ -265,10 +285,10 @@ class CascadeWorker:
         except TimeoutError:
             return
 
-    def progress(self) -> Progress:
-        return Progress(freeform=(f"{self._eaten} since the start",))
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=(f"{self._completed_count} since the start",))
 
-    async def _some(self) -> list[bytes]:
+    async def _due_cascades(self) -> list[bytes]:
         """Return the cascades that are due on this node, earliest first."""
         now_us = self._tables.clock.now_us()
         async for keys, _ in self._tables.scan(_START, _END):
@@ -284,32 +304,36 @@ class CascadeWorker:
         if self._leases.held(rowkeys.cascade_of(key)[1]):
             return False
         since_us = now_us - rowkeys.due_us_of(key)
-        return since_us >= FOLLOW_US or (since_us >= 0 and self._tables.leads(_row_of(key)))
+        return since_us >= TAKEOVER_AFTER_US or (
+            since_us >= 0 and self._tables.is_first_replica(_row_of(key))
+        )
 
-    async def _try(self, key: bytes) -> None:
+    async def _process(self, key: bytes) -> None:
         try:
-            if rowkeys.cascade_of(key)[2] == CascadeKind.SETTLE:
+            if rowkeys.cascade_of(key)[2] == CascadeKind.SUPERSEDED:
                 await settle(self._tables, key)
-                verdict = Verdict.DROP
+                action = CascadeAction.DROP
             elif rowkeys.cascade_of(key)[2] == CascadeKind.FENCE:
-                verdict = await decide_fence(self._tables, key)
+                action = await decide_fence(self._tables, key)
             else:
-                verdict = await confirmed(self._tables, key)
-            if verdict is Verdict.EAT and (self._tables.leads(_row_of(key)) or self._left(key)):
-                await self._eat(key)
-                self._eaten += 1
+                action = await check_cause(self._tables, key)
+            if action is CascadeAction.DELETE and (
+                self._tables.is_first_replica(_row_of(key)) or self._may_have_data(key)
+            ):
+                await self._delete_data(key)
+                self._completed_count += 1
                 return
         except (Unavailable, DamagedRow) as error:
             log.debug("a cascade waits: %s", error)
-            verdict = Verdict.WAIT
+            action = CascadeAction.WAIT
         changes = [Update(key, b"")]
-        if verdict is Verdict.WAIT:
-            later_us = self._tables.clock.now_us() + AGAIN_US
-            cause = self._tables.durable().get(key) or SURE
+        if action is CascadeAction.WAIT:
+            later_us = self._tables.clock.now_us() + RETRY_AFTER_US
+            cause = self._tables.durable().get(key) or CONFIRMED
             changes.append(Update(rowkeys.cascade_row(*rowkeys.cascade_of(key), later_us), cause))
         await self._tables.write(changes, deletes_only=True)
 
-    def _left(self, key: bytes) -> bool:
+    def _may_have_data(self, key: bytes) -> bool:
         """Return whether, judging by local rows, some of the cascade's data may still exist.
 
         Only tombstones prove that the work is done. If there are no rows at all, this node may have
@@ -317,53 +341,53 @@ class CascadeWorker:
         """
         bucket, removed, kind = rowkeys.cascade_of(key)
         start, here = _OWNED[kind](bucket, removed), self._tables.durable()
-        buried = False
+        has_tombstones = False
         for _, values in here.scan(start, rowkeys.after_prefix(start)):
             if any(values):
                 return True
-            buried = buried or bool(values)
-        if (here.get(key) or SURE)[0] == Table.PART:
+            has_tombstones = has_tombstones or bool(values)
+        if (here.get(key) or CONFIRMED)[0] == Table.PART:
             # Only a part's rows show whether it was replaced. Its data is collected anyway when the
             # upload ends.
             return bool(self._replaced(key))
-        return not buried
+        return not has_tombstones
 
-    async def _eat(self, key: bytes) -> None:
+    async def _delete_data(self, key: bytes) -> None:
         bucket, removed, kind = rowkeys.cascade_of(key)
-        bites = {
+        batches = {
             CascadeKind.DATA: self._data,
             CascadeKind.PARTS: self._part_lists,
             CascadeKind.UPLOAD: self._upload,
             CascadeKind.COMPLETED: self._completed,
         }[kind]
-        bite: list[Change] = self._replaced(key)
-        async for changes in bites(bucket, removed):
-            bite += changes
-            if len(bite) >= BITE_CHANGES:
-                await self._write(bite)
-                bite = []
-        await self._write(bite, [Update(key, b"")])
+        batch: list[Change] = self._replaced(key)
+        async for changes in batches(bucket, removed):
+            batch += changes
+            if len(batch) >= BATCH_CHANGES:
+                await self._write(batch)
+                batch = []
+        await self._write(batch, [Update(key, b"")])
 
     def _replaced(self, key: bytes) -> list[Change]:
         """Return tombstones for the rows of a part that was replaced by a newer part with the same
         number."""
         _, removed, kind = rowkeys.cascade_of(key)
-        cause = self._tables.durable().get(key) or SURE
+        cause = self._tables.durable().get(key) or CONFIRMED
         if kind != CascadeKind.DATA or cause[0] != Table.PART:
             return []
         return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
 
-    async def _write(self, bite: list[Change], last: Sequence[Change] = ()) -> None:
+    async def _write(self, batch: list[Change], last: Sequence[Change] = ()) -> None:
         """Write a batch of changes, followed by `last`.
 
         On a single node this is one WAL record. In a cluster, whatever a row refers to is deleted
         before the row itself, and the cascade row is deleted last.
         """
-        if self._tables.alone:
-            await self._tables.write([*bite, *last], deletes_only=True)
+        if self._tables.single_node:
+            await self._tables.write([*batch, *last], deletes_only=True)
             return
-        named = [one for one in bite if one.key[0] in (Table.BLOCK_REF, Table.CASCADE)]
-        rest = [one for one in bite if one.key[0] not in (Table.BLOCK_REF, Table.CASCADE)]
+        named = [one for one in batch if one.key[0] in (Table.BLOCK_REF, Table.CASCADE)]
+        rest = [one for one in batch if one.key[0] not in (Table.BLOCK_REF, Table.CASCADE)]
         for changes in (named, rest, last):
             if changes:
                 await self._tables.write(changes, deletes_only=True)
@@ -382,7 +406,7 @@ class CascadeWorker:
 
     async def _upload(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
         async for key, value in self._rows(rowkeys.parts_prefix(bucket, VersionId(removed))):
-            yield [_cascade_data(bucket, Part.decode(value).data), Update(key, b"")]
+            yield [_cascade_data(bucket, UploadPart.decode(value).data), Update(key, b"")]
 
     async def _completed(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
         version = VersionId(removed)
@@ -390,9 +414,9 @@ class CascadeWorker:
         async for _, value in self._rows(rowkeys.part_lists_prefix(bucket, version)):
             named.update(part.data for part in decode_part_list(value))
         async for key, value in self._rows(rowkeys.parts_prefix(bucket, version)):
-            data = Part.decode(value).data
-            goes = [] if data in named else [_cascade_data(bucket, data)]
-            yield [*goes, Update(key, b"")]
+            data = UploadPart.decode(value).data
+            unused = [] if data in named else [_cascade_data(bucket, data)]
+            yield [*unused, Update(key, b"")]
 
     async def _rows(self, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
         async for keys, values in self._tables.scan(prefix, rowkeys.after_prefix(prefix)):
@@ -401,7 +425,7 @@ class CascadeWorker:
 
 
 def _cascade_data(bucket: BucketId, data: DataId) -> Update:
-    return Update(rowkeys.cascade_row(bucket, data, CascadeKind.DATA), SURE)
+    return Update(rowkeys.cascade_row(bucket, data, CascadeKind.DATA), CONFIRMED)
 
 
 def _row_of(key: bytes) -> bytes:

@@ -20,7 +20,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mappi
 from itertools import groupby
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import (
@@ -31,12 +31,12 @@ from garage_lite.core.model.block_lists import (
     decode_part_list,
 )
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import CascadeKind, Table, after_prefix, in_bucket, stamp_of
-from garage_lite.core.model.uploads import Part, Upload, UploadState
-from garage_lite.core.store.catalog.alias_check import alias_faults
+from garage_lite.core.model.rowkeys import CascadeKind, Table, after_prefix, in_bucket, timestamp_of
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.store.catalog.alias_check import find_alias_inconsistencies
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.workers.runtime.repair import breathe
-from garage_lite.core.workers.table.cascade import SURE
+from garage_lite.core.workers.runtime.repair import yield_to_loop
+from garage_lite.core.workers.table.cascade import CONFIRMED
 
 SLICE_IDS: Final = 50_000
 """Maximum ids in memory, at about 100 bytes each. Each slice costs one scan of its bucket."""
@@ -44,7 +44,7 @@ BATCH_REFS: Final = 4_096
 """References checked together, so that an object's block-list pages are read once for many
 references."""
 _ALIVE: Final = (UploadState.OPEN, UploadState.FENCED)
-_UNDER_WAY: Final = (PendingState.WRITING, PendingState.FENCED)
+_PENDING_STATES: Final = (PendingState.WRITING, PendingState.FENCED)
 _BUCKET: Final = slice(2, 34)
 _ID: Final = slice(34, 50)
 
@@ -52,24 +52,24 @@ Rows = AsyncIterator[tuple[bytes, bytes]]
 Scan = Callable[[bytes, bytes], Rows]
 
 
-class _Bucketwise:
+class _PerBucketScan:
     """Scans the ids that the row keys of a table start with, bucket by bucket."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
-        self.looked_at = 0
+        self.scanned = 0
 
     async def _slices(self, table: Table) -> AsyncIterator[tuple[BucketId, set[bytes]]]:
         """Yield, per bucket, up to SLICE_IDS ids at a time for which this node has a live row."""
         bucket, ids = BucketId(b""), set[bytes]()
-        async for key, value in self._here(bytes((table,)), bytes((table + 1,))):
+        async for key, value in self._scan_local(bytes((table,)), bytes((table + 1,))):
             if key[_BUCKET] != bucket or len(ids) >= SLICE_IDS:
                 if ids:
                     yield bucket, ids
                 bucket, ids = BucketId(key[_BUCKET]), set()
             if value and key[_ID] not in ids:
                 ids.add(key[_ID])
-                self.looked_at += 1
+                self.scanned += 1
         if ids:
             yield bucket, ids
 
@@ -77,40 +77,44 @@ class _Bucketwise:
         """Return whether this node already has a cascade for the suspect."""
         return self._tables.durable().get(suspect) is not None
 
-    async def _here(self, start: bytes, end: bytes) -> Rows:
+    async def _scan_local(self, start: bytes, end: bytes) -> Rows:
         """Yield this node's own rows in the range."""
         for keys, values in self._tables.durable().scan(start, end):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
-            await breathe()
+            await yield_to_loop()
 
-    async def _everywhere(self, start: bytes, end: bytes) -> Rows:
+    async def _scan_quorum(self, start: bytes, end: bytes) -> Rows:
         """Yield the rows in the range from a quorum read."""
         async for keys, values in self._tables.scan(start, end):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
 
 
-class VersionRepair(_Bucketwise):
+class VersionRepair(_PerBucketScan):
     name = "version repair worker"
 
     async def find(self) -> AsyncIterator[Sequence[bytes]]:
         for table, kind in ((Table.PAGE, CascadeKind.DATA), (Table.PART_LIST, CascadeKind.PARTS)):
             async for bucket, ids in self._slices(table):
-                left = await _without_owner(self._here, bucket, kind, ids)
+                left = await _without_owner(self._scan_local, bucket, kind, ids)
                 found = (rowkeys.cascade_row(bucket, one, kind) for one in sorted(left))
                 yield [suspect for suspect in found if not self._queued(suspect)]
 
-    async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
+    async def fixes(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
         found: dict[bytes, list[Change]] = {}
         for (bucket, kind), group in _by_bucket_and_kind(suspects):
-            ids = {removed for removed in group if not await self._under_way(bucket, kind, removed)}
-            for one in await _without_owner(self._everywhere, bucket, kind, ids):
+            ids = {
+                removed
+                for removed in group
+                if not await self._is_being_written(bucket, kind, removed)
+            }
+            for one in await _without_owner(self._scan_quorum, bucket, kind, ids):
                 cascade = rowkeys.cascade_row(bucket, one, kind)
-                found[cascade] = [Update(cascade, SURE)]
+                found[cascade] = [Update(cascade, CONFIRMED)]
         return found
 
-    async def _under_way(self, bucket: BucketId, kind: bytes, removed: bytes) -> bool:
+    async def _is_being_written(self, bucket: BucketId, kind: bytes, removed: bytes) -> bool:
         """Return whether the data may still be being written.
 
         This must be checked before looking for the owner, because the pending state ends in the
@@ -121,16 +125,16 @@ class VersionRepair(_Bucketwise):
         return await _is_pending(self._tables, bucket, DataId(removed))
 
 
-class UploadRepair(_Bucketwise):
+class UploadRepair(_PerBucketScan):
     name = "multipart_upload repair worker"
 
     async def find(self) -> AsyncIterator[Sequence[bytes]]:
         async for bucket, ids in self._slices(Table.PART):
-            left = ids - set(await _uploads(self._here, bucket, ids, alive=True))
+            left = ids - set(await _uploads(self._scan_local, bucket, ids, alive=True))
             found = (_parts_of(bucket, upload) for upload in sorted(left))
             yield [suspect for suspect in found if not self._queued(suspect)]
 
-    async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
+    async def fixes(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
         """Return a cascade for each suspect whose upload is no longer open.
 
         An upload that has ended is given as the cause. The cascade then makes sure that it knows
@@ -138,20 +142,20 @@ class UploadRepair(_Bucketwise):
         """
         found: dict[bytes, list[Change]] = {}
         for (bucket, _), ids in _by_bucket_and_kind(suspects):
-            alive = await _uploads(self._everywhere, bucket, ids, alive=True)
-            ended = await _uploads(self._everywhere, bucket, ids, alive=False)
+            alive = await _uploads(self._scan_quorum, bucket, ids, alive=True)
+            ended = await _uploads(self._scan_quorum, bucket, ids, alive=False)
             for upload in ids - set(alive):
                 cascade = _parts_of(bucket, upload)
-                found[cascade] = [Update(cascade, ended.get(upload, SURE))]
+                found[cascade] = [Update(cascade, ended.get(upload, CONFIRMED))]
         return found
 
 
 class BlockRefRepair:
     name = "block_ref repair worker"
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
-        self.looked_at = 0
+        self.scanned = 0
 
     async def find(self) -> AsyncIterator[Sequence[bytes]]:
         start, end = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
@@ -161,13 +165,13 @@ class BlockRefRepair:
                 reference = BlockRef.decode(value)
                 if not reference.deleted:
                     batch.append((key, reference.bucket))
-            await breathe()
+            await yield_to_loop()
             if len(batch) >= BATCH_REFS:
                 yield await self._without_page(batch)
                 batch = []
         yield await self._without_page(batch)
 
-    async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
+    async def fixes(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
         left: list[tuple[bytes, BucketId]] = []
         for key in suspects:
             row = self._tables.durable().get(key)
@@ -186,7 +190,7 @@ class BlockRefRepair:
     async def _without_page(self, references: list[tuple[bytes, BucketId]]) -> list[bytes]:
         """Return the references that appear in no block-list page, either locally or on a
         quorum."""
-        self.looked_at += len(references)
+        self.scanned += len(references)
         lost: list[bytes] = []
 
         def owner(one: tuple[bytes, BucketId]) -> tuple[BucketId, DataId]:
@@ -195,15 +199,19 @@ class BlockRefRepair:
         for (bucket, data), group in groupby(sorted(references, key=owner), owner):
             wanted = {BlockHash(key[2:34]): key for key, _ in group}
             prefix = rowkeys.pages_prefix(bucket, data)
-            _strike_named(wanted, (page for _, page in self._tables.durable().with_prefix(prefix)))
+            _discard_listed(
+                wanted, (page for _, page in self._tables.durable().with_prefix(prefix))
+            )
             if wanted:
-                _strike_named(wanted, (page for _, page in await self._tables.with_prefix(prefix)))
+                _discard_listed(
+                    wanted, (page for _, page in await self._tables.with_prefix(prefix))
+                )
             lost += wanted.values()
-            await breathe()
+            await yield_to_loop()
         return lost
 
 
-def _strike_named(wanted: dict[BlockHash, bytes], pages: Iterable[bytes]) -> None:
+def _discard_listed(wanted: dict[BlockHash, bytes], pages: Iterable[bytes]) -> None:
     for page in pages:
         for entry in decode_page(page) if page else ():
             wanted.pop(entry.hash, None)
@@ -228,9 +236,9 @@ def _by_bucket_and_kind(
     return list(found.items())
 
 
-async def _is_pending(tables: Tables, bucket: BucketId, data: DataId) -> bool:
+async def _is_pending(tables: TableCoordinator, bucket: BucketId, data: DataId) -> bool:
     row = await tables.get(rowkeys.pending_row(bucket, data))
-    return row is not None and Pending.decode(row).state in _UNDER_WAY
+    return row is not None and Pending.decode(row).state in _PENDING_STATES
 
 
 async def _without_owner(scan: Scan, bucket: BucketId, kind: bytes, ids: set[bytes]) -> set[bytes]:
@@ -239,18 +247,18 @@ async def _without_owner(scan: Scan, bucket: BucketId, kind: bytes, ids: set[byt
     left = set(ids)
     if not left:
         return left
-    async for key, value in _of(scan, Table.OBJECT, bucket):
-        stamp = stamp_of(key)
+    async for key, value in _bucket_rows(scan, Table.OBJECT, bucket):
+        stamp = timestamp_of(key)
         if stamp.id in left and not ObjectVersion.decode(stamp, value).removed:
             left.discard(stamp.id)
     if kind == CascadeKind.PARTS:
         return left - set(await _uploads(scan, bucket, left, alive=True))
-    async for _, value in _of(scan, Table.PART_LIST, bucket):
+    async for _, value in _bucket_rows(scan, Table.PART_LIST, bucket):
         if value:
             left.difference_update(part.data for part in decode_part_list(value))
-    async for _, value in _of(scan, Table.PART, bucket):
+    async for _, value in _bucket_rows(scan, Table.PART, bucket):
         if value:
-            left.discard(Part.decode(value).data)
+            left.discard(UploadPart.decode(value).data)
     return left
 
 
@@ -260,14 +268,14 @@ async def _uploads(
     """Return the row keys, by id, of the uploads in `ids` that are alive or, if `alive` is false,
     have ended."""
     found: dict[bytes, bytes] = {}
-    async for key, value in _of(scan, Table.UPLOAD, bucket):
+    async for key, value in _bucket_rows(scan, Table.UPLOAD, bucket):
         upload = rowkeys.upload_id_of(key)
         if upload in ids and (Upload.decode(value).state in _ALIVE) == alive:
             found[upload] = key
     return found
 
 
-async def _of(scan: Scan, table: Table, bucket: BucketId) -> Rows:
+async def _bucket_rows(scan: Scan, table: Table, bucket: BucketId) -> Rows:
     prefix = in_bucket(table, bucket)
     async for key, value in scan(prefix, after_prefix(prefix)):
         yield key, value
@@ -276,15 +284,15 @@ async def _of(scan: Scan, table: Table, bucket: BucketId) -> Rows:
 class AliasRepair:
     name = "bucket_alias repair worker"
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
-        self.looked_at = 0
+        self.scanned = 0
 
     async def find(self) -> AsyncIterator[Collection[bytes]]:
-        faults = alias_faults(self._tables.durable(), self._tables.stamp())
-        self.looked_at = len(faults)
+        faults = find_alias_inconsistencies(self._tables.durable(), self._tables.next_timestamp())
+        self.scanned = len(faults)
         yield list(faults)
 
-    async def mends(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
-        faults = alias_faults(self._tables.latest(), self._tables.stamp())
+    async def fixes(self, suspects: Sequence[bytes]) -> Mapping[bytes, Sequence[Change]]:
+        faults = find_alias_inconsistencies(self._tables.latest(), self._tables.next_timestamp())
         return {suspect: [faults[suspect]] for suspect in suspects if suspect in faults}

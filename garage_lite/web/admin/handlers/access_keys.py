@@ -10,7 +10,12 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import Fields, date_ms, date_text, optional_date_text
+from garage_lite.web.admin.protocol.fields import (
+    AdminFields,
+    format_date,
+    format_optional_date,
+    parse_date_ms,
+)
 
 LIST_MAX: Final = 10_000
 """Default limit of a list request."""
@@ -27,33 +32,33 @@ class _Changes(NamedTuple):
     create_bucket: bool | None
 
 
-async def list_keys(context: AdminContext, fields: Fields) -> Any:
+async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     now_ms = context.now_ms()
     return [
         {
             "id": key.id,
             "name": key.name.value,
-            "created": date_text(key.created_ms),
-            "expiration": optional_date_text(key.expiration_ms.value),
+            "created": format_date(key.created_ms),
+            "expiration": format_optional_date(key.expiration_ms.value),
             "expired": key.expired(now_ms),
         }
         for key in _page(context, fields, LIST_MAX)
     ]
 
 
-async def list_keys_info(context: AdminContext, fields: Fields) -> Any:
+async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
     return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
 
 
-def _page(context: AdminContext, fields: Fields, limit_default: int) -> list[AccessKey]:
+def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
     offset = fields.optional_text("offset") or ""
     limit = fields.query_number("limit")
     fields.end()
-    found = (key for key in context.directory.access_keys() if key.id >= offset)
+    found = (key for key in context.catalog.access_keys() if key.id >= offset)
     return list(islice(found, limit_default if limit is None else limit))
 
 
-async def get_key(context: AdminContext, fields: Fields) -> Any:
+async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, search = fields.optional_text("id"), fields.optional_text("search")
     show_secret = fields.query_flag("showSecretKey")
     fields.end()
@@ -63,7 +68,7 @@ async def get_key(context: AdminContext, fields: Fields) -> Any:
     return key_json(context, key, show_secret=show_secret)
 
 
-async def create_key(context: AdminContext, fields: Fields) -> Any:
+async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     fields.end()
     name = "Unnamed key" if changes.name is None else changes.name
@@ -73,7 +78,7 @@ async def create_key(context: AdminContext, fields: Fields) -> Any:
     return key_json(context, existing_key(context, key.id), show_secret=True)
 
 
-async def import_key(context: AdminContext, fields: Fields) -> Any:
+async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
     name = fields.optional_text("name")
     fields.end()
@@ -81,7 +86,7 @@ async def import_key(context: AdminContext, fields: Fields) -> Any:
     return key_json(context, existing_key(context, key_id))
 
 
-async def update_key(context: AdminContext, fields: Fields) -> Any:
+async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     changes = fields.inner("body", _changes) or _Changes(None, False, None, None)
     fields.end()
@@ -94,7 +99,7 @@ async def update_key(context: AdminContext, fields: Fields) -> Any:
     return key_json(context, existing_key(context, key.id))
 
 
-async def delete_key(context: AdminContext, fields: Fields) -> Any:
+async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     fields.end()
     await context.keys.delete(key.id)
@@ -102,7 +107,7 @@ async def delete_key(context: AdminContext, fields: Fields) -> Any:
 
 def existing_key(context: AdminContext, key_id: str) -> AccessKey:
     """Return the access key with this id. Raises AdminError (NoSuchAccessKey)."""
-    key = context.directory.key(key_id)
+    key = context.catalog.key(key_id)
     if key is None:
         raise _no_such_key(key_id)
     return key
@@ -111,16 +116,16 @@ def existing_key(context: AdminContext, key_id: str) -> AccessKey:
 def key_json(context: AdminContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "accessKeyId": key.id,
-        "created": date_text(key.created_ms),
+        "created": format_date(key.created_ms),
         "name": key.name.value,
-        "expiration": optional_date_text(key.expiration_ms.value),
+        "expiration": format_optional_date(key.expiration_ms.value),
         "expired": key.expired(context.now_ms()),
     }
     if show_secret:
         shown["secretAccessKey"] = key.secret
     return shown | {
         "permissions": {"createBucket": key.create_bucket.value},
-        "buckets": [_bucket_json(bucket, key) for bucket in context.directory.buckets_of(key.id)],
+        "buckets": [_bucket_json(bucket, key) for bucket in context.catalog.buckets_of(key.id)],
     }
 
 
@@ -143,7 +148,7 @@ def permissions_json(permissions: Permission) -> dict[str, bool]:
     }
 
 
-def read_permissions(fields: Fields) -> Permission:
+def read_permissions(fields: AdminFields) -> Permission:
     found = Permission.NONE
     for name, right in (
         ("read", Permission.READ),
@@ -166,7 +171,7 @@ def _no_such_key(wanted: str) -> AdminError:
     return AdminError("NoSuchAccessKey", f"Access key not found: {wanted[:200]}")
 
 
-def _changes(fields: Fields) -> _Changes:
+def _changes(fields: AdminFields) -> _Changes:
     expiration = fields.optional_text("expiration")
     never = fields.flag("neverExpires")
     if never and expiration is not None:
@@ -177,6 +182,6 @@ def _changes(fields: Fields) -> _Changes:
     return _Changes(
         fields.optional_text("name"),
         never or expiration is not None,
-        None if expiration is None else date_ms(expiration),
+        None if expiration is None else parse_date_ms(expiration),
         create_bucket,
     )

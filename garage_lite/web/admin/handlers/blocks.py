@@ -16,7 +16,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 _RETRIES_MAX: Final = 10_000
 """Maximum number of blocks in one RetryBlockResync request."""
@@ -29,7 +29,7 @@ _REFERENCES_MAX: Final = 10_000
 """Maximum number of references to one block that are resolved at once."""
 
 
-async def list_block_errors(context: AdminContext, fields: Fields) -> Any:
+async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     now_us = context.clock.now_us()
     shown = []
@@ -37,7 +37,7 @@ async def list_block_errors(context: AdminContext, fields: Fields) -> Any:
         shown.append(
             {
                 "blockHash": block.hex(),
-                "refcount": context.blocks.facts(block).live,
+                "refcount": context.blocks.local_state(block).live,
                 "errorCount": entry.errors,
                 "lastTrySecsAgo": max(0, now_us - (entry.last_error_us or 0)) // 1_000_000,
                 "nextTryInSecs": max(0, entry.due_us - now_us) // 1_000_000,
@@ -47,7 +47,7 @@ async def list_block_errors(context: AdminContext, fields: Fields) -> Any:
     return shown
 
 
-async def retry_block_resync(context: AdminContext, fields: Fields) -> Any:
+async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
     """Resync blocks now, as if they had never failed."""
     every, named = fields.flag("all"), fields.texts("blockHashes")
     fields.end()
@@ -60,12 +60,12 @@ async def retry_block_resync(context: AdminContext, fields: Fields) -> Any:
     else:
         blocks = [await _block(context, text) for text in named]
     for block in blocks:
-        await context.blocks.look_again(block)
+        await context.blocks.queue_resync(block)
     context.resync.notify()
     return {"count": len(blocks)}
 
 
-async def get_block_info(context: AdminContext, fields: Fields) -> Any:
+async def get_block_info(context: AdminContext, fields: AdminFields) -> Any:
     text = fields.text("blockHash")
     fields.end()
     block = await (_block if len(text) == 2 * BLOCK_HASH_BYTES else _by_prefix)(context, text)
@@ -77,7 +77,7 @@ async def get_block_info(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def purge_blocks(context: AdminContext, fields: Fields) -> Any:
+async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
     """Delete every version and upload that references one of the given lost blocks."""
     named = fields.texts("blockHashes")
     fields.end()
@@ -92,7 +92,7 @@ async def purge_blocks(context: AdminContext, fields: Fields) -> Any:
         for one in await _users(context, block):
             if not one.reference.deleted:
                 await _purge(context, block, one, counts)
-        await context.blocks.look_again(block)
+        await context.blocks.queue_resync(block)
         counts["blocksPurged"] += 1
     context.resync.notify()
     return counts
@@ -103,7 +103,7 @@ async def _purge(
 ) -> None:
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
-        bucket = context.directory.bucket_by_id(one.reference.bucket)
+        bucket = context.catalog.bucket_by_id(one.reference.bucket)
         await delete_many(tables, bucket, [DeleteKey(one.user.key, one.user.version.version_id)])
         counts["versionsDeleted"] += 1
         counts["objectsDeleted"] += 1

@@ -26,7 +26,7 @@ from garage_lite.core.model.website import (
     check,
 )
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.s3.handlers import cors, lifecycle
 from garage_lite.web.s3.protocol.config_xml import tree_element
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -67,7 +67,7 @@ def _read(what: str, rules: list[Any], read: Callable[[Iterable[Element]], T]) -
         raise bad_request(error.message) from error
 
 
-def read_website(fields: Fields, before: WebsiteDocument | None) -> WebsiteDocument | None:
+def read_website(fields: AdminFields, before: WebsiteDocument | None) -> WebsiteDocument | None:
     """Parse `websiteAccess`; return None if it disables the website.
 
     As in Garage, the routing rules of `before` are kept if none are given. Raises AdminError or
@@ -76,29 +76,29 @@ def read_website(fields: Fields, before: WebsiteDocument | None) -> WebsiteDocum
     enabled = fields.flag("enabled")
     index, error = fields.optional_text("indexDocument"), fields.optional_text("errorDocument")
     rules = fields.optional_list("routingRules")
-    every = fields.inner("redirectAllRequestsTo", _read_redirect_all)
+    redirect_all = fields.inner("redirectAllRequestsTo", _read_redirect_all)
     if not enabled:
         if index is not None or error is not None:
             raise bad_request(
                 "Cannot specify indexDocument or errorDocument when disabling website access."
             )
         return None
-    if index is None and every is None:
+    if index is None and redirect_all is None:
         raise bad_request("Please specify indexDocument when enabling website access.")
     found = WebsiteDocument(
         index_document=DEFAULT_INDEX if index is None else index, error_document=error
     )
-    if every is not None:
-        found["redirect_all"] = every
+    if redirect_all is not None:
+        found["redirect_all"] = redirect_all
     elif rules is None and before is not None and "rules" in before:
         found["rules"] = before["rules"]
     if rules:
-        found["rules"] = [_read_rule(Fields(rule, "a routing rule")) for rule in rules]
+        found["rules"] = [_read_rule(AdminFields(rule, "a routing rule")) for rule in rules]
     check(found)
     return found
 
 
-def _read_redirect_all(fields: Fields) -> RedirectAll:
+def _read_redirect_all(fields: AdminFields) -> RedirectAll:
     found = RedirectAll(host=fields.text("HostName"))
     protocol = fields.optional_text("Protocol")
     if protocol is not None:
@@ -106,7 +106,7 @@ def _read_redirect_all(fields: Fields) -> RedirectAll:
     return found
 
 
-def _read_rule(fields: Fields) -> RoutingRule:
+def _read_rule(fields: AdminFields) -> RoutingRule:
     condition = fields.inner("Condition", _read_condition)
     redirect = fields.inner("Redirect", _read_redirect)
     fields.end()
@@ -121,14 +121,14 @@ def _read_rule(fields: Fields) -> RoutingRule:
     return rule
 
 
-def _read_condition(fields: Fields) -> tuple[str | None, int | None]:
+def _read_condition(fields: AdminFields) -> tuple[str | None, int | None]:
     return (
         fields.optional_text("KeyPrefixEquals"),
         fields.optional_number("HttpErrorCodeReturnedEquals"),
     )
 
 
-def _read_redirect(fields: Fields) -> RedirectTo:
+def _read_redirect(fields: AdminFields) -> RedirectTo:
     code = fields.optional_number("HttpRedirectCode")
     found = RedirectTo(code=DEFAULT_CODE if code is None else code)
     host, protocol = fields.optional_text("HostName"), fields.optional_text("Protocol")
@@ -152,20 +152,20 @@ def website_json(document: WebsiteDocument) -> dict[str, Any]:
         "errorDocument": document["error_document"],
         "routingRules": [_rule_json(rule) for rule in document.get("rules", [])],
     }
-    every = document.get("redirect_all")
-    if every is not None:
-        shown["redirectAllRequestsTo"] = _present(
-            HostName=every["host"], Protocol=every.get("protocol")
+    redirect_all = document.get("redirect_all")
+    if redirect_all is not None:
+        shown["redirectAllRequestsTo"] = _without_none(
+            HostName=redirect_all["host"], Protocol=redirect_all.get("protocol")
         )
     return shown
 
 
 def _rule_json(rule: RoutingRule) -> dict[str, Any]:
     redirect = rule["redirect"]
-    condition = _present(
+    condition = _without_none(
         HttpErrorCodeReturnedEquals=rule.get("error"), KeyPrefixEquals=rule.get("prefix")
     )
-    target = _present(
+    target = _without_none(
         HostName=redirect.get("host"),
         Protocol=redirect.get("protocol"),
         HttpRedirectCode=redirect["code"],
@@ -175,5 +175,5 @@ def _rule_json(rule: RoutingRule) -> dict[str, Any]:
     return {"Condition": condition or None, "Redirect": target}
 
 
-def _present(**members: Any) -> dict[str, Any]:
+def _without_none(**members: Any) -> dict[str, Any]:
     return {name: value for name, value in members.items() if value is not None}

@@ -30,17 +30,17 @@ from garage_lite.web.admin.handlers.bucket_config import (
 )
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import Fields, date_text
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
 MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
-async def list_buckets(context: AdminContext, fields: Fields) -> Any:
+async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     return [
         {
             "id": bucket.id.hex(),
-            "created": date_text(bucket.created_ms),
+            "created": format_date(bucket.created_ms),
             "globalAliases": _aliases(bucket),
             "localAliases": [
                 {"accessKeyId": key_id, "alias": name} for key_id, name in local_aliases_of(bucket)
@@ -50,7 +50,7 @@ async def list_buckets(context: AdminContext, fields: Fields) -> Any:
     ]
 
 
-async def list_buckets_info(context: AdminContext, fields: Fields) -> Any:
+async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
     shown = []
     for bucket in _page(context, fields, INFO_LIST_MAX):
         shown.append(await bucket_json(context, bucket.id))
@@ -58,16 +58,16 @@ async def list_buckets_info(context: AdminContext, fields: Fields) -> Any:
     return shown
 
 
-def _page(context: AdminContext, fields: Fields, limit_default: int) -> list[Bucket]:
+def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
     offset = fields.optional_text("offset")
     limit = fields.query_number("limit")
     fields.end()
     start = b"" if offset is None else bucket_id(offset)
-    found = (bucket for bucket in context.directory.buckets() if bucket.id >= start)
+    found = (bucket for bucket in context.catalog.buckets() if bucket.id >= start)
     return list(islice(found, limit_default if limit is None else limit))
 
 
-async def get_bucket(context: AdminContext, fields: Fields) -> Any:
+async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
     match wanted:
@@ -84,7 +84,7 @@ async def get_bucket(context: AdminContext, fields: Fields) -> Any:
     return await bucket_json(context, found)
 
 
-async def create_bucket(context: AdminContext, fields: Fields) -> Any:
+async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
     fields.end()
@@ -94,12 +94,12 @@ async def create_bucket(context: AdminContext, fields: Fields) -> Any:
     return await bucket_json(context, made)
 
 
-def _local_alias(fields: Fields) -> LocalAlias:
+def _local_alias(fields: AdminFields) -> LocalAlias:
     key_id, name = fields.text("accessKeyId"), fields.text("alias")
     return LocalAlias(key_id, name, fields.inner("allow", read_permissions) or Permission.NONE)
 
 
-async def update_bucket(context: AdminContext, fields: Fields) -> Any:
+async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     settings = fields.inner("body", partial(_settings, bucket)) or {}
     fields.end()
@@ -108,7 +108,7 @@ async def update_bucket(context: AdminContext, fields: Fields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-def _settings(bucket: Bucket, fields: Fields) -> dict[Setting, Any]:
+def _settings(bucket: Bucket, fields: AdminFields) -> dict[Setting, Any]:
     found: dict[Setting, Any] = {}
     if fields.has("websiteAccess"):
         before = bucket.website.value
@@ -123,17 +123,17 @@ def _settings(bucket: Bucket, fields: Fields) -> dict[Setting, Any]:
     return found
 
 
-def _quotas(fields: Fields) -> list[int | None]:
+def _quotas(fields: AdminFields) -> list[int | None]:
     return [fields.optional_number("maxSize"), fields.optional_number("maxObjects")]
 
 
-async def delete_bucket(context: AdminContext, fields: Fields) -> Any:
+async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     fields.end()
     await context.buckets.delete(bucket.id)
 
 
-async def cleanup_incomplete_uploads(context: AdminContext, fields: Fields) -> Any:
+async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     older_than_ms = fields.number("olderThanSecs") * 1000
     fields.end()
@@ -143,19 +143,21 @@ async def cleanup_incomplete_uploads(context: AdminContext, fields: Fields) -> A
     return {"uploadsDeleted": count}
 
 
-async def allow_key(context: AdminContext, fields: Fields) -> Any:
-    bucket, key_id, permissions = _right(context, fields)
+async def allow_key(context: AdminContext, fields: AdminFields) -> Any:
+    bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
-async def deny_key(context: AdminContext, fields: Fields) -> Any:
-    bucket, key_id, permissions = _right(context, fields)
+async def deny_key(context: AdminContext, fields: AdminFields) -> Any:
+    bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.deny(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
-def _right(context: AdminContext, fields: Fields) -> tuple[BucketId, str, Permission]:
+def _permission_change(
+    context: AdminContext, fields: AdminFields
+) -> tuple[BucketId, str, Permission]:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key_id = fields.text("accessKeyId")
     permissions = fields.inner("permissions", read_permissions)
@@ -165,7 +167,7 @@ def _right(context: AdminContext, fields: Fields) -> tuple[BucketId, str, Permis
     return bucket.id, existing_key(context, key_id).id, permissions
 
 
-async def add_alias(context: AdminContext, fields: Fields) -> Any:
+async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.add_alias(bucket, name)
@@ -174,7 +176,7 @@ async def add_alias(context: AdminContext, fields: Fields) -> Any:
     return await bucket_json(context, bucket)
 
 
-async def remove_alias(context: AdminContext, fields: Fields) -> Any:
+async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.remove_alias(bucket, name)
@@ -183,7 +185,7 @@ async def remove_alias(context: AdminContext, fields: Fields) -> Any:
     return await bucket_json(context, bucket)
 
 
-def _alias(context: AdminContext, fields: Fields) -> tuple[BucketId, str, str | None]:
+def _alias(context: AdminContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
     """Parse an alias request into the bucket id, the alias and, for a local alias, the access key
     id."""
     bucket = existing_bucket(context, fields.text("bucketId"))
@@ -209,13 +211,13 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
 
 
 async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]:
-    bucket = context.directory.bucket_by_id(wanted)
+    bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
     website = bucket.website.value
     max_size, max_objects = bucket.quotas.value or (None, None)
     shown: dict[str, Any] = {
         "id": bucket.id.hex(),
-        "created": date_text(bucket.created_ms),
+        "created": format_date(bucket.created_ms),
         "globalAliases": _aliases(bucket),
         "websiteAccess": website is not None,
     }
@@ -247,7 +249,7 @@ def _keys_json(context: AdminContext, bucket: Bucket) -> list[dict[str, Any]]:
         names.setdefault(key_id, []).append(name)
     shown = []
     for key_id in sorted(names):
-        key = context.directory.key(key_id)
+        key = context.catalog.key(key_id)
         if key is not None:
             shown.append(
                 {
@@ -279,14 +281,14 @@ def existing_bucket(context: AdminContext, text: str) -> Bucket:
     """Return the bucket with this id. Raises AdminError."""
     found = bucket_id(text)
     try:
-        return context.directory.bucket_by_id(found)
+        return context.catalog.bucket_by_id(found)
     except NoSuchBucket as error:
         raise _no_such_bucket(text) from error
 
 
 def _by_alias(context: AdminContext, alias: str) -> Bucket:
     try:
-        return context.directory.resolve(alias)
+        return context.catalog.resolve(alias)
     except NoSuchBucket as error:
         raise _no_such_bucket(alias) from error
 
@@ -294,10 +296,10 @@ def _by_alias(context: AdminContext, alias: str) -> Bucket:
 def _by_search(context: AdminContext, search: str) -> Bucket:
     """Find a bucket by global alias, or by a unique id prefix."""
     try:
-        return context.directory.resolve(search)
+        return context.catalog.resolve(search)
     except NoSuchBucket:
         pass
-    found = [b for b in context.directory.buckets() if search and b.id.hex().startswith(search)]
+    found = [b for b in context.catalog.buckets() if search and b.id.hex().startswith(search)]
     if not found:
         raise _no_such_bucket(search)
     if len(found) > 1:

@@ -11,7 +11,7 @@ from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.web.admin.handlers.layout import role_json
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 _NAME_CHARS_MAX: Final = 253
 _DETAILS: Final = frozenset(
@@ -26,7 +26,7 @@ _DETAILS: Final = frozenset(
     ]
 )
 """Node fields that Garage does not report."""
-FACT: Final = "status"
+STATUS_FACT: Final = "status"
 """The key under which a node sends the result of `status_for_peers` to its peers."""
 
 
@@ -48,7 +48,7 @@ class Health:
 def health(context: AdminContext) -> Health:
     """Compute the health by Garage's rule: each partition needs a write quorum in every active
     layout version."""
-    up, whole = context.up, whole_nodes(context)
+    up, eligible = context.up, quorum_nodes(context)
     lookup, history = context.layout.lookup, context.layout.history
     known = len(context.known)
     if not lookup.ready:
@@ -57,8 +57,10 @@ def health(context: AdminContext) -> Health:
     quorum = complete = 0
     for partition in range(PARTITIONS):
         sets = [*lookup.write_sets(partition), *lookup.write_sets(partition, data=True)]
-        quorum += all(sum(node in whole for node in asked.nodes) >= asked.needed for asked in sets)
-        complete += all(node in whole for asked in sets for node in asked.nodes)
+        quorum += all(
+            sum(node in eligible for node in replicas.nodes) >= replicas.needed for replicas in sets
+        )
+        complete += all(node in eligible for replicas in sets for node in replicas.nodes)
     storage_up = sum(node in up for node in storage)
     status = "degraded" if quorum == PARTITIONS else "unavailable"
     if complete == PARTITIONS and storage_up == len(storage):
@@ -68,7 +70,7 @@ def health(context: AdminContext) -> Health:
     return Health(status, known, len(up), len(storage), storage_up, PARTITIONS, quorum, complete)
 
 
-def whole_nodes(context: AdminContext) -> set[NodeId]:
+def quorum_nodes(context: AdminContext) -> set[NodeId]:
     """Return the nodes that are up and count toward a quorum.
 
     A recovering node does not count, because it accepts writes but serves no reads.
@@ -79,7 +81,7 @@ def whole_nodes(context: AdminContext) -> set[NodeId]:
 def _is_recovering(context: AdminContext, node: NodeId) -> bool:
     if node == context.facts.node:
         return context.is_recovering()
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"recovering": True}:
             return True
     return False
@@ -89,13 +91,13 @@ def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     """Return whether a node is up and reports that it is still receiving its data."""
     if node == context.facts.node:
         return context.is_catching_up()
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"catchingUp": True}:
             return node in context.up
     return False
 
 
-async def get_health(context: AdminContext, fields: Fields) -> Any:
+async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     found = health(context)
     return {
@@ -110,7 +112,7 @@ async def get_health(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def get_status(context: AdminContext, fields: Fields) -> Any:
+async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Return the status of all nodes.
 
     The response has only Garage's fields unless `details` is set, because clients generated from
@@ -136,8 +138,8 @@ def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
 
 def _alarms(context: AdminContext) -> list[str]:
     """Return the current alarms about this node's relations with its peers."""
-    told = context.mesh.complaints.alarms.values() if context.mesh else ()
-    return sorted({*told, *context.layout.rivals.values()})
+    reported = context.mesh.warnings.alarms.values() if context.mesh else ()
+    return sorted({*reported, *context.layout.forked_peers.values()})
 
 
 def _node_json(
@@ -167,15 +169,15 @@ def _node_json(
         shown |= partitions_json(context)
         empty = context.drain.empty
     else:
-        told = {} if peer is None else peer_json(peer)
-        empty = told.pop("empty", None)
-        shown |= told
+        reported = {} if peer is None else peer_json(peer)
+        empty = reported.pop("empty", None)
+        shown |= reported
     if empty is not None and was_retired(context, node):
         shown["drained"] = empty
     return shown
 
 
-async def told_to_peers(context: AdminContext) -> dict[str, Any]:
+async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     """Return the status that this node sends to its peers, which read it in `peer_json`."""
     partitions = await asyncio.to_thread(partitions_json, context)
     return {
@@ -200,10 +202,10 @@ def peer_json(peer: PeerView) -> dict[str, Any]:
     shown: dict[str, Any] = {}
     if peer.address is not None:
         shown["addr"] = str(peer.address)
-    match peer.facts.get(FACT):
+    match peer.facts.get(STATUS_FACT):
         case {"hostname": str(hostname), "garageVersion": str(version), **more}:
             shown |= {"hostname": hostname[:_NAME_CHARS_MAX], "garageVersion": version[:64]}
-            shown |= _numbers_told(more) if peer.is_up else {}
+            shown |= _reported_numbers(more) if peer.is_up else {}
     if not peer.is_up:
         seen = peer.seen_seconds_ago
         return shown | {"lastSeenSecsAgo": None if seen is None else int(seen)}
@@ -215,17 +217,17 @@ def peer_json(peer: PeerView) -> dict[str, Any]:
     return shown
 
 
-def _numbers_told(told: dict[Any, Any]) -> dict[str, Any]:
+def _reported_numbers(reported: dict[Any, Any]) -> dict[str, Any]:
     shown: dict[str, Any] = {}
     for name in ("dataPartition", "metadataPartition"):
-        match told.get(name):
+        match reported.get(name):
             case {"available": int(available), "total": int(total)}:
                 shown[name] = {"available": available, "total": total}
     for name in ("resyncQueueLen", "resyncSecsLeft"):
-        match told.get(name):
+        match reported.get(name):
             case int(number):
                 shown[name] = number
-    match told.get("empty"):
+    match reported.get("empty"):
         case bool(empty):
             shown["empty"] = empty
     return shown
@@ -250,7 +252,7 @@ def partitions_json(context: AdminContext) -> dict[str, Any]:
     """Return the space on this node's disks. A disk that does not respond is omitted."""
     spaces = {
         "dataPartition": context.data_space(),
-        "metadataPartition": context.metadata_room(),
+        "metadataPartition": context.try_metadata_space(),
     }
     return {
         name: {"available": space.available, "total": space.total}

@@ -10,13 +10,13 @@ from garage_lite.core.cluster.layout.state import ZoneRedundancy
 from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 
 def message_lines(found: Statistics, metadata_copies: int) -> list[str]:
@@ -44,7 +44,8 @@ def message_lines(found: Statistics, metadata_copies: int) -> list[str]:
         )
     lines += [
         f"Usable capacity / total cluster capacity:   {_size(found.usable_capacity)} /"
-        f" {_size(found.total_capacity)} ({_share(found.usable_capacity, found.total_capacity)} %)",
+        f" {_size(found.total_capacity)}"
+        f" ({_percent(found.usable_capacity, found.total_capacity)} %)",
         f"Effective capacity (replication factor {found.replication_factor}):"
         f"  {_size(found.effective_capacity)}",
     ]
@@ -64,7 +65,7 @@ def message_lines(found: Statistics, metadata_copies: int) -> list[str]:
             " transferred.",
             "",
         ]
-    return [*lines, *aligned([row for zone in found.zones for row in _zone_rows(zone)])]
+    return [*lines, *align_columns([row for zone in found.zones for row in _zone_rows(zone)])]
 
 
 def _zone_rows(zone: ZoneStatistics) -> list[list[str]]:
@@ -75,11 +76,12 @@ def _zone_rows(zone: ZoneStatistics) -> list[list[str]]:
             f"[{','.join(node.tags)}]",
             f"{node.stored_partitions} ({node.new_partitions} new)",
             _size(node.total_capacity),
-            f"{_size(node.usable_capacity)} ({_share(node.usable_capacity, node.total_capacity)}%)",
+            f"{_size(node.usable_capacity)}"
+            f" ({_percent(node.usable_capacity, node.total_capacity)}%)",
         ]
         for node in zone.nodes
     ]
-    usable = _share(zone.usable_capacity, zone.total_capacity)
+    usable = _percent(zone.usable_capacity, zone.total_capacity)
     total = [
         "  TOTAL",
         "",
@@ -90,7 +92,7 @@ def _zone_rows(zone: ZoneStatistics) -> list[list[str]]:
     return [*rows, total, [""]]
 
 
-def aligned(rows: list[list[str]]) -> list[str]:
+def align_columns(rows: list[list[str]]) -> list[str]:
     """Format rows as lines with aligned columns, separated by two spaces."""
     widths = [0] * max(map(len, rows), default=0)
     for row in rows:
@@ -106,16 +108,16 @@ def _size(size: int) -> str:
     return format_size(size, binary=True)
 
 
-def _share(part: int, whole: int) -> str:
+def _percent(part: int, whole: int) -> str:
     return f"{100 * part / whole if whole else 0:.1f}"
 
 
-async def get_layout(context: AdminContext, fields: Fields) -> Any:
+async def get_layout(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     return layout_json(context.layout.history)
 
 
-async def get_layout_history(context: AdminContext, fields: Fields) -> Any:
+async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     history = context.layout.history
     versions = []
@@ -150,7 +152,7 @@ async def get_layout_history(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def update_layout(context: AdminContext, fields: Fields) -> Any:
+async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     changes = dict(_role_change(change) for change in fields.optional_list("roles") or [])
     redundancy = fields.inner("parameters", _zone_redundancy)
     fields.end()
@@ -158,7 +160,7 @@ async def update_layout(context: AdminContext, fields: Fields) -> Any:
     return layout_json(context.layout.history)
 
 
-async def preview_layout(context: AdminContext, fields: Fields) -> Any:
+async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     try:
         history, found = await context.layout.preview()
@@ -171,7 +173,7 @@ async def preview_layout(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def apply_layout(context: AdminContext, fields: Fields) -> Any:
+async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     version = fields.number("version")
     fields.end()
     found = await context.layout.apply(version)
@@ -182,7 +184,7 @@ async def apply_layout(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def skip_dead_nodes(context: AdminContext, fields: Fields) -> Any:
+async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     version, allow = fields.number("version"), fields.flag("allowMissingData")
     fields.end()
     skipped = await context.layout.skip_dead(version, context.up, allow_missing_data=allow)
@@ -192,7 +194,7 @@ async def skip_dead_nodes(context: AdminContext, fields: Fields) -> Any:
     }
 
 
-async def revert_layout(context: AdminContext, fields: Fields) -> Any:
+async def revert_layout(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     await context.layout.revert()
     return layout_json(context.layout.history)
@@ -229,7 +231,7 @@ def layout_json(history: LayoutHistory) -> dict[str, Any]:
     }
 
 
-def role_json(role: Role) -> dict[str, Any]:
+def role_json(role: NodeRole) -> dict[str, Any]:
     return {"zone": role.zone, "tags": list(role.tags), "capacity": role.capacity}
 
 
@@ -281,20 +283,20 @@ def _parameters_json(parameters: Parameters) -> dict[str, Any]:
     return shown
 
 
-def _zone_redundancy(fields: Fields) -> ZoneRedundancy:
+def _zone_redundancy(fields: AdminFields) -> ZoneRedundancy:
     value = fields.raw("zoneRedundancy")
     if value == "maximum":
         return ZoneRedundancy(None)
     if isinstance(value, dict):
-        inner = Fields(value, "zoneRedundancy")
+        inner = AdminFields(value, "zoneRedundancy")
         at_least = inner.number("atLeast")
         inner.end()
         return ZoneRedundancy(at_least)
     raise bad_request('zoneRedundancy must be "maximum" or {"atLeast": a number}')
 
 
-def _role_change(change: Any) -> tuple[NodeId, Role | None]:
-    fields = Fields(change, "a role change")
+def _role_change(change: Any) -> tuple[NodeId, NodeRole | None]:
+    fields = AdminFields(change, "a role change")
     node = node_id(fields.text("id"))
     if fields.has("remove"):
         remove = fields.flag("remove")
@@ -306,7 +308,7 @@ def _role_change(change: Any) -> tuple[NodeId, Role | None]:
     capacity = fields.optional_number("capacity")
     tags = tuple(fields.texts("tags"))
     fields.end()
-    return node, Role(zone, capacity, tags)
+    return node, NodeRole(zone, capacity, tags)
 
 
 def node_id(text: str) -> NodeId:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.metrics import NAMES
+from garage_lite.core.table.metrics import TABLE_NAMES
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
 from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
-from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, reads_meet_writes
-from garage_lite.core.workers.runtime.runner import State, Worker
-from garage_lite.core.workers.snapshots import KEPT, NAMED_BY_TIME, snapshot_name
+from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect
+from garage_lite.core.workers.runtime.runner import Worker, WorkerState
+from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN, SNAPSHOTS_KEPT, snapshot_name
 from garage_lite.core.workers.table.repair import (
     AliasRepair,
     BlockRefRepair,
@@ -21,15 +21,15 @@ from garage_lite.core.workers.table.repair import (
 )
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import draining, partitions_json
-from garage_lite.web.admin.handlers.layout import aligned, role_json
+from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 DB_ENGINE: Final = "metalog (Garage Lite's own log-structured store)"
 
 
-async def get_node_info(context: AdminContext, fields: Fields) -> Any:
+async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
@@ -57,14 +57,14 @@ async def get_node_info(context: AdminContext, fields: Fields) -> Any:
     return shown | partitions_json(context)
 
 
-async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
+async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
     fields.end()
     status = context.metadata.status()
     counts = context.blocks.files.counts
     facts = context.facts
-    lines = aligned(
+    lines = align_columns(
         [
             ["Node ID:", facts.node.hex()[:16]],
             ["Hostname:", facts.hostname],
@@ -74,20 +74,20 @@ async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
         ]
     )
     lines += ["", "Metadata store:"]
-    lines += aligned(
+    lines += align_columns(
         [
             ["  rows (estimate):", str(status.rows)],
-            ["  segments:", f"{status.segments} ({format_size(status.segment_bytes)})"],
+            ["  segments:", f"{status.sstables} ({format_size(status.sstable_bytes)})"],
             ["  log:", format_size(status.log_bytes)],
             ["  sync, median and 99th percentile:", _times(status.sync_p50_us, status.sync_p99_us)],
             ["  records a sync:", f"{status.records_per_batch:.1f}"],
             *([["  FAILED:", status.failed]] if status.failed else []),
-            *([["  trouble:", status.trouble]] if status.trouble else []),
+            *([["  trouble:", status.compaction_error]] if status.compaction_error else []),
             *([["  damaged:", text] for text in status.damage]),
         ]
     )
     lines += ["", "Block manager stats:"]
-    lines += aligned(
+    lines += align_columns(
         [
             ["  resync queue length:", str(context.resync.length)],
             ["  blocks with resync errors:", str(context.resync.persistent_errors)],
@@ -109,8 +109,8 @@ async def get_node_statistics(context: AdminContext, fields: Fields) -> Any:
 
 def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
     """Return the estimated row count of each table. The tombstone queue is shared by all tables."""
-    counted = [(name, rows.get(table, 0), 0) for table, name in NAMES.items()]
-    forgotten = rows.get(Table.TOMBSTONE, 0)
+    counted = [(name, rows.get(table, 0), 0) for table, name in TABLE_NAMES.items()]
+    tombstones = rows.get(Table.TOMBSTONE, 0)
     return [
         {
             "tableName": name,
@@ -120,7 +120,7 @@ def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
             "insertQueueLen": 0,
             "gcQueueLen": queued,
         }
-        for name, items, queued in (*counted, ("tombstone", forgotten, forgotten))
+        for name, items, queued in (*counted, ("tombstone", tombstones, tombstones))
     ]
 
 
@@ -128,17 +128,17 @@ def _times(median_us: int, high_us: int) -> str:
     return f"{median_us / 1000:.1f} ms, {high_us / 1000:.1f} ms"
 
 
-async def create_metadata_snapshot(context: AdminContext, fields: Fields) -> Any:
+async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
-    await context.metadata.prune_snapshots(KEPT, NAMED_BY_TIME)
+    await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
-async def launch_repair(context: AdminContext, fields: Fields) -> Any:
+async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.raw("repairType")
     fields.end()
     if isinstance(wanted, dict):
-        inner = Fields(wanted, "repairType")
+        inner = AdminFields(wanted, "repairType")
         command = inner.text("scrub")
         inner.end()
         if command not in ("start", "pause", "resume", "cancel"):
@@ -154,11 +154,11 @@ async def launch_repair(context: AdminContext, fields: Fields) -> Any:
     launch(context)
 
 
-def _by_quorum(make: Callable[[Tables], Repair]) -> Callable[[AdminContext], None]:
+def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[AdminContext], None]:
     """Return a launcher for a repair that deletes rows based on quorum reads."""
 
     def launch(context: AdminContext) -> None:
-        if not reads_meet_writes(context.layout.lookup):
+        if not quorums_intersect(context.layout.lookup):
             raise bad_request(
                 "This repair removes what nothing leads to. It can't tell that before a layout is"
                 " applied, nor in the consistency modes degraded and dangerous, where a read may"
@@ -173,7 +173,7 @@ def _by_quorum(make: Callable[[Tables], Repair]) -> Callable[[AdminContext], Non
 def _launch(context: AdminContext, worker: Worker) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.workers.status():
-        if status.name == worker.name and status.state is not State.DONE:
+        if status.name == worker.name and status.state is not WorkerState.DONE:
             raise bad_request(f"{worker.name} runs already.")
     context.workers.add(worker)
 
@@ -181,11 +181,11 @@ def _launch(context: AdminContext, worker: Worker) -> None:
 _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
     "tables": lambda here: here.sync_tables(),
     "blocks": lambda here: _launch(here, BlockRepairWorker(here.blocks)),
-    "versions": _by_quorum(VersionRepair),
-    "multipartUploads": _by_quorum(UploadRepair),
-    "blockRefs": _by_quorum(BlockRefRepair),
+    "versions": _quorum_repair(VersionRepair),
+    "multipartUploads": _quorum_repair(UploadRepair),
+    "blockRefs": _quorum_repair(BlockRefRepair),
     "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.resync)),
     "rebalance": lambda here: _launch(here, RebalanceWorker(here.blocks, here.variables)),
-    "aliases": _by_quorum(AliasRepair),
+    "aliases": _quorum_repair(AliasRepair),
     "clearResyncQueue": lambda here: _launch(here, ClearResyncQueue(here.blocks)),
 }

@@ -7,16 +7,16 @@ from typing import Any, Final
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.objects import Encryption, Kind, ObjectVersion, survivors
+from garage_lite.core.model.objects import Encryption, ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_id_of, upload_row
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.store.objects.commit import decoded
+from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.store.objects.sse_c import OVERHEAD
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import Fields, date_text
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
 BLOCKS_MAX: Final = 10_000
 """Maximum number of blocks in one response, summed over all versions."""
@@ -26,7 +26,7 @@ VERSIONS_MAX: Final = 1000
 """Maximum number of versions shown (the newest ones), and of uploads."""
 
 
-async def inspect_object(context: AdminContext, fields: Fields) -> Any:
+async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = fields.text("key")
     fields.end()
@@ -39,10 +39,12 @@ async def inspect_object(context: AdminContext, fields: Fields) -> Any:
         for row, value in uploads
         if Upload.decode(value).state is not UploadState.COMPLETED
     ]
-    room = BLOCKS_MAX
-    for version in survivors(decoded(await _first_rows(context, object_prefix(bucket.id, name)))):
-        blocks = await _blocks_json(context, bucket.id, version, room)
-        room -= len(blocks)
+    remaining = BLOCKS_MAX
+    for version in live_versions(
+        decode_versions(await _first_rows(context, object_prefix(bucket.id, name)))
+    ):
+        blocks = await _blocks_json(context, bucket.id, version, remaining)
+        remaining -= len(blocks)
         shown.append(_version_json(version, blocks))
     if not shown:
         raise NoSuchKey("Key not found")
@@ -64,7 +66,7 @@ def _version_json(version: ObjectVersion, blocks: list[dict[str, Any]]) -> dict[
     marker = not version.has_data
     shown = _state_json(version.id, version.mtime_ms, version.meta.encryption) | {
         "deleteMarker": marker,
-        "inline": version.kind is Kind.INLINE,
+        "inline": version.kind is VersionKind.INLINE,
         "size": None if marker else version.size,
         "etag": None if marker else version.etag_text,
     }
@@ -81,7 +83,7 @@ def _upload_json(upload_id: VersionId, upload: Upload) -> dict[str, Any]:
 def _state_json(version: VersionId, ms: int, encryption: Encryption | None) -> dict[str, Any]:
     return {
         "uuid": version.hex(),
-        "timestamp": date_text(ms),
+        "timestamp": format_date(ms),
         "encrypted": encryption is not None,
         "uploading": False,
         "aborted": False,
@@ -108,9 +110,9 @@ async def _blocks_json(
 ) -> list[dict[str, Any]]:
     overhead = OVERHEAD if version.meta.encryption else 0
     found: list[dict[str, Any]] = []
-    if version.kind is Kind.BLOCKS:
+    if version.kind is VersionKind.BLOCKS:
         await _add_blocks(context, bucket, DataId(version.id), ONLY_PART, overhead, found, limit)
-    elif version.kind is Kind.MULTIPART:
+    elif version.kind is VersionKind.MULTIPART:
         async for part, _ in parts_of(context.storage, bucket, version):
             await _add_blocks(context, bucket, part.data, part.number, overhead, found, limit)
             if len(found) >= limit:

@@ -16,14 +16,14 @@ from garage_lite.core.wire.address import parse_peer
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import Fields, date_text
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
 INVITATION_SECONDS: Final = 24 * 3600
 
 
-async def connect_nodes(context: AdminContext, fields: Fields) -> Any:
+async def connect_nodes(context: AdminContext, fields: AdminFields) -> Any:
     """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
     texts = fields.texts("nodes")
     fields.end()
@@ -45,12 +45,12 @@ async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
     return {"success": True, "error": None}
 
 
-async def invite_node(context: AdminContext, fields: Fields) -> Any:
+async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
     """Create a join string for one new node."""
     seconds = fields.optional_number("expiresInSecs")
     fields.end()
     made = await _mesh(context).invite(INVITATION_SECONDS if seconds is None else seconds)
-    invitation = made.named(cluster_name(context), context.facts.hostname)
+    invitation = made.with_names(cluster_name(context), context.facts.hostname)
     return {
         "id": invitation_id(network_key(invitation.secret)),
         "joinString": encode(invitation),
@@ -61,42 +61,42 @@ async def invite_node(context: AdminContext, fields: Fields) -> Any:
 
 def cluster_name(context: AdminContext) -> str:
     """Return the cluster's display name, or "" if it has none."""
-    match context.directory.setting(CLUSTER):
+    match context.catalog.setting(CLUSTER):
         case {"name": str() as name}:
             return name
     return ""
 
 
-async def list_invitations(context: AdminContext, fields: Fields) -> Any:
+async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
     """List this node's valid invitations, ordered by expiration."""
     fields.end()
     found = sorted(_mesh(context).admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
-async def revoke_invitation(context: AdminContext, fields: Fields) -> Any:
+async def revoke_invitation(context: AdminContext, fields: AdminFields) -> Any:
     """Revoke the invitation with the given id prefix, and return it."""
-    beginning = fields.text("id")
+    prefix = fields.text("id")
     fields.end()
-    return _invitation_json(await _mesh(context).admission.revoke(beginning.lower()))
+    return _invitation_json(await _mesh(context).admission.revoke(prefix.lower()))
 
 
 def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
     return {
         "id": invitation.id,
-        "expiration": date_text(invitation.expires_us // 1000),
+        "expiration": format_date(invitation.expires_us // 1000),
         "joinedBy": None if invitation.joined is None else invitation.joined.hex(),
     }
 
 
-async def admit_node(context: AdminContext, fields: Fields) -> Any:
+async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     """Admit a node by its public key, even if it was removed earlier."""
     node = _node(fields.text("id"))
     fields.end()
     await _mesh(context).admission.admit(node)
 
 
-async def remove_node(context: AdminContext, fields: Fields) -> Any:
+async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
     """Ban a node's key from the cluster until it is admitted again."""
     node = _node(fields.text("id"))
     fields.end()

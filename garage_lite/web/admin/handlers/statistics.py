@@ -12,14 +12,14 @@ from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.counters import Counters
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import nodes_json
-from garage_lite.web.admin.handlers.layout import aligned
+from garage_lite.web.admin.handlers.layout import align_columns
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 _COUNTED_BUCKETS_MAX: Final = 1000
 """From this many buckets on, the totals are omitted as in Garage, because each bucket costs a
 lookup."""
-_BUCKETS_A_TURN: Final = 16
+_BUCKETS_PER_YIELD: Final = 16
 """Number of buckets looked up before yielding to the event loop; about one millisecond of work."""
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"
@@ -28,7 +28,7 @@ Nodes = Mapping[NodeId, dict[str, Any]]
 """The status of each node, as GetClusterStatus reports it."""
 
 
-class _Room(NamedTuple):
+class _FreeSpace(NamedTuple):
     """The space left in the cluster, in bytes."""
 
     available: int
@@ -37,18 +37,18 @@ class _Room(NamedTuple):
     lower."""
 
 
-async def get_statistics(context: AdminContext, fields: Fields) -> Any:
+async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     totals = await stored_totals(context)
     current, nodes = context.layout.history.current, nodes_json(context)
-    data = _room(current, current.data, nodes, _DATA)
-    metadata = _room(current, current.metadata, nodes, _METADATA)
+    data = _free_space(current, current.data, nodes, _DATA)
+    metadata = _free_space(current, current.metadata, nodes, _METADATA)
     shown: dict[str, Any] = {
         "freeform": _freeform(context, nodes, totals, data, metadata),
         "dataAvail": data.available,
         "metadataAvail": metadata.available,
         "incompleteAvailInfo": not (data.known and metadata.known),
-        "bucketCount": len(context.directory.buckets()),
+        "bucketCount": len(context.catalog.buckets()),
     }
     if totals is not None:
         shown |= {"totalObjectCount": totals.objects, "totalObjectBytes": totals.total_bytes}
@@ -57,25 +57,27 @@ async def get_statistics(context: AdminContext, fields: Fields) -> Any:
 
 async def stored_totals(context: AdminContext) -> Counters | None:
     """Return the summed counters of all buckets, or None if there are too many buckets."""
-    buckets = context.directory.buckets()
+    buckets = context.catalog.buckets()
     if len(buckets) >= _COUNTED_BUCKETS_MAX:
         return None
     totals = Counters()
     for number, bucket in enumerate(buckets):
         totals = totals.plus(await context.buckets.counters(bucket.id))
-        if number % _BUCKETS_A_TURN == 0:
+        if number % _BUCKETS_PER_YIELD == 0:
             await asyncio.sleep(0)
     return totals
 
 
-def _room(current: LayoutVersion, held: Assignment | None, nodes: Nodes, which: str) -> _Room:
+def _free_space(
+    current: LayoutVersion, held: Assignment | None, nodes: Nodes, which: str
+) -> _FreeSpace:
     """Estimate the free space from the node with the least free space per partition, since all
     partitions have the same size."""
     if held is None:
-        return _Room(0, True)
+        return _FreeSpace(0, True)
     names = current.storage_nodes
     counts = [0] * len(names)
-    for holders in held.holders:
+    for holders in held.replicas:
         for index in holders:
             counts[index] += 1
     spaces = [
@@ -83,13 +85,17 @@ def _room(current: LayoutVersion, held: Assignment | None, nodes: Nodes, which: 
     ]
     known = [space["available"] // count for space, count in spaces if space and count]
     complete = all(space or not count for space, count in spaces)
-    return _Room(min(known, default=0) * PARTITIONS, complete)
+    return _FreeSpace(min(known, default=0) * PARTITIONS, complete)
 
 
 def _freeform(
-    context: AdminContext, nodes: Nodes, totals: Counters | None, data: _Room, metadata: _Room
+    context: AdminContext,
+    nodes: Nodes,
+    totals: Counters | None,
+    data: _FreeSpace,
+    metadata: _FreeSpace,
 ) -> str:
-    counts = [["Number of buckets:", str(len(context.directory.buckets()))]]
+    counts = [["Number of buckets:", str(len(context.catalog.buckets()))]]
     if totals is not None:
         counts.append(["Total number of objects:", str(totals.objects)])
         counts.append(["Total size of objects:", format_size(totals.total_bytes, binary=True)])
@@ -97,9 +103,9 @@ def _freeform(
     less = "" if complete else "< "
     lines = [
         "Storage nodes:",
-        *aligned(_node_rows(context.layout.history.current, nodes)),
+        *align_columns(_node_rows(context.layout.history.current, nodes)),
         "",
-        *aligned(counts),
+        *align_columns(counts),
         "",
         "Estimated available storage space cluster-wide (might be lower in practice):",
         f"  data: {less}{format_size(data.available, binary=True)}",

@@ -10,7 +10,12 @@ from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.admin_tokens import TokenChange
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import Fields, date_ms, date_text, optional_date_text
+from garage_lite.web.admin.protocol.fields import (
+    AdminFields,
+    format_date,
+    format_optional_date,
+    parse_date_ms,
+)
 
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256
@@ -19,13 +24,13 @@ SCOPE_CHARS_MAX: Final = 128
 them."""
 
 
-async def list_tokens(context: AdminContext, fields: Fields) -> Any:
+async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     configured = [_configured_json(*each) for each in context.access.configured.items()]
-    return configured + [_token_json(context, each) for each in context.directory.admin_tokens()]
+    return configured + [_token_json(context, each) for each in context.catalog.admin_tokens()]
 
 
-async def get_token(context: AdminContext, fields: Fields) -> Any:
+async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id, search = fields.optional_text("id"), fields.optional_text("search")
     fields.end()
     if (token_id is None) == (search is None):
@@ -35,20 +40,20 @@ async def get_token(context: AdminContext, fields: Fields) -> Any:
     return _token_json(context, context.access.tokens.find(search or ""))
 
 
-async def get_current_token(context: AdminContext, fields: Fields) -> Any:
+async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     """Describe the token that the request was made with."""
     text = fields.text("admin_token")
     fields.end()
     name = context.access.configured_name(text)
     if name is not None:
         return _configured_json(name, context.access.configured[name])
-    token = await context.access.tokens.verified(text)
+    token = await context.access.tokens.verify(text)
     if token is None:
         raise NoSuchAdminToken("Admin token not found")
     return _token_json(context, token)
 
 
-async def create_token(context: AdminContext, fields: Fields) -> Any:
+async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     change = _change(fields)
     fields.end()
     if change.name is None:
@@ -58,7 +63,7 @@ async def create_token(context: AdminContext, fields: Fields) -> Any:
     return {"secretToken": text, **_token_json(context, token)}
 
 
-async def update_token(context: AdminContext, fields: Fields) -> Any:
+async def update_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     change = fields.inner("body", _change) or TokenChange()
     fields.end()
@@ -66,14 +71,14 @@ async def update_token(context: AdminContext, fields: Fields) -> Any:
     return _token_json(context, _existing(context, token_id))
 
 
-async def delete_token(context: AdminContext, fields: Fields) -> Any:
+async def delete_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     fields.end()
     await context.access.tokens.delete(token_id)
 
 
 def _existing(context: AdminContext, token_id: str) -> AdminToken:
-    token = context.directory.admin_token(token_id)
+    token = context.catalog.admin_token(token_id)
     if token is None:
         raise NoSuchAdminToken(f"Admin token not found: {token_id[:100]}")
     return token
@@ -82,9 +87,9 @@ def _existing(context: AdminContext, token_id: str) -> AdminToken:
 def _token_json(context: AdminContext, token: AdminToken) -> dict[str, Any]:
     return {
         "id": token.id,
-        "created": date_text(token.created_ms),
+        "created": format_date(token.created_ms),
         "name": token.name.value,
-        "expiration": optional_date_text(token.expiration_ms.value),
+        "expiration": format_optional_date(token.expiration_ms.value),
         "expired": token.expired(context.now_ms()),
         "scope": token.scope.value,
     }
@@ -101,7 +106,7 @@ def _configured_json(name: str, scope: str) -> dict[str, Any]:
     }
 
 
-def _change(fields: Fields) -> TokenChange:
+def _change(fields: AdminFields) -> TokenChange:
     expiration, never = fields.optional_text("expiration"), fields.flag("neverExpires")
     if never and expiration is not None:
         raise bad_request("cannot specify `expiration` and `never_expires`")
@@ -116,6 +121,6 @@ def _change(fields: Fields) -> TokenChange:
     return TokenChange(
         name=name,
         expires=never or expiration is not None,
-        expiration_ms=None if expiration is None else date_ms(expiration),
+        expiration_ms=None if expiration is None else parse_date_ms(expiration),
         scope=scope,
     )

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.core.workers.runtime.runner import State, WorkerStatus
+from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 
-async def list_workers(context: AdminContext, fields: Fields) -> Any:
+async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
     busy_only, error_only = fields.flag("busyOnly"), fields.flag("errorOnly")
     fields.end()
     return [
         worker_json(context, status)
         for status in context.workers.status()
-        if not (busy_only and status.state not in (State.BUSY, State.THROTTLED))
+        if not (busy_only and status.state not in (WorkerState.BUSY, WorkerState.THROTTLED))
         and not (error_only and not status.errors)
     ]
 
 
-async def get_worker(context: AdminContext, fields: Fields) -> Any:
+async def get_worker(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.number("id")
     fields.end()
     for status in context.workers.status():
@@ -32,7 +32,7 @@ async def get_worker(context: AdminContext, fields: Fields) -> Any:
 
 def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
     state: Any = status.state.value
-    if status.state is State.THROTTLED:
+    if status.state is WorkerState.THROTTLED:
         state = {"throttled": {"durationSecs": status.rest_us / 1_000_000}}
     last_error = None
     if status.last_error is not None:
@@ -53,13 +53,13 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
     }
 
 
-async def get_variable(context: AdminContext, fields: Fields) -> Any:
+async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.optional_text("variable")
     fields.end()
     return context.variables.all() if name is None else {name: context.variables.get(name)}
 
 
-async def set_variable(context: AdminContext, fields: Fields) -> Any:
+async def set_variable(context: AdminContext, fields: AdminFields) -> Any:
     name, value = fields.text("variable"), fields.text("value")
     fields.end()
     await context.variables.set(name, value)

@@ -15,12 +15,12 @@ from urllib.parse import urlsplit
 from garage_lite.core.health.conditions import AWAY_SECONDS
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.health.messages import Message, trial_message
+from garage_lite.web.admin.health.messages import AlertMessage, sample_message
 from garage_lite.web.admin.health.probes import ALERTS
 from garage_lite.web.admin.health.webhook import Mail, NotSent, Webhook, post
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 LANGUAGES: Final = ("en", "fr")
 RECEIVERS_MAX: Final = 10
@@ -31,16 +31,16 @@ _ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
 _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 
-def shared(context: AdminContext) -> SharedSettings:
-    return SharedSettings(context.storage.tables, context.directory)
+def cluster_settings(context: AdminContext) -> SharedSettings:
+    return SharedSettings(context.storage.tables, context.catalog)
 
 
-async def get_alert_settings(context: AdminContext, fields: Fields) -> Any:
+async def get_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
-    return _shown(context)
+    return _settings_json(context)
 
 
-async def update_alert_settings(context: AdminContext, fields: Fields) -> Any:
+async def update_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
     channel removes it."""
     language = fields.optional_text("language")
@@ -49,48 +49,48 @@ async def update_alert_settings(context: AdminContext, fields: Fields) -> Any:
     away = fields.optional_number("awaySeconds")
     if away is not None and not 1 <= away <= AWAY_SECONDS_MAX:
         raise bad_request(f"awaySeconds must be from 1 to {AWAY_SECONDS_MAX}")
-    stored = context.directory.setting(ALERTS) or {}
+    stored = context.catalog.setting(ALERTS) or {}
     webhook = fields.inner("webhook", lambda inner: _webhook(inner, stored.get("webhook") or {}))
-    letter = fields.inner("mail", lambda inner: _mail(inner, stored.get("mail") or {}))
+    mail_config = fields.inner("mail", lambda inner: _mail(inner, stored.get("mail") or {}))
     fields.end()
-    changes = {"language": language, "awaySeconds": away, "webhook": webhook, "mail": letter}
+    changes = {"language": language, "awaySeconds": away, "webhook": webhook, "mail": mail_config}
 
     def changed(before: Any) -> Any:
         after = {**(before or {}), **{key: new for key, new in changes.items() if new is not None}}
         return {key: value for key, value in after.items() if value}
 
-    await shared(context).change(ALERTS, changed)
-    return _shown(context)
+    await cluster_settings(context).change(ALERTS, changed)
+    return _settings_json(context)
 
 
-async def send_test_alert(context: AdminContext, fields: Fields) -> Any:
+async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
     fields.end()
-    message = trial_message(language(context), cluster_name(context), context.facts.hostname)
+    message = sample_message(language(context), cluster_name(context), context.facts.hostname)
     failures = await send(context, message)
-    return [{"by": way, "error": error} for way, error in failures.items()]
+    return [{"by": channel, "error": error} for channel, error in failures.items()]
 
 
 def language(context: AdminContext) -> str:
-    found = (context.directory.setting(ALERTS) or {}).get("language")
+    found = (context.catalog.setting(ALERTS) or {}).get("language")
     return found if found in LANGUAGES else "en"
 
 
-async def send(context: AdminContext, message: Message) -> dict[str, str | None]:
+async def send(context: AdminContext, message: AlertMessage) -> dict[str, str | None]:
     """Send a message on every configured channel.
 
     Return each channel's error message, or None if it succeeded. Delivery failures are never
     raised.
     """
     results: dict[str, str | None] = {}
-    stored = context.directory.setting(ALERTS) or {}
+    stored = context.catalog.setting(ALERTS) or {}
     if stored.get("webhook"):
         results["webhook"] = await _failure(post(Webhook(**stored["webhook"]), message))
     if stored.get("mail"):
         from garage_lite.web.admin.health.mail import mail
 
-        letter = {**stored["mail"], "to": tuple(stored["mail"]["to"])}
-        results["mail"] = await _failure(mail(Mail(**letter), message))
+        mail_config = {**stored["mail"], "to": tuple(stored["mail"]["to"])}
+        results["mail"] = await _failure(mail(Mail(**mail_config), message))
     return results
 
 
@@ -102,23 +102,23 @@ async def _failure(sending: Awaitable[None]) -> str | None:
     return None
 
 
-def _shown(context: AdminContext) -> dict[str, Any]:
-    stored = context.directory.setting(ALERTS) or {}
-    webhook, letter = stored.get("webhook"), stored.get("mail")
+def _settings_json(context: AdminContext) -> dict[str, Any]:
+    stored = context.catalog.setting(ALERTS) or {}
+    webhook, mail_config = stored.get("webhook"), stored.get("mail")
     return {
         "language": language(context),
         "awaySeconds": stored.get("awaySeconds", AWAY_SECONDS),
         "webhook": webhook
         and {"host": urlsplit(webhook["url"]).hostname, "plain": webhook["plain"]},
-        "mail": letter
+        "mail": mail_config
         and {
-            **{key: value for key, value in letter.items() if key != "password"},
-            "hasPassword": bool(letter["password"]),
+            **{key: value for key, value in mail_config.items() if key != "password"},
+            "hasPassword": bool(mail_config["password"]),
         },
     }
 
 
-def _webhook(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
+def _webhook(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
     if fields.flag("remove"):
         return {}
     url = fields.optional_text("url") or before.get("url", "")
@@ -132,7 +132,7 @@ def _webhook(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
     return {"url": url, "plain": fields.flag("plain")}
 
 
-def _mail(fields: Fields, before: dict[str, Any]) -> dict[str, Any]:
+def _mail(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
     if fields.flag("remove"):
         return {}
     security = fields.optional_text("security") or "starttls"

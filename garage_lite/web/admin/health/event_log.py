@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.events import Event, kept, read_events
+from garage_lite.core.health.events import HealthEvent, read_events, trim_log
 from garage_lite.core.store.settings import SharedSettings
 
 log = logging.getLogger("garage_lite.web.watch.event_log")
@@ -26,25 +26,25 @@ class EventLog:
         """`me` is this node's id in hex."""
         self._settings = settings
         self._name = PREFIX + me[:16]
-        self._waiting: list[Event] = []
+        self._waiting: list[HealthEvent] = []
 
-    def events(self) -> list[Event]:
+    def events(self) -> list[HealthEvent]:
         """Return the events of all nodes, in no particular order."""
         found = list(self._waiting)
-        for stored in self._settings.named(PREFIX).values():
+        for stored in self._settings.with_prefix(PREFIX).values():
             found += read_events(stored)
         return found
 
-    async def add(self, events: Sequence[Event]) -> None:
+    async def add(self, events: Sequence[HealthEvent]) -> None:
         """Record events. They are visible on this node on return, and on all nodes once a majority
         is reachable."""
-        self._waiting = kept([*self._waiting, *events])
+        self._waiting = trim_log([*self._waiting, *events])
         if not self._waiting:
             return
         written = list(self._waiting)
 
         def joined(stored: Any) -> list[Any]:
-            return [event.told() for event in kept([*read_events(stored), *written])]
+            return [event.pack() for event in trim_log([*read_events(stored), *written])]
 
         try:
             await self._settings.change(self._name, joined)

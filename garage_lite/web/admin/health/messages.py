@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.health.events import Event, Turn
-from garage_lite.web.admin.protocol.fields import date_text
-from garage_lite.web.i18n import say
+from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.i18n import translate
 
 _TEST: Final = "alert.test"
 
 
-class Message(NamedTuple):
+class AlertMessage(NamedTuple):
     title: str
     text: str
     event: dict[str, Any]
 
 
-def event_json(event: Event) -> dict[str, Any]:
+def event_json(event: HealthEvent) -> dict[str, Any]:
     about = event.about
     return {
-        "at": date_text(event.at_ms),
+        "at": format_date(event.at_ms),
         "turn": event.turn.value,
         "kind": about.kind.value,
         "node": about.node,
@@ -28,27 +28,27 @@ def event_json(event: Event) -> dict[str, Any]:
     }
 
 
-def message_of(event: Event, language: str, cluster: str) -> Message:
+def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     """Return the alert for an event. `cluster` is the cluster's display name, or ""."""
     sentence = sentence_of(event, language)
     lines = [sentence]
-    if event.turn is not Turn.ENDED:
-        lines += ["", say(language, f"alert.{event.about.kind.value}.safe")]
-    return Message(_title(sentence, cluster), "\n".join(lines) + "\n", event_json(event))
+    if event.turn is not Transition.ENDED:
+        lines += ["", translate(language, f"alert.{event.about.kind.value}.safe")]
+    return AlertMessage(_title(sentence, cluster), "\n".join(lines) + "\n", event_json(event))
 
 
-def sentence_of(event: Event, language: str) -> str:
+def sentence_of(event: HealthEvent, language: str) -> str:
     """Describe an event in one sentence."""
-    what = "ended" if event.turn is Turn.ENDED else "text"
-    return say(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
+    what = "ended" if event.turn is Transition.ENDED else "text"
+    return translate(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
 
 
-def trial_message(language: str, cluster: str, node: str) -> Message:
-    sentence = say(language, _TEST, name=node)
-    return Message(_title(sentence, cluster), sentence + "\n", {"kind": "test", "node": node})
+def sample_message(language: str, cluster: str, node: str) -> AlertMessage:
+    sentence = translate(language, _TEST, name=node)
+    return AlertMessage(_title(sentence, cluster), sentence + "\n", {"kind": "test", "node": node})
 
 
-def _values(event: Event) -> dict[str, Any]:
+def _values(event: HealthEvent) -> dict[str, Any]:
     """Return a value for every placeholder that the texts use. An event written by an older version
     may lack some."""
     blank = dict.fromkeys(("name", "path", "reason", "percent", "seconds", "count", "version"), "?")

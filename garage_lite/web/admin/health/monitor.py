@@ -9,30 +9,32 @@ from typing import Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import conditions
-from garage_lite.core.health.events import Event, news, still_open
+from garage_lite.core.health.events import HealthEvent, new_events, still_open
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.health.alerts import language, send, shared
+from garage_lite.web.admin.health.alerts import cluster_settings, language, send
 from garage_lite.web.admin.health.event_log import EventLog
 from garage_lite.web.admin.health.messages import message_of
-from garage_lite.web.admin.health.probes import observed
+from garage_lite.web.admin.health.probes import observe
 from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger("garage_lite.web.watch.watcher")
 
-LOOK_SECONDS: Final = 30.0
+CHECK_INTERVAL_SECONDS: Final = 30.0
 UNSENT_MAX: Final = 50
 """Maximum number of alerts queued for retry. Beyond it the oldest are dropped, but their events
 stay in the event log."""
 
 
-class Watcher:
+class HealthMonitor:
     """The periodic health check. Each node runs one."""
 
-    def __init__(self, context: AdminContext, look_seconds: float = LOOK_SECONDS) -> None:
+    def __init__(
+        self, context: AdminContext, interval_seconds: float = CHECK_INTERVAL_SECONDS
+    ) -> None:
         self._context = context
-        self._look_seconds = look_seconds
-        self._log = EventLog(shared(context), context.facts.node.hex())
-        self._unsent: deque[Event] = deque(maxlen=UNSENT_MAX)
+        self._interval_seconds = interval_seconds
+        self._log = EventLog(cluster_settings(context), context.facts.node.hex())
+        self._unsent: deque[HealthEvent] = deque(maxlen=UNSENT_MAX)
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -45,15 +47,15 @@ class Watcher:
 
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(self._look_seconds)
+            await asyncio.sleep(self._interval_seconds)
             try:
-                await self.look()
+                await self.check()
             except GarageLiteError as error:
                 log.warning("Can't look whether something is wrong: %s", error.message)
             except Exception:
                 log.exception("Looking whether something is wrong failed")
 
-    async def look(self) -> list[Event]:
+    async def check(self) -> list[HealthEvent]:
         """Run one check and return the new events.
 
         Events are recorded before alerts are sent, so the console shows them even if the node
@@ -61,17 +63,17 @@ class Watcher:
         """
         context = self._context
         events = self._log.events()
-        seen = await observed(context)
+        seen = await observe(context)
         found = conditions(seen, set(still_open(events)))
-        new = news(found, events, context.now_ms(), seen)
+        new = new_events(found, events, context.now_ms(), seen)
         for event in new:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         await self._log.add(new)
         self._unsent.extend(new)
-        await self._tell()
+        await self._send_alerts()
         return new
 
-    async def _tell(self) -> None:
+    async def _send_alerts(self) -> None:
         """Send the queued alerts in order. An alert counts as sent if at least one channel
         succeeds."""
         while self._unsent:

@@ -6,20 +6,20 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.core.net.lan.port_mapping import PortKeeper
-from garage_lite.core.net.mesh.dial_back import ask_peers
+from garage_lite.core.net.lan.port_mapping import PortMapper
+from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.reachability import judge
-from garage_lite.web.admin.health.alerts import shared
+from garage_lite.core.wire.discovery.reachability import assess_reachability
+from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 
 PORTS: Final = "router-ports"
 """The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""
 
 
-async def set_router_port(context: AdminContext, fields: Fields) -> Any:
+async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
     """Enable or disable port mapping, which is off by default.
 
     When enabled, the mapping is requested now and then renewed, also after a restart.
@@ -38,15 +38,15 @@ async def set_router_port(context: AdminContext, fields: Fields) -> Any:
         others = [node for node in before or [] if node != me]
         return [*others, me] if is_open else others
 
-    await shared(context).change(PORTS, changed)
+    await cluster_settings(context).change(PORTS, changed)
     return router_json(keeper)
 
 
-def is_wanted(context: AdminContext) -> bool:
-    return context.facts.node.hex() in (context.directory.setting(PORTS) or [])
+def is_port_mapping_enabled(context: AdminContext) -> bool:
+    return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
 
 
-def router_json(keeper: PortKeeper | None) -> dict[str, Any] | None:
+def router_json(keeper: PortMapper | None) -> dict[str, Any] | None:
     """Return the router's current port mapping, or None if there is none."""
     mapping = None if keeper is None else keeper.mapping
     if mapping is None:
@@ -54,7 +54,7 @@ def router_json(keeper: PortKeeper | None) -> dict[str, Any] | None:
     return {"host": mapping.host, "port": mapping.port, "seconds": mapping.seconds}
 
 
-async def check_reachability(context: AdminContext, fields: Fields) -> Any:
+async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     """Request that peers dial this node back. This takes several seconds."""
     fields.end()
     mesh = context.mesh
@@ -62,10 +62,10 @@ async def check_reachability(context: AdminContext, fields: Fields) -> Any:
         raise AdminError("NotImplemented", "This node has no door to others.")
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
-    answers = await ask_peers(context.cluster, addresses, context.cluster.round_trip)
+    responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)
     mapping = None if context.port_keeper is None else context.port_keeper.mapping
     outside = None if mapping is None else mapping.host
-    found = judge([address.host for address in addresses], answers, outside)
+    found = assess_reachability([address.host for address in addresses], responses, outside)
     return {
         "verdict": found.verdict.value,
         "advice": [advice.value for advice in found.advice],
@@ -74,12 +74,12 @@ async def check_reachability(context: AdminContext, fields: Fields) -> Any:
         "routerPort": router_json(context.port_keeper),
         "tried": [
             {
-                "by": answer.peer,
+                "by": response.peer,
                 "address": tried.address,
                 "reached": tried.reached,
                 "error": tried.why_not or None,
             }
-            for answer in answers
-            for tried in answer.tried
+            for response in responses
+            for tried in response.tried
         ],
     }

@@ -7,21 +7,26 @@ from statistics import median
 from typing import Final
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.conditions import AWAY_SECONDS, Disk, NodeSeen, Observed
-from garage_lite.core.health.remedies import RoleOf, Safety, Situation
+from garage_lite.core.health.conditions import (
+    AWAY_SECONDS,
+    DiskStatus,
+    NodeObservation,
+    Observations,
+)
+from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
-from garage_lite.web.admin.handlers.cluster import FACT, is_catching_up, whole_nodes
+from garage_lite.web.admin.handlers.cluster import STATUS_FACT, is_catching_up, quorum_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 
 ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
-NOT_THERE: Final = "its disk is not there"
+DISK_MISSING: Final = "its disk is not there"
 
 
-async def observed(context: AdminContext) -> Observed:
+async def observe(context: AdminContext) -> Observations:
     """Collect the node's current state.
 
     Only the disks are queried in a thread, because they may hang. All other state belongs to the
@@ -32,9 +37,9 @@ async def observed(context: AdminContext) -> Observed:
     up = context.up
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     nodes = tuple(
-        NodeSeen(
+        NodeObservation(
             node.hex(),
-            name_of(context, node),
+            display_name(context, node),
             node in up,
             peers[node].seen_seconds_ago if node in peers else None,
             _clock_ahead(peers.get(node)),
@@ -46,7 +51,7 @@ async def observed(context: AdminContext) -> Observed:
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
-    return Observed(
+    return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
         nodes=nodes,
@@ -57,9 +62,9 @@ async def observed(context: AdminContext) -> Observed:
         clock_holds_writes=not context.cluster.clock_is_sane(),
         damaged_blocks=context.scrub.state.corruptions,
         missing_blocks=context.resync.persistent_errors,
-        waited_for=tuple(node.hex() for node in history.nodes() if moving and node not in up),
+        blocking_nodes=tuple(node.hex() for node in history.nodes() if moving and node not in up),
         layout_version=history.current.number,
-        patience_seconds=_patience(context),
+        down_after_seconds=_offline_alert_seconds(context),
     )
 
 
@@ -69,14 +74,14 @@ def _clock_ahead(peer: PeerView | None) -> float | None:
     return peer.skew_us / 1e6
 
 
-def _patience(context: AdminContext) -> float:
-    match context.directory.setting(ALERTS):
+def _offline_alert_seconds(context: AdminContext) -> float:
+    match context.catalog.setting(ALERTS):
         case {"awaySeconds": int() as seconds}:
             return seconds
     return AWAY_SECONDS
 
 
-def name_of(context: AdminContext, node: NodeId) -> str:
+def display_name(context: AdminContext, node: NodeId) -> str:
     """Return a node's display name.
 
     The name is a tag that no other node has, or else the hostname, which many machines may share.
@@ -89,32 +94,32 @@ def name_of(context: AdminContext, node: NodeId) -> str:
             return tag
     if node == context.facts.node:
         return context.facts.hostname
-    match {} if context.mesh is None else context.mesh.facts_of(node).get(FACT):
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"hostname": str() as name}:
             return name[:253]
     return ""
 
 
-def _disks(context: AdminContext) -> list[Disk]:
+def _disks(context: AdminContext) -> list[DiskStatus]:
     disks = []
     try:
         directories, _ = context.blocks.files.status()
         gone = {each.path for each in context.blocks.files.directories if not each.mounted()}
         disks = [
-            Disk(
+            DiskStatus(
                 each.path,
                 each.free_bytes,
                 each.total_bytes,
-                each.failed or (NOT_THERE if each.path in gone else None),
+                each.failed or (DISK_MISSING if each.path in gone else None),
             )
             for each in directories
             if not each.read_only
         ]
     except GarageLiteError as error:
-        disks.append(Disk("data_dir", 0, 0, error.message))
-    room = context.metadata_room()
-    if room is not None:
-        disks.append(Disk("metadata_dir", room.available, room.total))
+        disks.append(DiskStatus("data_dir", 0, 0, error.message))
+    space = context.try_metadata_space()
+    if space is not None:
+        disks.append(DiskStatus("metadata_dir", space.available, space.total))
     return disks
 
 
@@ -122,14 +127,16 @@ def situation(context: AdminContext) -> Situation:
     history = context.layout.history
     current, up = history.current, context.up
     roles = tuple(
-        RoleOf(node.hex(), name_of(context, node), role.zone, role.capacity, role.tags, node in up)
+        NodeRoleStatus(
+            node.hex(), display_name(context, node), role.zone, role.capacity, role.tags, node in up
+        )
         for node, role in sorted(current.roles.items())
     )
     spare = sorted(up - set(history.nodes()))
     return Situation(
         safety(context),
         roles,
-        tuple((node.hex(), name_of(context, node)) for node in spare),
+        tuple((node.hex(), display_name(context, node)) for node in spare),
         current.number,
         len(history.active) > 1,
     )
@@ -137,7 +144,7 @@ def situation(context: AdminContext) -> Situation:
 
 def safety(context: AdminContext) -> Safety:
     """Return the redundancy of the worst partition, considering both rows and blocks."""
-    lookup, up = context.layout.lookup, whole_nodes(context)
+    lookup, up = context.layout.lookup, quorum_nodes(context)
     copies = context.layout.history.current.copies
     if not lookup.ready:
         return Safety(copies, 0, writable=False, readable=False)
@@ -148,14 +155,18 @@ def safety(context: AdminContext) -> Safety:
             writers += lookup.write_sets(partition, data=data)
             readers.append(lookup.read_set(partition, data=data))
     behind = {node for node in up if is_catching_up(context, node)}
-    holders = [up.intersection(asked.nodes) for asked in writers]
+    replicas = [up.intersection(replica_set.nodes) for replica_set in writers]
     # If all replicas are catching up, each gets its missing data from another, so together they
     # count as one copy.
-    living = [len(nodes - behind) or min(len(nodes), 1) for nodes in holders]
+    live_copies = [len(nodes - behind) or min(len(nodes), 1) for nodes in replicas]
     able = up - {context.facts.node} if context.metadata.status().failed else up
-    writable = all(sum(node in able for node in asked.nodes) >= asked.needed for asked in writers)
-    readable = all(
-        asked is not None and sum(node in up for node in asked.nodes) >= asked.needed
-        for asked in readers
+    writable = all(
+        sum(node in able for node in replica_set.nodes) >= replica_set.needed
+        for replica_set in writers
     )
-    return Safety(copies, min(living), writable, readable)
+    readable = all(
+        replica_set is not None
+        and sum(node in up for node in replica_set.nodes) >= replica_set.needed
+        for replica_set in readers
+    )
+    return Safety(copies, min(live_copies), writable, readable)

@@ -13,17 +13,17 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX, RecoveryKit, seal
 from garage_lite.core.wire.pairing.wordlist import new_phrase
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.health.alerts import shared
-from garage_lite.web.admin.health.probes import name_of
+from garage_lite.web.admin.health.alerts import cluster_settings
+from garage_lite.web.admin.health.probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.admin.protocol.fields import Fields, date_text
-from garage_lite.web.i18n import say
+from garage_lite.web.admin.protocol.fields import AdminFields, format_date
+from garage_lite.web.i18n import translate
 
 KITS: Final = "recovery-kits"
 
 
-async def create_kit(context: AdminContext, fields: Fields) -> Any:
+async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
     fields.end()
     if context.mesh is None:
@@ -31,29 +31,31 @@ async def create_kit(context: AdminContext, fields: Fields) -> Any:
     kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text))
     random = context.storage.tables.entropy.token
     phrase = new_phrase(random)
-    name = name_of(context, context.facts.node) or context.facts.node.hex()[:16]
+    name = display_name(context, context.facts.node) or context.facts.node.hex()[:16]
     title = (
         f"Recovery kit of {name}{f', cluster {kit.cluster}' if kit.cluster else ''}, made"
-        f" {date_text(1000 * kit.made_s)[:10]}\n"
+        f" {format_date(1000 * kit.made_s)[:10]}\n"
         "Keep this file and its six words in different places. To use it: choose\n"
-        f'"{say("en", "cluster.restore")}" when you set up a new box or a new disk,\n'
+        f'"{translate("en", "cluster.restore")}" when you set up a new box or a new disk,\n'
         "or run: garage-lite recovery-kit restore FILE"
     )
-    text = await context.access.tokens.slow_hash.run(lambda: seal(kit, phrase, title, random))
+    text = await context.access.tokens.hasher.run(lambda: seal(kit, phrase, title, random))
     node, made = context.facts.node.hex(), [kit.layout_version, kit.made_s]
-    await shared(context).change(KITS, lambda before: {**(before or {}), node: made})
+    await cluster_settings(context).change(KITS, lambda before: {**(before or {}), node: made})
     return {
-        "fileName": f"garage-lite-{_plain(name)}-{date_text(1000 * kit.made_s)[:10]}.txt",
+        "fileName": (
+            f"garage-lite-{_safe_file_name(name)}-{format_date(1000 * kit.made_s)[:10]}.txt"
+        ),
         "kit": text,
         "phrase": phrase,
     }
 
 
-async def get_kits(context: AdminContext, fields: Fields) -> Any:
+async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
     """Report for each node in the layout whether its last kit was created under the current layout
     version."""
     fields.end()
-    made = context.directory.setting(KITS) or {}
+    made = context.catalog.setting(KITS) or {}
     version = context.layout.history.current.number
     shown = []
     for node in sorted({*context.layout.history.current.roles, context.facts.node}):
@@ -61,8 +63,8 @@ async def get_kits(context: AdminContext, fields: Fields) -> Any:
         shown.append(
             {
                 "node": node.hex(),
-                "name": name_of(context, node),
-                "madeAt": None if made_s is None else date_text(1000 * made_s),
+                "name": display_name(context, node),
+                "madeAt": None if made_s is None else format_date(1000 * made_s),
                 "isCurrent": at == version,
             }
         )
@@ -90,6 +92,6 @@ def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
     )
 
 
-def _plain(name: str) -> str:
+def _safe_file_name(name: str) -> str:
     """Return a form of `name` that is valid on any file system."""
     return "".join(each if each.isascii() and each.isalnum() else "-" for each in name)[:40]

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from garage_lite.core.errors import Unavailable
-from garage_lite.web.admin.health.messages import Message
+from garage_lite.web.admin.health.messages import AlertMessage
 
 SEND_SECONDS: Final = 15.0
 
@@ -39,7 +39,7 @@ class Mail:
     password: str = field(default="", repr=False)
 
 
-async def post(webhook: Webhook, message: Message) -> None:
+async def post(webhook: Webhook, message: AlertMessage) -> None:
     """Send a message to a webhook. Raises NotSent, whose message does not contain the URL."""
     timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
     body = _body(webhook, message)
@@ -47,18 +47,20 @@ async def post(webhook: Webhook, message: Message) -> None:
     try:
         async with (
             aiohttp.ClientSession(timeout=timeout) as session,
-            session.post(webhook.url, data=body, headers=headers, allow_redirects=False) as answer,
+            session.post(
+                webhook.url, data=body, headers=headers, allow_redirects=False
+            ) as response,
         ):
-            status = answer.status
+            status = response.status
     except TimeoutError as error:
         raise NotSent(f"{_host(webhook)} does not answer.") from error
     except (aiohttp.ClientError, ValueError) as error:
-        raise NotSent(f"{_host(webhook)} can't be reached: {_why(error)}.") from error
+        raise NotSent(f"{_host(webhook)} can't be reached: {_describe_error(error)}.") from error
     if not 200 <= status < 300:
         raise NotSent(f"{_host(webhook)} answers with status {status}.")
 
 
-def _body(webhook: Webhook, message: Message) -> bytes:
+def _body(webhook: Webhook, message: AlertMessage) -> bytes:
     if webhook.plain:
         return f"{message.title}\n\n{message.text}".encode()
     # Each chat service reads one of these fields and ignores the others.
@@ -66,7 +68,7 @@ def _body(webhook: Webhook, message: Message) -> bytes:
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 
-def _why(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe a connection error for the node's owner."""
     match error:
         case aiohttp.ClientConnectorDNSError():

@@ -15,15 +15,17 @@ from typing import Final
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ports import Clock
-from garage_lite.core.store.admin_tokens import Tokens
+from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
-from garage_lite.web.admin.protocol.rate_limit import Guesses
+from garage_lite.web.admin.protocol.rate_limit import TokenRateLimiter
 
 METRICS: Final = "Metrics"
 """The scope that grants access to /metrics."""
 OWN_TOKEN: Final = "GetCurrentAdminTokenInfo"
 """The operation that every valid token may call, regardless of its scope."""
-WHEN_CUT_OFF: Final = frozenset({METRICS, OWN_TOKEN, "GetClusterHealth", "GetClusterStatus"})
+ALLOWED_WITHOUT_QUORUM: Final = frozenset(
+    {METRICS, OWN_TOKEN, "GetClusterHealth", "GetClusterStatus"}
+)
 """Operations that reveal no secrets and are needed most during an outage. For these, the node falls
 back to its local copy of the token. All others require confirmation that the token has not been
 deleted."""
@@ -34,12 +36,12 @@ _METRICS_TOKEN: Final = "metrics_token"
 _SCOPES: Final = {_ADMIN_TOKEN: "*", _METRICS_TOKEN: METRICS}
 
 
-class Access:
+class TokenAuthorizer:
     """Checks bearer tokens on one node."""
 
     def __init__(
         self,
-        tokens: Tokens,
+        tokens: AdminTokens,
         clock: Clock,
         *,
         admin_token: str | None = None,
@@ -53,7 +55,7 @@ class Access:
         self._configured = {
             name: _digest(text.strip()) for name, text in configured.items() if text is not None
         }
-        self._guesses = Guesses()
+        self._rate_limiter = TokenRateLimiter()
 
     @property
     def configured(self) -> dict[str, str]:
@@ -82,33 +84,33 @@ class Access:
 
     async def _check(self, text: str, operation: str, address: str | None) -> str:
         if "." in text:
-            await self._catch_up(self.tokens.fresh, operation)
-        token = self.tokens.remembered(text)
+            await self._refresh_tokens(self.tokens.ensure_fresh, operation)
+        token = self.tokens.verify_cached(text)
         if token is None:
             now_s = self._clock.monotonic_us() / 1e6
-            if self._guesses.too_many(address, now_s):
+            if self._rate_limiter.is_limited(address, now_s):
                 raise AdminError("TooManyRequests", "Too many wrong tokens; try again later.")
             name = self.configured_name(text)
             if name is not None and _SCOPES[name] in ("*", operation):
                 return text
             if name is not None and operation == OWN_TOKEN:
                 return text
-            await self._catch_up(lambda: self.tokens.look(text), operation)
-            token = await self.tokens.verified(text)
+            await self._refresh_tokens(lambda: self.tokens.fetch_if_unknown(text), operation)
+            token = await self.tokens.verify(text)
             if token is None:
-                self._guesses.failed(address, now_s)
+                self._rate_limiter.failed(address, now_s)
                 raise AdminError("AccessDenied", "Invalid bearer token")
         if operation != OWN_TOKEN and not token.allows(operation):
             raise AdminError("AccessDenied", f"The scope of this token lacks {operation[:100]}")
         return text
 
-    async def _catch_up(self, ask: Callable[[], Awaitable[None]], operation: str) -> None:
+    async def _refresh_tokens(self, refresh: Callable[[], Awaitable[None]], operation: str) -> None:
         """Refresh the tokens from the other nodes. Raises Unavailable if that fails and `operation`
         requires it."""
         try:
-            await ask()
+            await refresh()
         except Unavailable:
-            if operation not in WHEN_CUT_OFF:
+            if operation not in ALLOWED_WITHOUT_QUORUM:
                 raise
 
 

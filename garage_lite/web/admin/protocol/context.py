@@ -13,13 +13,13 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.lan.port_mapping import PortKeeper
+from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock
-from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.workers.block.drain import DrainWatch
@@ -27,10 +27,10 @@ from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import LiveVariables
-from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 
 
-class Space(NamedTuple):
+class DiskSpace(NamedTuple):
     """The space on a file system, in bytes."""
 
     available: int
@@ -69,14 +69,14 @@ class AdminContext:
 
     facts: NodeFacts
     clock: Clock
-    directory: Directory
+    catalog: CatalogCache
     buckets: Buckets
-    keys: Keys
+    keys: AccessKeys
     uploads: Uploads
     storage: Storage
     layout: ClusterLayout
     metadata: MetadataStore
-    metadata_space: Callable[[], Space]
+    metadata_space: Callable[[], DiskSpace]
     """Returns the space on the metadata file system. The call is fast."""
     blocks: BlockStore
     workers: WorkerRunner
@@ -91,13 +91,13 @@ class AdminContext:
     is_catching_up: Callable[[], bool]
     """Whether this node is still receiving rows or blocks that it should store."""
     cluster: Cluster
-    access: Access
+    access: TokenAuthorizer
     """Authorizes HTTP requests."""
     mesh: Mesh | None = None
     """The peers and their state, or None if the node does not listen for peers."""
     metrics_text: Callable[[], str] | None = None
     """Renders the response of /metrics, or None if metrics are not served."""
-    port_keeper: PortKeeper | None = None
+    port_keeper: PortMapper | None = None
     """Maintains the port mapping on the router, or None if the node has no port of its own."""
     started_us: int = 0
     """The start of this process on the monotonic clock."""
@@ -119,7 +119,7 @@ class AdminContext:
     def now_ms(self) -> int:
         return self.clock.now_us() // 1000
 
-    def data_space(self) -> Space | None:
+    def data_space(self) -> DiskSpace | None:
         """Return the space on the disks of all data directories, counting each disk once. Return
         None if a disk does not respond."""
         try:
@@ -127,9 +127,11 @@ class AdminContext:
         except GarageLiteError:
             return None
         disks = {directory.device: directory for directory in directories}.values()
-        return Space(sum(one.free_bytes for one in disks), sum(one.total_bytes for one in disks))
+        return DiskSpace(
+            sum(one.free_bytes for one in disks), sum(one.total_bytes for one in disks)
+        )
 
-    def metadata_room(self) -> Space | None:
+    def try_metadata_space(self) -> DiskSpace | None:
         """Return the space on the metadata disk, or None if it does not respond."""
         try:
             return self.metadata_space()

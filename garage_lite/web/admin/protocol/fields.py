@@ -20,7 +20,7 @@ NUMBER_MAX: Final = 2**63 - 1
 TEXT_CHARS_MAX: Final = 64 * 1024
 
 
-class Fields:
+class AdminFields:
     """The members of one JSON object. Read each member, then call `end`."""
 
     def __init__(self, value: Any, what: str = "the request") -> None:
@@ -28,26 +28,26 @@ class Fields:
         if value is not None and not isinstance(value, dict):
             raise Malformed(f"{what} must be a JSON object")
         members = (value or {}).items()
-        self._left: dict[str, Any] = {name: each for name, each in members if each is not None}
+        self._unread: dict[str, Any] = {name: each for name, each in members if each is not None}
         self._what = what
 
     def optional_text(self, name: str) -> str | None:
-        value = self._left.pop(name, None)
+        value = self._unread.pop(name, None)
         if value is not None and not isinstance(value, str):
-            raise self._wrong(name, "a string")
-        if value is not None and (len(value) > TEXT_CHARS_MAX or _unsound(value)):
-            raise self._wrong(name, "a string of reasonable length, in valid Unicode")
+            raise self._type_error(name, "a string")
+        if value is not None and (len(value) > TEXT_CHARS_MAX or _has_surrogate(value)):
+            raise self._type_error(name, "a string of reasonable length, in valid Unicode")
         return value
 
     def text(self, name: str) -> str:
         return self._required(name, self.optional_text(name))
 
     def optional_number(self, name: str) -> int | None:
-        value = self._left.pop(name, None)
+        value = self._unread.pop(name, None)
         if value is None:
             return None
         if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= NUMBER_MAX:
-            raise self._wrong(name, f"a whole number from 0 to {NUMBER_MAX}")
+            raise self._type_error(name, f"a whole number from 0 to {NUMBER_MAX}")
         return value
 
     def number(self, name: str) -> int:
@@ -55,61 +55,61 @@ class Fields:
 
     def query_number(self, name: str) -> int | None:
         """Read a number that may be given as text in a query string."""
-        value = self._left.get(name)
+        value = self._unread.get(name)
         if isinstance(value, str):
             if not (value.isascii() and value.isdecimal() and len(value) < 19):
-                raise self._wrong(name, "a whole number")
-            self._left[name] = int(value)
+                raise self._type_error(name, "a whole number")
+            self._unread[name] = int(value)
         return self.optional_number(name)
 
     def flag(self, name: str) -> bool:
         """Read a boolean; return False if it is absent."""
-        value = self._left.pop(name, None)
+        value = self._unread.pop(name, None)
         if value is not None and not isinstance(value, bool):
-            raise self._wrong(name, "true or false")
+            raise self._type_error(name, "true or false")
         return bool(value)
 
     def query_flag(self, name: str) -> bool:
         """Read a boolean that may be given as text in a query string."""
-        value = self._left.get(name)
+        value = self._unread.get(name)
         if value in ("true", "false", ""):
-            self._left[name] = value == "true"
+            self._unread[name] = value == "true"
         return self.flag(name)
 
     def optional_list(self, name: str) -> list[Any] | None:
-        value = self._left.pop(name, None)
+        value = self._unread.pop(name, None)
         if value is not None and not isinstance(value, list):
-            raise self._wrong(name, "a list")
+            raise self._type_error(name, "a list")
         return value
 
     def texts(self, name: str) -> list[str]:
         """Read a list of strings; return an empty list if it is absent."""
         values = self.optional_list(name) or []
-        if not all(isinstance(value, str) and not _unsound(value) for value in values):
-            raise self._wrong(name, "a list of strings")
+        if not all(isinstance(value, str) and not _has_surrogate(value) for value in values):
+            raise self._type_error(name, "a list of strings")
         return values
 
-    def inner(self, name: str, read: Callable[[Fields], T]) -> T | None:
+    def inner(self, name: str, read: Callable[[AdminFields], T]) -> T | None:
         """Parse the nested object `name` with `read`; return None if it is absent."""
-        value = self._left.pop(name, None)
+        value = self._unread.pop(name, None)
         if value is None:
             return None
-        fields = Fields(value, name)
+        fields = AdminFields(value, name)
         result = read(fields)
         fields.end()
         return result
 
     def raw(self, name: str) -> Any:
         """Return a member without validation, for the caller to parse."""
-        return self._left.pop(name, None)
+        return self._unread.pop(name, None)
 
     def has(self, name: str) -> bool:
-        return self._left.get(name) is not None
+        return self._unread.get(name) is not None
 
     def end(self) -> None:
         """Raise AdminError if a field has not been read."""
-        if self._left:
-            names = ", ".join(sorted(str(name)[:64] for name in self._left))
+        if self._unread:
+            names = ", ".join(sorted(str(name)[:64] for name in self._unread))
             raise Malformed(f"{self._what} has unknown fields: {names}")
 
     def _required(self, name: str, value: T | None) -> T:
@@ -117,11 +117,11 @@ class Fields:
             raise Malformed(f"{self._what} lacks the field `{name}`")
         return value
 
-    def _wrong(self, name: str, wanted: str) -> AdminError:
+    def _type_error(self, name: str, wanted: str) -> AdminError:
         return Malformed(f"the field `{name}` must be {wanted}")
 
 
-def _unsound(text: str) -> bool:
+def _has_surrogate(text: str) -> bool:
     """Return whether the string contains an unpaired surrogate, which cannot be encoded."""
     return any("\ud800" <= char <= "\udfff" for char in text)
 
@@ -131,18 +131,18 @@ _LATEST_MS: Final = 7_900_000_000_000
 """The year 2220, which is Garage's limit. Later timestamps are displayed as this one."""
 
 
-def date_text(ms: int) -> str:
+def format_date(ms: int) -> str:
     """Format a timestamp as `2026-01-31T12:00:00Z`, with `.123` if it has milliseconds."""
     when = _EPOCH + timedelta(milliseconds=min(max(ms, 0), _LATEST_MS))
     precision = "milliseconds" if when.microsecond else "seconds"
     return when.replace(tzinfo=None).isoformat(timespec=precision) + "Z"
 
 
-def optional_date_text(ms: int | None) -> str | None:
-    return None if ms is None else date_text(ms)
+def format_optional_date(ms: int | None) -> str | None:
+    return None if ms is None else format_date(ms)
 
 
-def date_ms(text: str) -> int:
+def parse_date_ms(text: str) -> int:
     """Parse a date into milliseconds since the Unix epoch. Raises AdminError unless `text` is a
     date with a time zone."""
     try:

@@ -18,7 +18,7 @@ _IPV6_SITE_BITS: Final = 64
 """A single user controls all addresses of a /64 network."""
 
 
-class Guesses:
+class TokenRateLimiter:
     """Counts failed token checks by source address."""
 
     def __init__(self) -> None:
@@ -26,7 +26,7 @@ class Guesses:
         """Maps each source to the time at which its bucket is full again. The source with the
         latest failure is last."""
 
-    def too_many(self, address: str | None, now_s: float) -> bool:
+    def is_limited(self, address: str | None, now_s: float) -> bool:
         """Return whether this source has used up its attempts for now."""
         full_at = self._sources.get(source_of(address), now_s)
         return full_at - now_s > (TRIES_MAX - 1) * SECONDS_PER_TRY

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 Schema = dict[str, Any]
 
-_PLAIN: Final[dict[str, Schema]] = {
+_PRIMITIVES: Final[dict[str, Schema]] = {
     "string": {"type": "string"},
     "boolean": {"type": "boolean"},
     "integer": {"type": "integer", "format": "int64", "minimum": 0},
@@ -25,9 +25,9 @@ _PLAIN: Final[dict[str, Schema]] = {
 }
 
 
-def object_schema(about: str, members: Mapping[str, str]) -> Schema:
+def object_schema(description: str, members: Mapping[str, str]) -> Schema:
     """Return the schema of an object with these members."""
-    schema: Schema = {"type": "object", "description": about}
+    schema: Schema = {"type": "object", "description": description}
     required = [name for name in members if not name.endswith("?")]
     if required:
         schema["required"] = required
@@ -37,8 +37,8 @@ def object_schema(about: str, members: Mapping[str, str]) -> Schema:
 
 def member(text: str) -> Schema:
     """Return the schema for a `type; description` string."""
-    kind, _, about = text.partition("; ")
-    return {**type_schema(kind), "description": about}
+    kind, _, description = text.partition("; ")
+    return {**type_schema(kind), "description": description}
 
 
 def type_schema(kind: str) -> Schema:
@@ -50,7 +50,7 @@ def type_schema(kind: str) -> Schema:
         return {"type": "object", "additionalProperties": type_schema(kind[:-2])}
     if kind[0].isupper():
         return {"$ref": f"#/components/schemas/{kind}"}
-    return dict(_PLAIN[kind])
+    return dict(_PRIMITIVES[kind])
 
 
 def _or_null(schema: Schema) -> Schema:

@@ -16,13 +16,13 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Clock, Entropy, Files
-from garage_lite.core.store.password_hash import SlowHash
-from garage_lite.web.console.auth.sessions import TOKEN_BYTES, Session, Sessions
-from garage_lite.web.console.auth.setup_code import new_code, normal
+from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.web.console.auth.sessions import TOKEN_BYTES, LoginSession, Sessions
+from garage_lite.web.console.auth.setup_code import new_code, normalize_code
 
 log = logging.getLogger("garage_lite.web.console.account")
 
@@ -42,7 +42,7 @@ class Account:
         directory: str,
         clock: Clock,
         entropy: Entropy,
-        hashing: Callable[[], SlowHash],
+        hashing: Callable[[], PasswordHasher],
     ) -> None:
         """Load the account file if it exists. Raises DataDirError."""
         self.directory = directory
@@ -64,7 +64,7 @@ class Account:
             if text is not None:
                 found = json.loads(text)
                 self._password = found["password"]
-                self._sessions = Sessions(Session(**each) for each in found["sessions"])
+                self._sessions = Sessions(LoginSession(**each) for each in found["sessions"])
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise DataDirError(
                 f"{path} can't be read ({error}): remove it, then set a new password with the"
@@ -83,26 +83,28 @@ class Account:
             return None
         try:
             kept = self._read(CODE_NAME)
-            code = normal(given or kept or "") or new_code(self._entropy)
+            code = normalize_code(given or kept or "") or new_code(self._entropy)
             if code != kept:
                 self._write(CODE_NAME, code)
         except OSError as error:
             raise DataDirError(f"can't keep the setup code in {self.directory}: {error}") from error
         return code
 
-    def opens(self, code: str) -> bool:
+    def is_setup_code(self, code: str) -> bool:
         """Return whether `code` is the setup code. The comparison takes constant time."""
         wanted = self.setup_code()
-        return wanted is not None and hmac.compare_digest(normal(code).encode(), wanted.encode())
+        return wanted is not None and hmac.compare_digest(
+            normalize_code(code).encode(), wanted.encode()
+        )
 
-    async def obey_reset(self) -> None:
+    async def apply_reset(self) -> None:
         """Delete the password and all sessions if `garage-lite reset-admin` was run. Raises
         OSError."""
         async with self._writing:
             code = await asyncio.to_thread(self._read, RESET_NAME)
             if code is None:
                 return
-            await asyncio.to_thread(self._write, CODE_NAME, normal(code))
+            await asyncio.to_thread(self._write, CODE_NAME, normalize_code(code))
             self._password = None
             self._sessions.end_all()
             await self._save()
@@ -157,13 +159,13 @@ class Account:
         await self._store()
         return token.hex()
 
-    def session(self, cookie: str) -> Session | None:
+    def session(self, cookie: str) -> LoginSession | None:
         return self._sessions.find(cookie, self._now_s())
 
-    def sessions(self) -> list[Session]:
-        return self._sessions.living(self._now_s())
+    def sessions(self) -> list[LoginSession]:
+        return self._sessions.active(self._now_s())
 
-    async def end(self, id: str) -> bool:
+    async def end_session(self, id: str) -> bool:
         """End a session and return whether it existed. Raises OSError."""
         found = self._sessions.end(id)
         await self._store()
@@ -187,5 +189,5 @@ class Account:
         return None if text is None else text.decode("ascii", "replace").strip()
 
     def _write(self, name: str, text: str) -> None:
-        make_durably(self._files, self.directory)
+        make_directory_durably(self._files, self.directory)
         replace_whole(self._files, self.directory, name, f"{text}\n".encode())

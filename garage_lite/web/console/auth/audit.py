@@ -16,7 +16,7 @@ import re
 from collections import deque
 from typing import Any, Final
 
-from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Clock, Files
 
@@ -27,39 +27,39 @@ LINES_MAX: Final = 500
 _FILE_BYTES_MAX: Final = 512 * KIB
 _TEXT_CHARS_MAX: Final = 100
 _UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
-_QUIET: Final = re.compile(
+_NOT_AUDITED: Final = re.compile(
     r"/language|/setup/(?!claim).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
     r"(content|present|uploads.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
 )
 
 
-class Audit:
+class AuditLog:
     """The console's audit log."""
 
     def __init__(self, files: Files, directory: str, clock: Clock) -> None:
         """Load the log. An unreadable log is replaced by an empty one, because it must not block
         access to the console."""
         self._files, self._directory, self._clock = files, directory, clock
-        self._lines: deque[dict[str, Any]] = deque(maxlen=LINES_MAX)
+        self._entries: deque[dict[str, Any]] = deque(maxlen=LINES_MAX)
         self._saving: asyncio.Task[None] | None = None
         self._unsaved = False
         try:
             text = read_whole(files, f"{directory}/{NAME}", _FILE_BYTES_MAX)
-            self._lines.extend(dict(line) for line in json.loads(text or b"[]"))
+            self._entries.extend(dict(line) for line in json.loads(text or b"[]"))
         except (OSError, ValueError, TypeError) as error:
             log.warning("The record of what was changed can't be read: %s", error)
 
-    def lines(self) -> list[dict[str, Any]]:
+    def entries(self) -> list[dict[str, Any]]:
         """Return the entries, newest first."""
-        return list(reversed(self._lines))
+        return list(reversed(self._entries))
 
-    def note(self, method: str, path: str, about: str, address: str | None, status: int) -> None:
+    def record(self, method: str, path: str, about: str, address: str | None, status: int) -> None:
         """Record a request if it is an audited change. The entry becomes durable shortly
         afterwards."""
-        if method not in _UNSAFE or _QUIET.fullmatch(path):
+        if method not in _UNSAFE or _NOT_AUDITED.fullmatch(path):
             return
         action = path.removeprefix("/v2/") if path.startswith("/v2/") else f"{method} {path}"
-        self._lines.append(
+        self._entries.append(
             {
                 "at": self._clock.now_us() // 1_000_000,
                 "address": address or "",
@@ -76,7 +76,7 @@ class Audit:
         """Write the log repeatedly until no entry was added during the write."""
         while self._unsaved:
             self._unsaved = False
-            content = json.dumps(list(self._lines), ensure_ascii=False).encode()
+            content = json.dumps(list(self._entries), ensure_ascii=False).encode()
             try:
                 await asyncio.to_thread(self._write, content)
             except OSError as error:
@@ -84,5 +84,5 @@ class Audit:
                 return
 
     def _write(self, content: bytes) -> None:
-        make_durably(self._files, self._directory)
+        make_directory_durably(self._files, self._directory)
         replace_whole(self._files, self._directory, NAME, content)

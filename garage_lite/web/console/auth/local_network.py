@@ -25,7 +25,7 @@ _LOCAL: Final = tuple(
 )
 
 
-def is_near(address: str | None, headers: Iterable[str]) -> bool:
+def is_local_client(address: str | None, headers: Iterable[str]) -> bool:
     """Return whether the client is on the local network and is not a proxy.
 
     `headers` are the names of the request's headers. A header added by a proxy shows that the real

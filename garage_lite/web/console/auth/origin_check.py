@@ -27,7 +27,7 @@ nodes."""
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class RequestOrigin:
     """The parts of a request that the check examines."""
 
     method: str
@@ -44,13 +44,13 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class OriginRejection:
     status: int
     code: str
     """Identifies the error message."""
 
 
-class Guard:
+class OriginCheck:
     """Checks requests against the hostnames of one node."""
 
     def __init__(self, names: Iterable[str], public_url: str | None = None) -> None:
@@ -62,37 +62,37 @@ class Guard:
             self.names |= {name.lower(), f"{name.lower().removesuffix('.local')}.local"}
         self._public = None if public_url is None else _origin(public_url)
 
-    def refusal(self, asked: Asked, *, form: bool = False) -> Refusal | None:
+    def rejection(self, request: RequestOrigin, *, form: bool = False) -> OriginRejection | None:
         """Return why a request is rejected, or None if it is accepted.
 
         Set `form` if an HTML form may send the request; its content type is then not checked.
         """
-        own = self._own_origin(asked)
+        own = self._own_origin(request)
         if own is None:
-            return Refusal(421, "wrong_host")
-        if asked.origin is not None and asked.origin.lower() != own:
-            return Refusal(403, "wrong_origin")
-        if asked.method in SAFE_METHODS:
+            return OriginRejection(421, "wrong_host")
+        if request.origin is not None and request.origin.lower() != own:
+            return OriginRejection(403, "wrong_origin")
+        if request.method in SAFE_METHODS:
             return None
-        if asked.origin is None:
-            return Refusal(403, "wrong_origin")
-        json = asked.content_type.partition(";")[0].strip().lower() == "application/json"
-        if not (form or json or asked.marked):
-            return Refusal(415, "wrong_content_type")
+        if request.origin is None:
+            return OriginRejection(403, "wrong_origin")
+        json = request.content_type.partition(";")[0].strip().lower() == "application/json"
+        if not (form or json or request.marked):
+            return OriginRejection(415, "wrong_content_type")
         return None
 
-    def _own_origin(self, asked: Asked) -> str | None:
+    def _own_origin(self, request: RequestOrigin) -> str | None:
         """Return the origin of the console's own pages under the request's Host, or None if the
         host is not one of this node's names."""
-        host = asked.host.lower()
+        host = request.host.lower()
         if self._public is not None and self._public.partition("://")[2] == host:
             return self._public
-        origin = _origin(f"{'https' if asked.secure else 'http'}://{host}")
-        if origin is None or not self._is_ours(urlsplit(origin).hostname or ""):
+        origin = _origin(f"{'https' if request.secure else 'http'}://{host}")
+        if origin is None or not self._is_own_host(urlsplit(origin).hostname or ""):
             return None
         return origin
 
-    def _is_ours(self, name: str) -> bool:
+    def _is_own_host(self, name: str) -> bool:
         if name in self.names or _OWN_NAME.fullmatch(name):
             return True
         try:

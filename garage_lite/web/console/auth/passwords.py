@@ -13,7 +13,7 @@ from typing import Final
 LENGTH_MIN: Final = 10
 LENGTH_MAX: Final = 256
 _DIFFERENT_MIN: Final = 5
-_ROWS: Final = (
+_KEY_SEQUENCES: Final = (
     "01234567890123456789",
     "98765432109876543210",
     "abcdefghijklmnopqrstuvwxyz",
@@ -25,7 +25,7 @@ _ROWS: Final = (
     "q1w2e3r4t5y6u7i8o9p0",
     "zaq12wsxcde34rfvbgt5",
 )
-_WORDS: Final = (
+_COMMON_WORDS: Final = (
     "garage", "garagelite", "password", "passw0rd", "p@ssword", "p@ssw0rd", "motdepasse", "admin",
     "administrator", "administrateur", "qwerty", "azerty", "letmein", "welcome", "bienvenue",
     "changeme", "iloveyou", "jetaime", "football", "baseball", "basketball", "princess", "sunshine",
@@ -35,7 +35,7 @@ _WORDS: Final = (
 )  # fmt: skip
 
 
-def complaint(password: str, names: Iterable[str] = ()) -> str | None:
+def password_problem(password: str, names: Iterable[str] = ()) -> str | None:
     """Return why a password is rejected, or None if it is acceptable.
 
     The reason is the suffix of a translation key: "short", "long" or "common". `names` are the
@@ -46,10 +46,10 @@ def complaint(password: str, names: Iterable[str] = ()) -> str | None:
     if len(password) > LENGTH_MAX:
         return "long"
     folded = password.lower()
-    if len(set(folded)) < _DIFFERENT_MIN or any(folded in row for row in _ROWS):
+    if len(set(folded)) < _DIFFERENT_MIN or any(folded in row for row in _KEY_SEQUENCES):
         return "common"
     rest = folded
-    words = {*_WORDS, *(name.partition(".")[0] for name in names)}
+    words = {*_COMMON_WORDS, *(name.partition(".")[0] for name in names)}
     for word in sorted(words, key=len, reverse=True):
         if word:
             rest = rest.replace(word, "")

@@ -22,7 +22,7 @@ _SEEN_SECONDS: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Session:
+class LoginSession:
     """One logged-in browser."""
 
     digest: str
@@ -38,7 +38,7 @@ class Session:
         """An identifier for session lists. It cannot be used to log in."""
         return self.digest[:16]
 
-    def lives(self, now_s: int) -> bool:
+    def is_valid(self, now_s: int) -> bool:
         return (
             now_s - self.seen_s <= IDLE_SECONDS_MAX and abs(now_s - self.since_s) <= AGE_SECONDS_MAX
         )
@@ -47,25 +47,25 @@ class Session:
 class Sessions:
     """The sessions of one node."""
 
-    def __init__(self, sessions: Iterable[Session] = ()) -> None:
+    def __init__(self, sessions: Iterable[LoginSession] = ()) -> None:
         self._sessions = {session.digest: session for session in sessions}
 
-    def begin(self, token: bytes, now_s: int, address: str, agent: str) -> Session:
+    def begin(self, token: bytes, now_s: int, address: str, agent: str) -> LoginSession:
         """Create a session for a new `token`."""
-        session = Session(_digest(token), now_s, now_s, address, agent[:AGENT_LENGTH_MAX])
+        session = LoginSession(_digest(token), now_s, now_s, address, agent[:AGENT_LENGTH_MAX])
         self._sessions[session.digest] = session
         if len(self._sessions) > SESSIONS_MAX:
             oldest = min(self._sessions.values(), key=lambda each: each.seen_s)
             del self._sessions[oldest.digest]
         return session
 
-    def find(self, cookie: str, now_s: int) -> Session | None:
+    def find(self, cookie: str, now_s: int) -> LoginSession | None:
         """Return the valid session whose token is in `cookie`, and mark it as used."""
         try:
             session = self._sessions.get(_digest(bytes.fromhex(cookie)))
         except ValueError:
             return None
-        if session is None or not session.lives(now_s):
+        if session is None or not session.is_valid(now_s):
             return None
         if now_s - session.seen_s >= _SEEN_SECONDS:
             session = replace(session, seen_s=now_s)
@@ -82,9 +82,9 @@ class Sessions:
     def end_all(self) -> None:
         self._sessions.clear()
 
-    def living(self, now_s: int) -> list[Session]:
+    def active(self, now_s: int) -> list[LoginSession]:
         """Return the valid sessions, most recently used first."""
-        alive = [session for session in self._sessions.values() if session.lives(now_s)]
+        alive = [session for session in self._sessions.values() if session.is_valid(now_s)]
         return sorted(alive, key=lambda each: -each.seen_s)
 
     def as_json(self) -> list[dict[str, Any]]:

@@ -13,7 +13,7 @@ from garage_lite.core.ports import Entropy
 
 DIGITS: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 LENGTH: Final = 8
-_ALIKE: Final = str.maketrans("OIL", "011", "- \t")
+_LOOKALIKES: Final = str.maketrans("OIL", "011", "- \t")
 
 
 def new_code(entropy: Entropy) -> str:
@@ -21,9 +21,9 @@ def new_code(entropy: Entropy) -> str:
     return f"{code[:4]}-{code[4:]}"
 
 
-def normal(text: str) -> str:
+def normalize_code(text: str) -> str:
     """Return a code in the format of `new_code`, or "" if `text` is not a valid code."""
-    code = text.upper().translate(_ALIKE)
+    code = text.upper().translate(_LOOKALIKES)
     if len(code) != LENGTH or not set(code) <= set(DIGITS):
         return ""
     return f"{code[:4]}-{code[4:]}"

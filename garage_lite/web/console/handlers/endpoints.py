@@ -8,40 +8,40 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
 
-def s3_endpoint(visit: Visit) -> str:
+def s3_endpoint(ctx: RequestContext) -> str:
     """Return the URL of the S3 API.
 
     This is `public_endpoint` if it is configured. Otherwise it is the S3 port on the host by which
     the user reached the console. Raises AdminError if S3 has no port.
     """
-    facts = visit.node.admin.facts
+    facts = ctx.node.admin.facts
     if facts.s3_endpoint is not None:
         return facts.s3_endpoint.rstrip("/")
     if facts.s3_port is None:
         raise AdminError("ServiceUnavailable", "This node does not serve S3 on a port.")
-    return _here(visit, facts.s3_port, facts.s3_secure)
+    return _url_on_request_host(ctx, facts.s3_port, facts.s3_secure)
 
 
-def _here(visit: Visit, port: int, secure: bool) -> str:
-    host = urlsplit(f"//{visit.request.headers.get('Host', '')}").hostname or "localhost"
+def _url_on_request_host(ctx: RequestContext, port: int, secure: bool) -> str:
+    host = urlsplit(f"//{ctx.request.headers.get('Host', '')}").hostname or "localhost"
     shown = f"[{host}]" if ":" in host else host
     return f"{'https' if secure else 'http'}://{shown}:{port}"
 
 
-async def show(visit: Visit) -> web.StreamResponse:
-    return as_json({"s3": s3_endpoint(visit), "region": visit.node.admin.facts.region})
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    return as_json({"s3": s3_endpoint(ctx), "region": ctx.node.admin.facts.region})
 
 
-async def show_sites(visit: Visit) -> web.StreamResponse:
+async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     """Return the website endpoint, on the host by which the user reached the console, and the root
     domain of websites. Each is null if there is none."""
-    facts = visit.node.admin.facts
+    facts = ctx.node.admin.facts
     here = None
     if facts.site_port is not None:
-        here = _here(visit, facts.site_port, facts.site_secure)
+        here = _url_on_request_host(ctx, facts.site_port, facts.site_secure)
     return as_json({"here": here, "rootDomain": facts.site_root_domain})
 
 

@@ -18,17 +18,17 @@ from aiohttp import web
 
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.i18n import texts
 
-ENDS: Final = ("restart_box", "switch_off")
+POWER_COMMANDS: Final = ("restart_box", "switch_off")
 
 
-async def show(visit: Visit) -> web.StreamResponse:
-    console = visit.console
-    managed = console.caretaker is not None and console.files.exists(console.caretaker.path)
-    clock = await _told(visit, "ask_clock") if managed else {}
-    wifi = await _told(visit, "ask_wifi") if managed else {}
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    console = ctx.console
+    managed = console.privileged is not None and console.files.exists(console.privileged.path)
+    clock = await _query(ctx, "ask_clock") if managed else {}
+    wifi = await _query(ctx, "ask_wifi") if managed else {}
     return as_json(
         {
             "now": console.clock.now_us() / 1e6,
@@ -39,48 +39,48 @@ async def show(visit: Visit) -> web.StreamResponse:
     )
 
 
-async def _told(visit: Visit, verb: str) -> dict[str, Any]:
+async def _query(ctx: RequestContext, command: str) -> dict[str, Any]:
     """Query the privileged service; return an empty dict if that fails."""
     try:
-        return dict(await _ask(visit, verb))
+        return dict(await _run_command(ctx, command))
     except AdminError:
         return {}
 
 
-async def set_clock(visit: Visit) -> web.StreamResponse:
-    now = (await visit.json()).get("now")
+async def set_clock(ctx: RequestContext) -> web.StreamResponse:
+    now = (await ctx.json()).get("now")
     if not isinstance(now, int | float):
         raise bad_request("now must be seconds since 1970")
-    await _ask(visit, "set_clock", seconds=int(now))
+    await _run_command(ctx, "set_clock", seconds=int(now))
     return as_json({})
 
 
-async def join_wifi(visit: Visit) -> web.StreamResponse:
-    fields = await visit.json()
-    asked = {name: fields.get(name, "") for name in ("network", "passphrase", "country")}
-    await _ask(visit, "join_wifi", **asked)
+async def join_wifi(ctx: RequestContext) -> web.StreamResponse:
+    fields = await ctx.json()
+    wifi_settings = {name: fields.get(name, "") for name in ("network", "passphrase", "country")}
+    await _run_command(ctx, "join_wifi", **wifi_settings)
     return as_json({})
 
 
-async def end(visit: Visit) -> web.StreamResponse:
-    verb = (await visit.json()).get("verb")
-    if verb not in ENDS:
-        raise bad_request(f"verb must be {' or '.join(ENDS)}")
-    await _ask(visit, verb)
+async def power(ctx: RequestContext) -> web.StreamResponse:
+    command = (await ctx.json()).get("verb")
+    if command not in POWER_COMMANDS:
+        raise bad_request(f"verb must be {' or '.join(POWER_COMMANDS)}")
+    await _run_command(ctx, command)
     return as_json({})
 
 
-async def _ask(visit: Visit, verb: str, **arguments: object) -> Any:
+async def _run_command(ctx: RequestContext, command: str, **arguments: object) -> Any:
     """Send a command to the privileged service. Raises AdminError with a message in the user's
     language."""
-    caretaker = visit.console.caretaker
+    privileged = ctx.console.privileged
     try:
-        if caretaker is None:
+        if privileged is None:
             raise Refused("absent")
-        return await caretaker.ask(verb, **arguments)
+        return await privileged.call(command, **arguments)
     except Refused as refused:
         key = f"box.refused_{refused.code}"
-        text = visit.t(key) if key in texts(visit.language) else refused.message
+        text = ctx.t(key) if key in texts(ctx.language) else refused.message
         raise AdminError("InvalidRequest", text) from refused
 
 
@@ -88,5 +88,5 @@ ROUTES: Final = (
     Route("GET", "/api/box", show),
     Route("POST", "/api/box/clock", set_clock),
     Route("POST", "/api/box/wifi", join_wifi),
-    Route("POST", "/api/box/power", end),
+    Route("POST", "/api/box/power", power),
 )

@@ -18,14 +18,14 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.auth.passwords import complaint
+from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX
 from garage_lite.web.console.state.context import (
     LANGUAGE_COOKIE,
     SESSION_COOKIE,
+    AccessLevel,
+    RequestContext,
     Route,
-    Visit,
-    Who,
     as_json,
 )
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
@@ -34,38 +34,38 @@ from garage_lite.web.i18n import LANGUAGES
 _YEAR_SECONDS: Final = 31_536_000
 
 
-async def show_login(visit: Visit) -> web.StreamResponse:
-    await visit.console.account.obey_reset()
-    if not visit.console.account.is_claimed:
+async def show_login(ctx: RequestContext) -> web.StreamResponse:
+    await ctx.console.account.apply_reset()
+    if not ctx.console.account.is_claimed:
         return see_other("/setup")
-    if visit.session is not None:
+    if ctx.session is not None:
         return see_other("/")
-    return _form(visit)
+    return _form(ctx)
 
 
-async def log_in(visit: Visit) -> web.StreamResponse:
-    console, address = visit.console, visit.request.remote
-    fields = await visit.form()
-    wait = console.attempts.wait_seconds(address, console.now_s)
+async def log_in(ctx: RequestContext) -> web.StreamResponse:
+    console, address = ctx.console, ctx.request.remote
+    fields = await ctx.form()
+    wait = console.rate_limiter.wait_seconds(address, console.now_s)
     if wait:
-        return _form(visit, wait=wait)
+        return _form(ctx, wait=wait)
     # Count the attempt before hashing, so that concurrent attempts cannot bypass the limit.
-    console.attempts.failed(address, console.now_s)
+    console.rate_limiter.failed(address, console.now_s)
     if not await console.account.is_password(fields.get("password", "")):
-        wait = console.attempts.wait_seconds(address, console.now_s)
-        return _form(visit, wrong=True, wait=wait)
-    console.attempts.succeeded(address)
+        wait = console.rate_limiter.wait_seconds(address, console.now_s)
+        return _form(ctx, wrong=True, wait=wait)
+    console.rate_limiter.succeeded(address)
     response = see_other("/")
-    await give_session(visit, response)
+    await start_session(ctx, response)
     return response
 
 
-async def give_session(visit: Visit, response: web.StreamResponse) -> None:
+async def start_session(ctx: RequestContext, response: web.StreamResponse) -> None:
     """Log the browser in with a new token, ending any session that it had. Raises OSError."""
-    if visit.session is not None:
-        await visit.console.account.end(visit.session.id)
-    agent = visit.request.headers.get("User-Agent", "")
-    token = await visit.console.account.log_in(visit.request.remote or "", agent)
+    if ctx.session is not None:
+        await ctx.console.account.end_session(ctx.session.id)
+    agent = ctx.request.headers.get("User-Agent", "")
+    token = await ctx.console.account.log_in(ctx.request.remote or "", agent)
     response.set_cookie(
         SESSION_COOKIE,
         token,
@@ -73,7 +73,7 @@ async def give_session(visit: Visit, response: web.StreamResponse) -> None:
         path="/",
         httponly=True,
         samesite="Strict",
-        secure=is_secure(visit.request),
+        secure=is_secure(ctx.request),
     )
 
 
@@ -83,16 +83,16 @@ def is_secure(request: web.BaseRequest) -> bool:
     return request.secure or request.headers.get("Origin", "").startswith("https://")
 
 
-async def log_out(visit: Visit) -> web.StreamResponse:
-    if visit.session is not None:
-        await visit.console.account.end(visit.session.id)
+async def log_out(ctx: RequestContext) -> web.StreamResponse:
+    if ctx.session is not None:
+        await ctx.console.account.end_session(ctx.session.id)
     response = see_other("/login")
     response.del_cookie(SESSION_COOKIE, path="/")
     return response
 
 
-async def choose_language(visit: Visit) -> web.StreamResponse:
-    fields = await visit.form()
+async def choose_language(ctx: RequestContext) -> web.StreamResponse:
+    fields = await ctx.form()
     language, back = fields.get("language", ""), fields.get("back", "/")
     if language not in LANGUAGES:
         raise bad_request("there is no such language")
@@ -103,10 +103,10 @@ async def choose_language(visit: Visit) -> web.StreamResponse:
     return response
 
 
-def _form(visit: Visit, *, wrong: bool = False, wait: int = 0) -> web.Response:
-    t = visit.t
+def _form(ctx: RequestContext, *, wrong: bool = False, wait: int = 0) -> web.Response:
+    t = ctx.t
     body = (
-        f"{pause_notice(visit, wait) if wait else ''}"
+        f"{pause_notice(ctx, wait) if wait else ''}"
         '<form class="card stack" method="post" action="/login">'
         + field(
             "password",
@@ -120,24 +120,24 @@ def _form(visit: Visit, *, wrong: bool = False, wait: int = 0) -> web.Response:
     )
     status = 429 if wait else 403 if wrong else 200
     scripts = ("countdown.js", "login.js")
-    return document(visit, t("login.title"), body, status=status, scripts=scripts)
+    return document(ctx, t("login.title"), body, status=status, scripts=scripts)
 
 
-async def show_session(visit: Visit) -> web.StreamResponse:
-    assert visit.session is not None
-    node = visit.console.node
+async def show_session(ctx: RequestContext) -> web.StreamResponse:
+    assert ctx.session is not None
+    node = ctx.console.node
     return as_json(
         {
-            "id": visit.session.id,
-            "language": visit.language,
+            "id": ctx.session.id,
+            "language": ctx.language,
             "version": __version__,
             "hostname": None if node is None else node.admin.facts.hostname,
         }
     )
 
 
-async def list_sessions(visit: Visit) -> web.StreamResponse:
-    assert visit.session is not None
+async def list_sessions(ctx: RequestContext) -> web.StreamResponse:
+    assert ctx.session is not None
     return as_json(
         [
             {
@@ -146,55 +146,55 @@ async def list_sessions(visit: Visit) -> web.StreamResponse:
                 "seen": session.seen_s,
                 "address": session.address,
                 "browser": session.agent,
-                "current": session.id == visit.session.id,
+                "current": session.id == ctx.session.id,
             }
-            for session in visit.console.account.sessions()
+            for session in ctx.console.account.sessions()
         ]
     )
 
 
-async def end_session(visit: Visit) -> web.StreamResponse:
-    assert visit.session is not None
-    account = visit.console.account
-    if visit.parts["id"] == "all":
+async def end_session(ctx: RequestContext) -> web.StreamResponse:
+    assert ctx.session is not None
+    account = ctx.console.account
+    if ctx.path_params["id"] == "all":
         for session in account.sessions():
-            if session.id != visit.session.id:
-                await account.end(session.id)
-    elif not await account.end(visit.parts["id"]):
+            if session.id != ctx.session.id:
+                await account.end_session(session.id)
+    elif not await account.end_session(ctx.path_params["id"]):
         raise AdminError("NoSuchKey", "There is no such session.")
     return as_json({})
 
 
-async def require_password(visit: Visit, password: str) -> None:
+async def require_password(ctx: RequestContext, password: str) -> None:
     """Check the password, for actions that need more than a session. Raises AdminError."""
-    console, address = visit.console, visit.request.remote
-    if console.attempts.wait_seconds(address, console.now_s):
-        raise AdminError("TooManyRequests", visit.t("login.wait", n=10))
-    console.attempts.failed(address, console.now_s)
+    console, address = ctx.console, ctx.request.remote
+    if console.rate_limiter.wait_seconds(address, console.now_s):
+        raise AdminError("TooManyRequests", ctx.t("login.wait", n=10))
+    console.rate_limiter.failed(address, console.now_s)
     if not await console.account.is_password(password):
-        raise AdminError("AccessDenied", visit.t("login.wrong"))
-    console.attempts.succeeded(address)
+        raise AdminError("AccessDenied", ctx.t("login.wrong"))
+    console.rate_limiter.succeeded(address)
 
 
-async def change_password(visit: Visit) -> web.StreamResponse:
-    console, fields = visit.console, await visit.json()
+async def change_password(ctx: RequestContext) -> web.StreamResponse:
+    console, fields = ctx.console, await ctx.json()
     old, new = str(fields.get("old", "")), str(fields.get("new", ""))
-    await require_password(visit, old)
-    found = complaint(new, console.guard.names)
+    await require_password(ctx, old)
+    found = password_problem(new, console.origin_check.names)
     if found is not None:
-        raise bad_request(visit.t(f"password.{found}"))
+        raise bad_request(ctx.t(f"password.{found}"))
     await console.account.set_password(new)
     response = as_json({})
-    visit.session = None
-    await give_session(visit, response)
+    ctx.session = None
+    await start_session(ctx, response)
     return response
 
 
 ROUTES: Final = (
-    Route("GET", "/login", show_login, Who.ANYBODY),
-    Route("POST", "/login", log_in, Who.ANYBODY, form=True),
-    Route("POST", "/logout", log_out, Who.ANYBODY, form=True),
-    Route("POST", "/language", choose_language, Who.ANYBODY, form=True),
+    Route("GET", "/login", show_login, AccessLevel.PUBLIC),
+    Route("POST", "/login", log_in, AccessLevel.PUBLIC, form=True),
+    Route("POST", "/logout", log_out, AccessLevel.PUBLIC, form=True),
+    Route("POST", "/language", choose_language, AccessLevel.PUBLIC, form=True),
     Route("GET", "/api/session", show_session),
     Route("GET", "/api/sessions", list_sessions),
     Route("DELETE", "/api/sessions/{id}", end_session),

@@ -19,45 +19,45 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite import __version__
-from garage_lite.core.net.mesh.join_client import JoinFailed, look
+from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.wire.pairing.wordlist import fingerprint
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import date_text
-from garage_lite.web.console.handlers.pairing_client import Newcomer, take_in
-from garage_lite.web.console.state.context import Handler, Route, Visit, as_json
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.console.handlers.pairing_client import PairingTarget, pair_with
+from garage_lite.web.console.state.context import Handler, RequestContext, Route, as_json
 
 SKEW_SECONDS_MAX: Final = 900
 """S3 rejects requests whose clock skew is larger than this."""
 
 
-async def read(visit: Visit) -> web.StreamResponse:
-    return as_json(invitation_json(await _invitation(visit), visit.console.clock.now_us()))
+async def read(ctx: RequestContext) -> web.StreamResponse:
+    return as_json(invitation_json(await _invitation(ctx), ctx.console.clock.now_us()))
 
 
-async def look_ahead(visit: Visit) -> web.StreamResponse:
+async def preview_join(ctx: RequestContext) -> web.StreamResponse:
     """Preview the cluster of a join string.
 
     An error response has a `fault` code next to its message, which the pages use to select a
     translated text.
     """
-    console, invitation = visit.console, await _invitation(visit)
-    nobody = key_from_seed(console.entropy.token(32))
+    console, invitation = ctx.console, await _invitation(ctx)
+    throwaway_key = key_from_seed(console.entropy.token(32))
     try:
-        sight = await look(invitation, nobody, console.clock, console.entropy)
+        preview = await preview_cluster(invitation, throwaway_key, console.clock, console.entropy)
     except JoinFailed as error:
-        told = {"code": "JoinFailed", "fault": error.fault.value, "message": error.message}
-        return as_json(told, 409)
-    skew = round(sight.skew_us / 1_000_000)
+        details = {"code": "JoinFailed", "fault": error.fault.value, "message": error.message}
+        return as_json(details, 409)
+    skew = round(preview.skew_us / 1_000_000)
     return as_json(
         {
             **invitation_json(invitation, console.clock.now_us()),
-            "address": str(sight.address),
-            "nodes": sight.nodes,
-            "version": sight.version,
-            "sameVersion": sight.version == __version__,
+            "address": str(preview.address),
+            "nodes": preview.nodes,
+            "version": preview.version,
+            "sameVersion": preview.version == __version__,
             "skewSeconds": skew,
             "clockIsWrong": abs(skew) > SKEW_SECONDS_MAX,
         }
@@ -75,21 +75,21 @@ def invitation_json(invitation: Invitation, now_us: int) -> dict[str, Any]:
             "words": fingerprint(invitation.inviter),
         },
         "addresses": [str(address) for address in invitation.addresses],
-        "expiration": date_text(1000 * invitation.expires_s),
+        "expiration": format_date(1000 * invitation.expires_s),
         "hasExpired": invitation.expires_s * 1_000_000 <= now_us,
     }
 
 
-async def _invitation(visit: Visit) -> Invitation:
-    text = (await visit.json()).get("joinString")
+async def _invitation(ctx: RequestContext) -> Invitation:
+    text = (await ctx.json()).get("joinString")
     if not isinstance(text, str):
         raise bad_request("`joinString` is missing")
     return decode(text)
 
 
-async def nearby(visit: Visit) -> web.StreamResponse:
-    around = visit.console.surroundings
-    found = [] if around is None else around.around()
+async def nearby(ctx: RequestContext) -> web.StreamResponse:
+    mdns = ctx.console.mdns
+    found = [] if mdns is None else mdns.neighbours()
     return as_json(
         [
             {
@@ -106,30 +106,30 @@ async def nearby(visit: Visit) -> web.StreamResponse:
     )
 
 
-async def audit(visit: Visit) -> web.StreamResponse:
-    return as_json(visit.console.audit.lines())
+async def audit(ctx: RequestContext) -> web.StreamResponse:
+    return as_json(ctx.console.audit.entries())
 
 
-async def adopt(visit: Visit) -> web.StreamResponse:
-    match await visit.json():
+async def pair(ctx: RequestContext) -> web.StreamResponse:
+    match await ctx.json():
         case {"host": str() as host, "port": int() as port, "code": str() as code, **more}:
             zone = more.get("zone", "")
         case _:
             raise bad_request("`host`, `port` and `code` are needed")
     if not isinstance(zone, str) or len(zone) > 100 or not 0 < port < 65_536:
         raise bad_request("`zone` or `port` can't be read")
-    hostname = await take_in(visit.node, visit.console.entropy, Newcomer(host, port), code, zone)
+    hostname = await pair_with(ctx.node, ctx.console.entropy, PairingTarget(host, port), code, zone)
     return as_json({"hostname": hostname})
 
 
 def _operation(name: str) -> Handler:
-    async def do(visit: Visit) -> web.StreamResponse:
-        body = await visit.body() if visit.request.method == "POST" else b""
+    async def do(ctx: RequestContext) -> web.StreamResponse:
+        body = await ctx.body() if ctx.request.method == "POST" else b""
         try:
             parameters = json.loads(body or b"null")
         except (ValueError, RecursionError) as error:
             raise bad_request("the body is no valid JSON") from error
-        return as_json(await call(visit.node.admin, name, parameters))
+        return as_json(await call(ctx.node.admin, name, parameters))
 
     return do
 
@@ -148,8 +148,8 @@ _OPERATIONS: Final = (
 
 ROUTES: Final = (
     Route("POST", "/api/pairing/read", read),
-    Route("POST", "/api/pairing/look", look_ahead),
-    Route("POST", "/api/pairing/adopt", adopt),
+    Route("POST", "/api/pairing/look", preview_join),
+    Route("POST", "/api/pairing/adopt", pair),
     Route("GET", "/api/nearby", nearby),
     Route("GET", "/api/audit", audit),
     *(Route(method, path, _operation(name)) for method, path, name in _OPERATIONS),

@@ -14,22 +14,22 @@ from garage_lite.core.errors import InvalidArgument, Unavailable
 from garage_lite.core.ports import Entropy
 from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
-from garage_lite.core.wire.pairing.spake2 import Exchange, Role, WrongCode
+from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.auth.local_network import is_near
-from garage_lite.web.console.auth.setup_code import normal
-from garage_lite.web.console.state.context import RunningNode
+from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.auth.setup_code import normalize_code
+from garage_lite.web.console.state.context import AttachedNode
 
 STEP_SECONDS: Final = 15.0
 ENTER_SECONDS: Final = 150.0
 """Timeout of the last step, in which the machine writes its configuration, starts its node and
 waits for the cluster's layout."""
-INVITED_SECONDS: Final = 600
-ANSWER_BYTES_MAX: Final = 64 * 1024
+INVITATION_SECONDS: Final = 600
+RESPONSE_BYTES_MAX: Final = 64 * 1024
 
 
-class Newcomer(NamedTuple):
+class PairingTarget(NamedTuple):
     """The address of a new machine's console."""
 
     host: str
@@ -42,42 +42,46 @@ class Newcomer(NamedTuple):
         return f"http://{host}:{self.port}"
 
 
-async def take_in(node: RunningNode, entropy: Entropy, box: Newcomer, code: str, zone: str) -> str:
+async def pair_with(
+    node: AttachedNode, entropy: Entropy, target: PairingTarget, code: str, zone: str
+) -> str:
     """Pair with a new machine, and return its hostname once it is a node of this cluster.
 
     Raises WrongCode, Unavailable with the machine's reason, or InvalidArgument if the address is
     not on the local network.
     """
-    if not is_near(box.host, ()):
+    if not is_local_client(target.host, ()):
         raise InvalidArgument("A new box can only be taken in from its own network.")
     mesh = node.admin.mesh
     if mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
     # Send the same headers as one of the machine's own pages would.
-    headers = {"Origin": box.url, "X-Garage-Lite": "1"}
-    async with aiohttp.ClientSession(box.url, headers=headers) as session:
-        told = await _ask(session, "newcomer", None)
-        me, theirs = bytes(node.admin.facts.node), _bytes(told, "id")
+    headers = {"Origin": target.url, "X-Garage-Lite": "1"}
+    async with aiohttp.ClientSession(target.url, headers=headers) as session:
+        identity = await _send_step(session, "newcomer", None)
+        me, theirs = bytes(node.admin.facts.node), _bytes(identity, "id")
         exchange = await node.slow_hash.run(
-            lambda: Exchange(Role.A, normal(code), (me, theirs), entropy.token)
+            lambda: Spake2Exchange(Spake2Role.A, normalize_code(code), (me, theirs), entropy.token)
         )
-        answer = await _ask(session, "begin", {"id": me.hex(), "message": exchange.message.hex()})
-        agreed = exchange.finish(_bytes(answer, "message"))
-        answer = await _ask(session, "confirm", {"confirmation": agreed.confirmation.hex()})
-        agreed.check(_bytes(answer, "confirmation"))
-        made = await mesh.invite(INVITED_SECONDS)
-        invitation = made.named(cluster_name(node.admin), node.admin.facts.hostname)
+        reply = await _send_step(
+            session, "begin", {"id": me.hex(), "message": exchange.message.hex()}
+        )
+        agreed = exchange.finish(_bytes(reply, "message"))
+        reply = await _send_step(session, "confirm", {"confirmation": agreed.confirmation.hex()})
+        agreed.check(_bytes(reply, "confirmation"))
+        made = await mesh.invite(INVITATION_SECONDS)
+        invitation = made.with_names(cluster_name(node.admin), node.admin.facts.hostname)
         sealed = seal(agreed.key, b"A", {"join": encode(invitation), "zone": zone}, entropy.token)
-        answer = await _ask(session, "enter", {"sealed": sealed.hex()}, ENTER_SECONDS)
-        match unseal(agreed.key, b"B", _bytes(answer, "sealed")):
+        reply = await _send_step(session, "enter", {"sealed": sealed.hex()}, ENTER_SECONDS)
+        match unseal(agreed.key, b"B", _bytes(reply, "sealed")):
             case {"error": None}:
-                return str(told.get("hostname", ""))[:253]
+                return str(identity.get("hostname", ""))[:253]
             case {"error": str() as error}:
                 raise Unavailable(f"The box can't join: {error[:500]}")
         raise WrongCode
 
 
-async def _ask(
+async def _send_step(
     session: aiohttp.ClientSession, step: str, body: Any, seconds: float = STEP_SECONDS
 ) -> dict[str, Any]:
     """Send one step of the protocol and return the response. Raises WrongCode or Unavailable."""
@@ -89,10 +93,10 @@ async def _ask(
             session.request(method, path, json=body, allow_redirects=False) as response,
         ):
             raw = bytearray()
-            while len(raw) <= ANSWER_BYTES_MAX and (chunk := await response.content.readany()):
+            while len(raw) <= RESPONSE_BYTES_MAX and (chunk := await response.content.readany()):
                 raw += chunk
             status = response.status
-            found = _parsed(raw)
+            found = _parse_response(raw)
     except (TimeoutError, aiohttp.ClientError) as error:
         raise Unavailable("The box does not answer.") from error
     if status == 200:
@@ -102,7 +106,7 @@ async def _ask(
     raise Unavailable(str(found.get("message", f"The box answers with status {status}."))[:500])
 
 
-def _parsed(raw: bytearray) -> dict[str, Any]:
+def _parse_response(raw: bytearray) -> dict[str, Any]:
     """Parse a response as a JSON object. Raises Unavailable."""
     try:
         found = json.loads(raw)

@@ -10,8 +10,8 @@ from garage_lite.core.errors import CallerError
 from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.objects.request import about_objects, asked_bucket, key_from
-from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.console.objects.request import key_from, object_handler, requested_bucket
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.s3.handlers.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.errors import as_s3_error
 
@@ -21,16 +21,16 @@ DELETE_KEYS_MAX: Final = 1000
 left, and shows the progress."""
 
 
-async def list_folder(visit: Visit) -> web.StreamResponse:
+async def list_folder(ctx: RequestContext) -> web.StreamResponse:
     """List the objects and folders directly below a prefix, in key order.
 
     `prefix` is a folder, optionally followed by the start of a name. `after` is the `next` token of
     the previous page.
     """
-    bucket, query = await asked_bucket(visit), visit.request.query
+    bucket, query = await requested_bucket(ctx), ctx.request.query
     token = query.get("after")
     mark = decode_token(token) if token else None
-    page = await visit.node.s3.listing.objects(
+    page = await ctx.node.s3.listing.objects(
         bucket.id,
         prefix=query.get("prefix", "").encode("utf-8", "replace"),
         delimiter=b"/",
@@ -56,14 +56,14 @@ def _object_json(entry: ListEntry) -> dict[str, Any]:
     }
 
 
-async def delete(visit: Visit) -> web.StreamResponse:
+async def delete(ctx: RequestContext) -> web.StreamResponse:
     """Delete the objects in the JSON `keys`, and the first batch of objects below `folder`.
 
     The response has the number deleted, the reason for each failure, and whether the folder holds
     `more`.
     """
-    bucket, asked = await asked_bucket(visit), await visit.json()
-    names, folder = asked.get("keys", []), asked.get("folder")
+    bucket, fields = await requested_bucket(ctx), await ctx.json()
+    names, folder = fields.get("keys", []), fields.get("folder")
     if not isinstance(names, list) or len(names) > DELETE_KEYS_MAX:
         raise bad_request(f"`keys` must be a list of at most {DELETE_KEYS_MAX}")
     keys, more = [key_from(name) for name in names], False
@@ -72,10 +72,10 @@ async def delete(visit: Visit) -> web.StreamResponse:
         if not prefix.endswith(b"/"):
             raise bad_request("the name of a folder ends with a slash")
         limit = DELETE_KEYS_MAX - len(keys)
-        page = await visit.node.s3.listing.objects(bucket.id, prefix=prefix, limit=limit)
+        page = await ctx.node.s3.listing.objects(bucket.id, prefix=prefix, limit=limit)
         keys += [entry.key for entry in page.entries]
         more = page.next is not None
-    objects = visit.node.s3.objects
+    objects = ctx.node.s3.objects
     results = await objects.delete_many(bucket, [DeleteKey(key) for key in keys])
     failed = [
         {"key": key.decode("utf-8", "replace"), "message": as_s3_error(result).message}
@@ -86,6 +86,6 @@ async def delete(visit: Visit) -> web.StreamResponse:
 
 
 ROUTES: Final = (
-    Route("GET", "/api/objects/{bucket}", about_objects(list_folder)),
-    Route("POST", "/api/objects/{bucket}/delete", about_objects(delete)),
+    Route("GET", "/api/objects/{bucket}", object_handler(list_folder)),
+    Route("POST", "/api/objects/{bucket}/delete", object_handler(delete)),
 )

@@ -14,49 +14,51 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.state.context import Handler, Visit, as_json
+from garage_lite.web.console.state.context import Handler, RequestContext, as_json
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 
 STALL_SECONDS_MAX: Final = 300
 """A browser that reads nothing for this long is disconnected."""
 
 
-def about_objects(handler: Handler) -> Handler:
+def object_handler(handler: Handler) -> Handler:
     """Wrap a handler to count its requests and to report its errors with S3's codes, which are more
     specific for objects."""
 
-    async def answer(visit: Visit) -> web.StreamResponse:
-        clock, counts = visit.console.clock, visit.node.history.own
+    async def handle(ctx: RequestContext) -> web.StreamResponse:
+        clock, counts = ctx.console.clock, ctx.node.history.console_requests
         begun_us = clock.monotonic_us()
         try:
-            response = await handler(visit)
+            response = await handler(ctx)
         except (CallerError, Unavailable, S3Error) as error:
-            told = as_s3_error(error)
-            response = as_json({"code": told.code, "message": told.message}, told.status)
+            s3_error = as_s3_error(error)
+            response = as_json(
+                {"code": s3_error.code, "message": s3_error.message}, s3_error.status
+            )
         finally:
-            counts.received_bytes += visit.request.content.total_bytes
-        counts.ended((handler.__name__,), response.status, clock.monotonic_us() - begun_us)
+            counts.received_bytes += ctx.request.content.total_bytes
+        counts.record((handler.__name__,), response.status, clock.monotonic_us() - begun_us)
         return response
 
-    return answer
+    return handle
 
 
-async def asked_bucket(visit: Visit) -> Bucket:
+async def requested_bucket(ctx: RequestContext) -> Bucket:
     """Return the bucket whose id is in the path. Raises AdminError, NoSuchBucket or Unavailable."""
-    directory, wanted = visit.node.s3.directory, bucket_id(visit.parts["bucket"])
-    if not visit.node.s3.has_layout():
+    catalog, wanted = ctx.node.s3.directory, bucket_id(ctx.path_params["bucket"])
+    if not ctx.node.s3.has_layout():
         raise Unavailable("This node has no role yet: there is no place for objects.")
-    await directory.fresh()
+    await catalog.ensure_fresh()
     try:
-        return directory.bucket_by_id(wanted)
+        return catalog.bucket_by_id(wanted)
     except NoSuchBucket:
-        await directory.look()
-        return directory.bucket_by_id(wanted)
+        await catalog.fetch_latest()
+        return catalog.bucket_by_id(wanted)
 
 
-def asked_key(visit: Visit) -> bytes:
+def requested_key(ctx: RequestContext) -> bytes:
     """Return the object key in the query string. Raises AdminError or KeyTooLong."""
-    return key_from(visit.request.query.get("key", ""))
+    return key_from(ctx.request.query.get("key", ""))
 
 
 def key_from(text: object) -> bytes:
@@ -74,21 +76,21 @@ def key_from(text: object) -> bytes:
 
 
 async def send_all(
-    visit: Visit, response: web.StreamResponse, content: AsyncIterator[bytes]
+    ctx: RequestContext, response: web.StreamResponse, content: AsyncIterator[bytes]
 ) -> web.StreamResponse:
     """Stream `content` as the response body.
 
     If that fails midway, the connection is aborted, so that the client cannot mistake a truncated
     body for a complete one.
     """
-    request = visit.request
+    request = ctx.request
     try:
         await response.prepare(request)
         async with aclosing(content) as chunks:  # type: ignore[type-var]
             async for chunk in chunks:
                 async with asyncio.timeout(STALL_SECONDS_MAX):
                     await response.write(chunk)
-                visit.node.history.own.sent_bytes += len(chunk)
+                ctx.node.history.console_requests.sent_bytes += len(chunk)
         await response.write_eof()
     except BaseException as error:
         if request.transport is not None:

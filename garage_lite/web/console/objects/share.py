@@ -13,8 +13,8 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
-from garage_lite.web.console.objects.request import about_objects, asked_bucket, asked_key
-from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.s3.auth.sigv4 import (
     ALGORITHM,
     UNSIGNED_PAYLOAD,
@@ -52,43 +52,45 @@ def presigned(
     return f"{endpoint}{path}?{query}&X-Amz-Signature={signature}"
 
 
-def signer(visit: Visit, bucket: Bucket) -> AccessKey | None:
+def signer(ctx: RequestContext, bucket: Bucket) -> AccessKey | None:
     """Choose the access key that signs a link, or return None if no key can read the bucket.
 
     Keys that never expire are preferred, so that links stay valid. Among those, the key with the
     fewest permissions wins.
     """
-    now_ms, found = visit.node.admin.now_ms(), []
+    now_ms, found = ctx.node.admin.now_ms(), []
     for key_id, rights in bucket.keys.items():
-        key = visit.node.s3.directory.key(key_id)
+        key = ctx.node.s3.directory.key(key_id)
         if key is None or key.expired(now_ms) or Permission.READ not in Permission(rights):
             continue
         found.append((key.expiration_ms.value is not None, int(rights), key.id, key))
     return min(found)[3] if found else None
 
 
-async def share(visit: Visit) -> web.StreamResponse:
+async def share(ctx: RequestContext) -> web.StreamResponse:
     """Create a link to the object that is valid for the JSON `seconds`.
 
     The response is null if no access key can read the bucket.
     """
-    bucket, key, asked = await asked_bucket(visit), asked_key(visit), await visit.json()
-    seconds = asked.get("seconds")
+    bucket, key, fields = await requested_bucket(ctx), requested_key(ctx), await ctx.json()
+    seconds = fields.get("seconds")
     if type(seconds) is not int or not 0 < seconds <= PRESIGN_SECONDS_MAX:
         raise bad_request(f"`seconds` must be at most {PRESIGN_SECONDS_MAX}")
-    await visit.node.s3.objects.head(bucket.id, key)
-    who = signer(visit, bucket)
-    if who is None:
+    await ctx.node.s3.objects.head(bucket.id, key)
+    access_key = signer(ctx, bucket)
+    if access_key is None:
         return as_json(None)
     names = [name for name, _ in bucket.aliases.items()]
-    names += [name for name, target in who.local_aliases.items() if target == bucket.id.hex()]
+    names += [
+        name for name, target in access_key.local_aliases.items() if target == bucket.id.hex()
+    ]
     if not names:
         raise bad_request("the bucket has no name by which a link could lead to it")
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"
-    now_s = visit.node.s3.clock.now_us() // 1_000_000
-    region = visit.node.s3.settings.region
-    url = presigned(s3_endpoint(visit), path, who, region, now_s, seconds)
-    return as_json({"url": url, "until": (now_s + seconds) * 1000, "key": who.name.value})
+    now_s = ctx.node.s3.clock.now_us() // 1_000_000
+    region = ctx.node.s3.settings.region
+    url = presigned(s3_endpoint(ctx), path, access_key, region, now_s, seconds)
+    return as_json({"url": url, "until": (now_s + seconds) * 1000, "key": access_key.name.value})
 
 
-ROUTES: Final = (Route("POST", "/api/objects/{bucket}/share", about_objects(share)),)
+ROUTES: Final = (Route("POST", "/api/objects/{bucket}/share", object_handler(share)),)

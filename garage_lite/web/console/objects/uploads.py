@@ -15,14 +15,23 @@ from aiohttp import web
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest, upload_id_from
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import (
+    CreateUploadRequest,
+    PartRequest,
+    upload_id_from,
+)
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.objects.request import about_objects, asked_bucket, asked_key, key_from
-from garage_lite.web.console.state.context import Route, Visit, as_json
+from garage_lite.web.console.objects.request import (
+    key_from,
+    object_handler,
+    requested_bucket,
+    requested_key,
+)
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.media_types import media_type
-from garage_lite.web.s3.body.integrity import Announcement
+from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
 
 INITIATOR: Final = "console"
@@ -38,93 +47,93 @@ def part_bytes(size: int) -> int:
     return max(PART_BYTES, -(-least // MIB) * MIB)
 
 
-def _headers(visit: Visit, key: bytes) -> tuple[tuple[str, str], ...]:
+def _headers(ctx: RequestContext, key: bytes) -> tuple[tuple[str, str], ...]:
     """Return the headers to store. A browser only sends a content type for file extensions that its
     system knows."""
-    told = visit.request.query.get("type", "")[:200]
-    return (("content-type", media_type(told if told.isprintable() else "", key)),)
+    declared = ctx.request.query.get("type", "")[:200]
+    return (("content-type", media_type(declared if declared.isprintable() else "", key)),)
 
 
-def _body(visit: Visit) -> RequestBody:
-    request = visit.request
-    return RequestBody(request.content, Announcement(request.content_length), None, lambda: None)
+def _body(ctx: RequestContext) -> RequestBody:
+    request = ctx.request
+    return RequestBody(request.content, DeclaredBody(request.content_length), None, lambda: None)
 
 
-async def present(visit: Visit) -> web.StreamResponse:
+async def present(ctx: RequestContext) -> web.StreamResponse:
     """Return which of the JSON `keys` exist."""
-    bucket, names = await asked_bucket(visit), (await visit.json()).get("keys")
+    bucket, names = await requested_bucket(ctx), (await ctx.json()).get("keys")
     if not isinstance(names, list) or len(names) > PRESENT_KEYS_MAX:
         raise bad_request(f"`keys` must be a list of at most {PRESENT_KEYS_MAX}")
-    found = await visit.node.s3.objects.heads(bucket.id, [key_from(name) for name in names])
+    found = await ctx.node.s3.objects.heads(bucket.id, [key_from(name) for name in names])
     return as_json([name for name, version in zip(names, found, strict=True) if version])
 
 
-async def put(visit: Visit) -> web.StreamResponse:
+async def put(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as an object."""
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    with closing(_body(visit)) as body:
-        request = PutRequest(bucket, key, body, _headers(visit, key))
-        version = await visit.node.s3.objects.put(request)
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    with closing(_body(ctx)) as body:
+        request = PutRequest(bucket, key, body, _headers(ctx, key))
+        version = await ctx.node.s3.objects.put(request)
     return as_json({"size": version.size, "etag": version.etag_text})
 
 
-async def begin(visit: Visit) -> web.StreamResponse:
+async def begin(ctx: RequestContext) -> web.StreamResponse:
     """Start a multipart upload for a file of the JSON `size`.
 
     The response has the upload id and the size of every part but the last.
     """
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    size = (await visit.json()).get("size")
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
         raise bad_request("`size` must be the file's, in bytes")
-    request = CreateRequest(bucket, key, INITIATOR, _headers(visit, key))
-    upload_id, _ = await visit.node.s3.uploads.create(request)
+    request = CreateUploadRequest(bucket, key, INITIATOR, _headers(ctx, key))
+    upload_id, _ = await ctx.node.s3.uploads.create(request)
     return as_json({"id": upload_id.hex(), "partBytes": part_bytes(size)})
 
 
-async def put_part(visit: Visit) -> web.StreamResponse:
+async def put_part(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as a part. A part that is sent again replaces the earlier one."""
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    number = visit.parts["number"]
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    number = ctx.path_params["number"]
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
         raise InvalidArgument(f"The number of a part is from 1 to {PART_NUMBER_MAX}.")
-    upload_id = upload_id_from(visit.parts["upload"])
-    with closing(_body(visit)) as body:
+    upload_id = upload_id_from(ctx.path_params["upload"])
+    with closing(_body(ctx)) as body:
         request = PartRequest(bucket, key, upload_id, int(number), body)
-        part = await visit.node.s3.uploads.put_part(request)
+        part = await ctx.node.s3.uploads.put_part(request)
     return as_json({"etag": part.etag_text, "size": part.size})
 
 
-async def list_parts(visit: Visit) -> web.StreamResponse:
+async def list_parts(ctx: RequestContext) -> web.StreamResponse:
     """Return the parts received so far, as {number: [etag, size]}."""
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    upload_id = upload_id_from(visit.parts["upload"])
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    upload_id = upload_id_from(ctx.path_params["upload"])
     found: dict[int, tuple[str, int]] = {}
     marker: int | None = 0
     while marker is not None:
-        page = await visit.node.s3.uploads.list_parts(bucket.id, key, upload_id, marker)
+        page = await ctx.node.s3.uploads.list_parts(bucket.id, key, upload_id, marker)
         found |= {number: (part.etag_text, part.size) for number, part in page.parts}
         marker = page.next_marker
     return as_json(found)
 
 
-async def complete(visit: Visit) -> web.StreamResponse:
+async def complete(ctx: RequestContext) -> web.StreamResponse:
     """Complete a multipart upload from the JSON `etags`, which are in order from part 1.
 
     The JSON `size` must equal the total size of the parts. Repeating the request returns the same
     response.
     """
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    upload_id = upload_id_from(visit.parts["upload"])
-    with closing(_body(visit)) as body:
-        etags, size = _claimed(await body.read_all(XML_BYTES_MAX))
-    claims = [PartClaim(number, etag) for number, etag in enumerate(etags, 1)]
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    upload_id = upload_id_from(ctx.path_params["upload"])
+    with closing(_body(ctx)) as body:
+        etags, size = _parse_completion(await body.read_all(XML_BYTES_MAX))
+    claims = [CompletedPart(number, etag) for number, etag in enumerate(etags, 1)]
     request = CompleteRequest(bucket, key, upload_id, claims, size=size)
-    result = await visit.node.s3.uploads.complete(request)
+    result = await ctx.node.s3.uploads.complete(request)
     return as_json({"size": size, "etag": result.etag})
 
 
-def _claimed(content: bytes) -> tuple[list[str], int]:
+def _parse_completion(content: bytes) -> tuple[list[str], int]:
     """Parse the ETags and size of a completion request. Raises AdminError."""
     try:
         match json.loads(content):
@@ -136,20 +145,20 @@ def _claimed(content: bytes) -> tuple[list[str], int]:
     raise bad_request("`etags` of the parts and the file's `size` are needed, as JSON")
 
 
-async def abort(visit: Visit) -> web.StreamResponse:
-    bucket, key = await asked_bucket(visit), asked_key(visit)
-    await visit.node.s3.uploads.abort(bucket.id, key, upload_id_from(visit.parts["upload"]))
+async def abort(ctx: RequestContext) -> web.StreamResponse:
+    bucket, key = await requested_bucket(ctx), requested_key(ctx)
+    await ctx.node.s3.uploads.abort(bucket.id, key, upload_id_from(ctx.path_params["upload"]))
     return as_json(None)
 
 
 _UPLOAD: Final = "/api/objects/{bucket}/uploads/{upload}"
 
 ROUTES: Final = (
-    Route("POST", "/api/objects/{bucket}/present", about_objects(present)),
-    Route("PUT", "/api/objects/{bucket}/content", about_objects(put)),
-    Route("POST", "/api/objects/{bucket}/uploads", about_objects(begin)),
-    Route("GET", _UPLOAD, about_objects(list_parts)),
-    Route("DELETE", _UPLOAD, about_objects(abort)),
-    Route("PUT", _UPLOAD + "/parts/{number}", about_objects(put_part)),
-    Route("POST", _UPLOAD + "/complete", about_objects(complete)),
+    Route("POST", "/api/objects/{bucket}/present", object_handler(present)),
+    Route("PUT", "/api/objects/{bucket}/content", object_handler(put)),
+    Route("POST", "/api/objects/{bucket}/uploads", object_handler(begin)),
+    Route("GET", _UPLOAD, object_handler(list_parts)),
+    Route("DELETE", _UPLOAD, object_handler(abort)),
+    Route("PUT", _UPLOAD + "/parts/{number}", object_handler(put_part)),
+    Route("POST", _UPLOAD + "/complete", object_handler(complete)),
 )

@@ -19,7 +19,7 @@ _END: Final = struct.Struct("<4s4H2IH")
 _END64: Final = struct.Struct("<4sQ2H2I4Q4sIQI")
 _FLAGS: Final = 0x0808
 """A data descriptor follows each file, and names are in UTF-8."""
-_PLAIN, _ZIP64 = 20, 45
+_ZIP32, _ZIP64 = 20, 45
 """The values of "version needed to extract"."""
 _MAX32: Final = 0xFFFFFFFF
 _MAX16: Final = 0xFFFF
@@ -37,44 +37,44 @@ class ZipStream:
     def __init__(self) -> None:
         self._directory = bytearray()
         self._files = 0
-        self._at = 0
+        self._offset = 0
         self._start = 0
         self._name = b""
         self._when = (0, 0)
-        self._wide = False
-        self._sum = self._size = 0
+        self._zip64 = False
+        self._crc = self._size = 0
 
     def begin(self, name: str, size: int, modified_ms: int) -> bytes:
         """Start a file of `size` bytes and return its local header."""
         self._name, self._when = name.encode()[:_MAX16], _dos_time(modified_ms)
-        self._wide = size >= _MAX32
-        self._start, self._sum, self._size = self._at, 0, 0
-        extra = struct.pack("<2H2Q", 1, 16, 0, 0) if self._wide else b""
+        self._zip64 = size >= _MAX32
+        self._start, self._crc, self._size = self._offset, 0, 0
+        extra = struct.pack("<2H2Q", 1, 16, 0, 0) if self._zip64 else b""
         head = _LOCAL.pack(
             b"PK\3\4",
-            _ZIP64 if self._wide else _PLAIN,
+            _ZIP64 if self._zip64 else _ZIP32,
             _FLAGS,
             0,
             *self._when,
             0,
-            _MAX32 if self._wide else 0,
-            _MAX32 if self._wide else 0,
+            _MAX32 if self._zip64 else 0,
+            _MAX32 if self._zip64 else 0,
             len(self._name),
             len(extra),
         )
-        return self._sent(head + self._name + extra)
+        return self._emit(head + self._name + extra)
 
     def add(self, content: bytes) -> bytes:
-        self._sum = crc32(content, self._sum)
+        self._crc = crc32(content, self._crc)
         self._size += len(content)
-        return self._sent(content)
+        return self._emit(content)
 
     def end(self) -> bytes:
-        form = "<4sI2Q" if self._wide else "<4s3I"
-        told = self._sent(struct.pack(form, b"PK\7\x08", self._sum, self._size, self._size))
+        form = "<4sI2Q" if self._zip64 else "<4s3I"
+        descriptor = self._emit(struct.pack(form, b"PK\7\x08", self._crc, self._size, self._size))
         wide = []
         size = self._size
-        if self._wide:
+        if self._zip64:
             wide += [size, size]
             size = _MAX32
         start = self._start
@@ -82,7 +82,7 @@ class ZipStream:
             wide.append(start)
             start = _MAX32
         extra = struct.pack(f"<2H{len(wide)}Q", 1, 8 * len(wide), *wide) if wide else b""
-        version = _ZIP64 if wide else _PLAIN
+        version = _ZIP64 if wide else _ZIP32
         self._directory += _CENTRAL.pack(
             b"PK\1\2",
             version,
@@ -90,7 +90,7 @@ class ZipStream:
             _FLAGS,
             0,
             *self._when,
-            self._sum,
+            self._crc,
             size,
             size,
             len(self._name),
@@ -103,11 +103,11 @@ class ZipStream:
         )
         self._directory += self._name + extra
         self._files += 1
-        return told
+        return descriptor
 
     def finish(self) -> bytes:
         """Return the central directory and the end records."""
-        files, size, start = self._files, len(self._directory), self._at
+        files, size, start = self._files, len(self._directory), self._offset
         end = b""
         if files >= _MAX16 or start >= _MAX32:
             end = _END64.pack(
@@ -118,8 +118,8 @@ class ZipStream:
         end += _END.pack(b"PK\5\6", 0, 0, counted, counted, size, min(start, _MAX32), 0)
         return bytes(self._directory) + end
 
-    def _sent(self, data: bytes) -> bytes:
-        self._at += len(data)
+    def _emit(self, data: bytes) -> bytes:
+        self._offset += len(data)
         return data
 
 

@@ -19,30 +19,30 @@ from urllib.parse import parse_qsl
 from aiohttp import web
 
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
-from garage_lite.core.net.lan.mdns import Surroundings
+from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.ports import Clock, Entropy, Files
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.store.password_hash import SlowHash
-from garage_lite.core.wire.pairing.protocol import Adoption
-from garage_lite.privileged.client import Caretaker
-from garage_lite.updates.package import Offer
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.wire.pairing.protocol import PairingResponder
+from garage_lite.privileged.client import PrivilegedClient
+from garage_lite.updates.package import StagedPackage
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.auth.account import Account
-from garage_lite.web.console.auth.audit import Audit
-from garage_lite.web.console.auth.origin_check import Guard
-from garage_lite.web.console.auth.rate_limit import Attempts
-from garage_lite.web.console.auth.sessions import Session
+from garage_lite.web.console.auth.audit import AuditLog
+from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.auth.rate_limit import LoginRateLimiter
+from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.state.machine import Machine
-from garage_lite.web.console.state.traffic_history import History
-from garage_lite.web.console.state.wizard_state import Progress, State
-from garage_lite.web.i18n import LANGUAGES, preferred, say
+from garage_lite.web.console.state.traffic_history import TrafficHistory
+from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
+from garage_lite.web.i18n import LANGUAGES, preferred, translate
 from garage_lite.web.s3.protocol.context import S3Context
 
 SESSION_COOKIE: Final = "gl_s"
 LANGUAGE_COOKIE: Final = "gl_lang"
-MARK: Final = "X-Garage-Lite"
+MARKER_HEADER: Final = "X-Garage-Lite"
 """The header that marks requests from the console's own pages."""
 BODY_BYTES_MAX: Final = 256 * KIB
 """Maximum size of a form or JSON body. Upload handlers read their bodies themselves."""
@@ -67,7 +67,7 @@ HEADERS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class RunningNode:
+class AttachedNode:
     """The parts of the running node that the console uses."""
 
     api: AdminEndpoint
@@ -77,8 +77,8 @@ class RunningNode:
     {...})`."""
     s3: S3Context
     """The services for objects, uploads and listings."""
-    slow_hash: SlowHash
-    history: History
+    slow_hash: PasswordHasher
+    history: TrafficHistory
 
 
 class Console:
@@ -91,50 +91,55 @@ class Console:
         directory: str,
         clock: Clock,
         entropy: Entropy,
-        guard: Guard,
+        origin_check: OriginCheck,
     ) -> None:
         """`directory` holds the console's own small files. Raises DataDirError."""
-        self.files, self.clock, self.entropy, self.guard = files, clock, entropy, guard
-        self.node: RunningNode | None = None
-        self.progress: Progress | None = None
+        self.files, self.clock, self.entropy, self.origin_check = (
+            files,
+            clock,
+            entropy,
+            origin_check,
+        )
+        self.node: AttachedNode | None = None
+        self.progress: WizardProgress | None = None
         """The setup wizard's progress, or None if the node has its own configuration file."""
         self.machine: Machine | None = None
         """The machine that the wizard sets up."""
-        self.caretaker: Caretaker | None = None
+        self.privileged: PrivilegedClient | None = None
         """The client of the privileged service, which performs actions that need root. None unless
         the node is an appliance."""
-        self.attempts = Attempts()
-        self.audit = Audit(files, directory, clock)
-        self.adoption = Adoption(entropy.token)
+        self.rate_limiter = LoginRateLimiter()
+        self.audit = AuditLog(files, directory, clock)
+        self.pairing = PairingResponder(entropy.token)
         """The state of the pairing by which a cluster node adds this machine to its cluster."""
-        self.surroundings: Surroundings | None = None
+        self.mdns: MdnsResponder | None = None
         """Discovers other nodes on the local network. None if the console is only reachable from
         this machine."""
-        self.updating = asyncio.Lock()
+        self.update_lock = asyncio.Lock()
         """Held while an update is being received or installed."""
-        self.offer = Offer(files, directory)
+        self.staged_package = StagedPackage(files, directory)
         """The location where a new package waits for the privileged service to install it."""
-        self.checked_version = ""
+        self.verified_version = ""
         """The version of an uploaded update that is complete and correctly signed."""
-        self.installing: asyncio.Task[None] | None = None
+        self.install_task: asyncio.Task[None] | None = None
         """The task that waits for the privileged service to install the update."""
         self.failed_version: tuple[str, str] | None = None
         """The version of the last package that failed to install, and the reason."""
-        self._own_hash = SlowHash(Budget(SLOW_HASH_BYTES))
+        self._own_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
         self.account = Account(files, directory, clock, entropy, self.slow_hash)
 
     @property
     def is_new(self) -> bool:
         """Whether this machine has been neither claimed nor paired yet."""
-        return self.progress is not None and self.progress.state is State.UNCLAIMED
+        return self.progress is not None and self.progress.state is WizardState.UNCLAIMED
 
-    def slow_hash(self) -> SlowHash:
+    def slow_hash(self) -> PasswordHasher:
         """Return the password hasher. The console shares the node's hasher, so that its memory is
         counted once."""
         return self._own_hash if self.node is None else self.node.slow_hash
 
     @contextlib.contextmanager
-    def running(self, node: RunningNode) -> Iterator[None]:
+    def running(self, node: AttachedNode) -> Iterator[None]:
         """Attach `node` to the console for the duration of the block."""
         self.node = node
         try:
@@ -149,18 +154,18 @@ class Console:
 
 
 @dataclass(slots=True)
-class Visit:
+class RequestContext:
     """One request that passed the Host and Origin check."""
 
     console: Console
     request: web.BaseRequest
-    parts: Mapping[str, str] = field(default_factory=dict)
+    path_params: Mapping[str, str] = field(default_factory=dict)
     """The values of the `{name}` parameters in the route's path."""
-    session: Session | None = None
+    session: LoginSession | None = None
     """The login session. It can be None only on a public route."""
 
     @property
-    def node(self) -> RunningNode:
+    def node(self) -> AttachedNode:
         """The running node. Raises AdminError if the node is not running."""
         if self.console.node is None:
             raise AdminError("ServiceUnavailable", "The node is not running yet.")
@@ -175,7 +180,7 @@ class Visit:
 
     def t(self, key: str, **values: object) -> str:
         """Return a text in the user's language. The result is not HTML-escaped."""
-        return say(self.language, key, **values)
+        return translate(self.language, key, **values)
 
     def stream(self, status: int = 200, **headers: str) -> web.StreamResponse:
         """Return a streaming response.
@@ -222,13 +227,13 @@ class Visit:
         return dict(pairs)
 
 
-Handler = Callable[[Visit], Awaitable[web.StreamResponse]]
+Handler = Callable[[RequestContext], Awaitable[web.StreamResponse]]
 
 
-class Who(Enum):
+class AccessLevel(Enum):
     """The authentication that a route requires."""
 
-    ANYBODY = "anybody"
+    PUBLIC = "anybody"
     ADMIN = "admin"
 
 
@@ -243,7 +248,7 @@ class Route:
     method: str
     path: str
     handler: Handler
-    who: Who = Who.ADMIN
+    access: AccessLevel = AccessLevel.ADMIN
     form: bool = False
     """Whether an HTML form sends the request. Other requests need the application/json content type
     or the X-Garage-Lite header."""

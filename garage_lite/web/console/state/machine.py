@@ -15,7 +15,7 @@ GIB = 2**30
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class DataLocation:
     """A directory that could store a node's data."""
 
     path: str
@@ -26,9 +26,9 @@ class Place:
     disk)."""
     model: str = ""
     file_system: str = ""
-    holds: str = ""
+    existing_node: str = ""
     """The id of the node whose data is already stored there, or ""."""
-    trouble: str = ""
+    problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
     key: "readonly", "permission", "small", "occupied", "filesystem", "missing" or "broken"."""
     device: str = ""
@@ -38,7 +38,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SetupPlan:
     """The choices from which a node's configuration is generated."""
 
     path: str
@@ -51,23 +51,23 @@ class Plan:
     """The join string of the cluster to join, or "" for a new cluster."""
     kit: RecoveryKit | None = None
     """The recovery kit of the node that this machine replaces."""
-    holds: str = ""
+    existing_node: str = ""
     """The id of the node whose data is already at `path`. That node resumes there."""
 
 
 class Machine(Protocol):
     """The operations that the wizard may perform on the machine."""
 
-    async def places(self) -> list[Place]:
+    async def locations(self) -> list[DataLocation]:
         """Return the candidate data locations, best first."""
         ...
 
-    async def look(self, path: str) -> Place:
+    async def probe(self, path: str) -> DataLocation:
         """Test a directory by writing a file and reading it back. The result has either `speed` or
         `problem` set."""
         ...
 
-    async def begin(self, plan: Plan) -> None:
+    async def set_up(self, plan: SetupPlan) -> None:
         """Write the configuration, start the node and assign its role in the layout.
 
         All listeners are open on return. Raises GarageLiteError, in which case nothing is running
@@ -79,7 +79,7 @@ class Machine(Protocol):
         """Retry starting a node that is configured but not running."""
         ...
 
-    async def give_up(self) -> None:
+    async def abandon_node(self) -> None:
         """Move the configuration of a node that does not start aside, so that a new node can be set
         up.
 

@@ -12,12 +12,12 @@ from html import escape
 from aiohttp import web
 
 from garage_lite import __version__
-from garage_lite.web.console.state.context import Visit
+from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.i18n import LANGUAGES
 
 
 def document(
-    visit: Visit,
+    ctx: RequestContext,
     title: str,
     body: str,
     *,
@@ -33,7 +33,7 @@ def document(
     """
     modules = "".join(f'<script type="module" src="/static/{name}"></script>' for name in scripts)
     text = (
-        f'<!doctype html><html lang="{visit.language}"><head><meta charset="utf-8">'
+        f'<!doctype html><html lang="{ctx.language}"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
         '<meta name="color-scheme" content="light dark">'
         f"<title>{escape(title)} – Garage Lite</title>"
@@ -42,23 +42,23 @@ def document(
         f'<link rel="stylesheet" href="/static/setup.css">{modules}</head>'
         '<body><div class="page narrow stack wide"><header class="spread"><span class="brand">'
         '<img src="/static/icon.svg" alt="" width="28" height="28">Garage Lite</span>'
-        f"{_languages(visit, back)}</header>"
+        f"{_languages(ctx, back)}</header>"
         f'<main class="stack wide">{above}<h1>{escape(title)}</h1>{body}</main>'
         f'<footer class="soft small-text">Garage Lite {__version__}</footer></div></body></html>'
     )
     return web.Response(status=status, text=text, content_type="text/html")
 
 
-def _languages(visit: Visit, back: str) -> str:
+def _languages(ctx: RequestContext, back: str) -> str:
     """Return the buttons that switch the page to another language."""
     options = "".join(
         f'<button class="button quiet small" name="language" value="{code}" lang="{code}"'
-        f' aria-pressed="{str(code == visit.language).lower()}">{escape(name)}</button>'
+        f' aria-pressed="{str(code == ctx.language).lower()}">{escape(name)}</button>'
         for code, name in LANGUAGES.items()
     )
     return (
         f'<form method="post" action="/language" class="row languages"'
-        f' aria-label="{escape(visit.t("language.label"))}">'
+        f' aria-label="{escape(ctx.t("language.label"))}">'
         f'<input type="hidden" name="back" value="{escape(back)}">{options}</form>'
     )
 
@@ -68,9 +68,9 @@ def see_other(path: str) -> web.Response:
     return web.Response(status=303, headers={"Location": path})
 
 
-def error_page(visit: Visit, status: int, message: str) -> web.Response:
-    body = f'{notice(message, "bad")}<p><a href="/">{escape(visit.t("error.back"))}</a></p>'
-    return document(visit, visit.t("error.title"), body, status=status)
+def error_page(ctx: RequestContext, status: int, message: str) -> web.Response:
+    body = f'{notice(message, "bad")}<p><a href="/">{escape(ctx.t("error.back"))}</a></p>'
+    return document(ctx, ctx.t("error.title"), body, status=status)
 
 
 def notice(message: str, tone: str = "", attributes: str = "") -> str:
@@ -79,21 +79,21 @@ def notice(message: str, tone: str = "", attributes: str = "") -> str:
     return f'<div class="notice {tone}"{role}><p{attributes}>{escape(message)}</p></div>'
 
 
-def pause_notice(visit: Visit, seconds: int) -> str:
+def pause_notice(ctx: RequestContext, seconds: int) -> str:
     """Return the notice that the user must wait before the next attempt. A script counts the time
     down."""
-    told = visit.t("login.wait", n=-(-seconds // 60))
-    return notice(told, "bad", f' data-wait="{seconds}"')
+    text = ctx.t("login.wait", n=-(-seconds // 60))
+    return notice(text, "bad", f' data-wait="{seconds}"')
 
 
 def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong: str = "") -> str:
     """Return a labelled input. `attributes` is markup; the other arguments are plain text."""
-    told, described = "", []
+    text, described = "", []
     if hint:
-        told += f'<p class="hint" id="{name}-hint">{escape(hint)}</p>'
+        text += f'<p class="hint" id="{name}-hint">{escape(hint)}</p>'
         described.append(f"{name}-hint")
     if wrong:
-        told += f'<p class="error" role="alert" id="{name}-error">{escape(wrong)}</p>'
+        text += f'<p class="error" role="alert" id="{name}-error">{escape(wrong)}</p>'
         described.append(f"{name}-error")
         attributes += ' aria-invalid="true" autofocus'
     if described:
@@ -101,7 +101,7 @@ def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong:
     return (
         f'<div class="field"><label for="{name}">{escape(label)}</label>'
         f'<div class="with-button"><input id="{name}" name="{name}" {attributes}></div>'
-        f"{told}</div>"
+        f"{text}</div>"
     )
 
 

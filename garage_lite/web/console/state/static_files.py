@@ -60,7 +60,7 @@ def _file(name: str, content: bytes) -> StaticFile:
     return StaticFile(kind, f'"{digest}"', gzip.compress(content, 9, mtime=0))
 
 
-def served(request: web.BaseRequest, name: str) -> web.Response | None:
+def static_response(request: web.BaseRequest, name: str) -> web.Response | None:
     """Return the response for a static file, or None if there is no such file."""
     file = static_files().get(name)
     if file is None:

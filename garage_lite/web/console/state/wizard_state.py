@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
-from garage_lite.core.disk.fs.atomic import make_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
@@ -22,7 +22,7 @@ _FILE_BYTES_MAX: Final = 64 * KIB
 DRAFT_LENGTH_MAX: Final = 4096
 
 
-class State(Enum):
+class WizardState(Enum):
     UNCLAIMED = "unclaimed"
     CLAIMED = "claimed"
     """A password is set, but no node is running yet."""
@@ -31,7 +31,7 @@ class State(Enum):
     DONE = "done"
 
 
-class Event(Enum):
+class WizardEvent(Enum):
     CLAIMED = "claimed"
     LAID_OUT = "laid out"
     FINISHED = "finished"
@@ -39,20 +39,20 @@ class Event(Enum):
     """The node's disk is permanently lost."""
 
 
-TABLE: Final[Mapping[tuple[State, Event], State]] = {
-    (State.UNCLAIMED, Event.CLAIMED): State.CLAIMED,
-    (State.CLAIMED, Event.LAID_OUT): State.HAS_LAYOUT,
-    (State.HAS_LAYOUT, Event.FINISHED): State.DONE,
+TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
+    (WizardState.UNCLAIMED, WizardEvent.CLAIMED): WizardState.CLAIMED,
+    (WizardState.CLAIMED, WizardEvent.LAID_OUT): WizardState.HAS_LAYOUT,
+    (WizardState.HAS_LAYOUT, WizardEvent.FINISHED): WizardState.DONE,
     # Setting a password again after a reset does not change the state.
-    (State.CLAIMED, Event.CLAIMED): State.CLAIMED,
-    (State.HAS_LAYOUT, Event.CLAIMED): State.HAS_LAYOUT,
-    (State.DONE, Event.CLAIMED): State.DONE,
-    (State.HAS_LAYOUT, Event.GIVEN_UP): State.CLAIMED,
-    (State.DONE, Event.GIVEN_UP): State.CLAIMED,
+    (WizardState.CLAIMED, WizardEvent.CLAIMED): WizardState.CLAIMED,
+    (WizardState.HAS_LAYOUT, WizardEvent.CLAIMED): WizardState.HAS_LAYOUT,
+    (WizardState.DONE, WizardEvent.CLAIMED): WizardState.DONE,
+    (WizardState.HAS_LAYOUT, WizardEvent.GIVEN_UP): WizardState.CLAIMED,
+    (WizardState.DONE, WizardEvent.GIVEN_UP): WizardState.CLAIMED,
     # A form was submitted twice.
-    (State.CLAIMED, Event.GIVEN_UP): State.CLAIMED,
-    (State.HAS_LAYOUT, Event.LAID_OUT): State.HAS_LAYOUT,
-    (State.DONE, Event.FINISHED): State.DONE,
+    (WizardState.CLAIMED, WizardEvent.GIVEN_UP): WizardState.CLAIMED,
+    (WizardState.HAS_LAYOUT, WizardEvent.LAID_OUT): WizardState.HAS_LAYOUT,
+    (WizardState.DONE, WizardEvent.FINISHED): WizardState.DONE,
 }
 
 PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
@@ -60,14 +60,14 @@ PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
 _FIRST_WITH_NODE: Final = PAGES.index("bucket")
 
 
-class Progress:
+class WizardProgress:
     """The wizard's state and form values on one machine."""
 
     def __init__(self, files: Files, directory: str) -> None:
         """Load the saved progress, if any. Raises DataDirError."""
         self._files, self._directory = files, directory
         self._writing = asyncio.Lock()
-        self.state = State.UNCLAIMED
+        self.state = WizardState.UNCLAIMED
         self.drafts: dict[str, str] = {}
         """The form values entered so far, by field name. The access key's secret is not stored
         here."""
@@ -76,40 +76,40 @@ class Progress:
             text = read_whole(files, path, _FILE_BYTES_MAX)
             if text is not None:
                 found = json.loads(text)
-                self.state = State(found["state"])
+                self.state = WizardState(found["state"])
                 self.drafts = {str(name): str(value) for name, value in found["drafts"].items()}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise DataDirError(f"{path} can't be read: {error}") from error
 
-    async def take(self, event: Event) -> None:
+    async def advance(self, event: WizardEvent) -> None:
         """Apply an event according to the transition table.
 
         The new state is durable on return. Raises KeyError if the table has no such transition, or
         OSError.
         """
-        state = TABLE[self.state, event]
+        state = TRANSITIONS[self.state, event]
         if state is not self.state:
             self.state = state
-            if event is Event.GIVEN_UP:
+            if event is WizardEvent.GIVEN_UP:
                 self.drafts = {}
             await self._store()
 
-    async def keep(self, **drafts: str) -> None:
+    async def save_drafts(self, **drafts: str) -> None:
         """Save form values. They are durable on return. Raises OSError."""
         self.drafts |= {name: value[:DRAFT_LENGTH_MAX] for name, value in drafts.items()}
         await self._store()
 
     def page(self) -> str:
         """Return the path of the page at which the user continues."""
-        if self.state is State.DONE:
+        if self.state is WizardState.DONE:
             return "/"
-        if self.state is State.UNCLAIMED:
+        if self.state is WizardState.UNCLAIMED:
             return "/setup"
-        return f"/setup/{PAGES[self.furthest()]}"
+        return f"/setup/{PAGES[self.first_unfinished()]}"
 
-    def furthest(self) -> int:
+    def first_unfinished(self) -> int:
         """Return the index in PAGES of the first unfinished page."""
-        if self.state is State.HAS_LAYOUT:
+        if self.state is WizardState.HAS_LAYOUT:
             return _FIRST_WITH_NODE + ("bucket" in self.drafts)
         if "path" not in self.drafts:
             return 0
@@ -119,9 +119,9 @@ class Progress:
         """Return whether a page can be shown: the pages before it are finished, and its choices
         have not been applied yet."""
         index = PAGES.index(page)
-        if self.state is State.HAS_LAYOUT:
-            return _FIRST_WITH_NODE <= index <= self.furthest()
-        return self.state is State.CLAIMED and index <= self.furthest()
+        if self.state is WizardState.HAS_LAYOUT:
+            return _FIRST_WITH_NODE <= index <= self.first_unfinished()
+        return self.state is WizardState.CLAIMED and index <= self.first_unfinished()
 
     async def _store(self) -> None:
         async with self._writing:
@@ -129,6 +129,6 @@ class Progress:
 
     def _save(self) -> None:
         kept = {"state": self.state.value, "drafts": self.drafts}
-        make_durably(self._files, self._directory)
+        make_directory_durably(self._files, self._directory)
         content = json.dumps(kept, ensure_ascii=False).encode()
         replace_whole(self._files, self._directory, FILE_NAME, content)

@@ -9,10 +9,10 @@ from aiohttp import web
 
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, field, see_other
-from garage_lite.web.console.state.wizard_state import Progress
+from garage_lite.web.console.state.wizard_state import WizardProgress
 from garage_lite.web.console.wizard.steps import step, step_page
 
 PURPOSES: Final = {
@@ -26,9 +26,9 @@ PURPOSES: Final = {
     "other": "my-bucket",
 }
 """Maps each purpose to the suggested bucket name."""
-SHOWN: Final = frozenset({"website", "mastodon", "peertube"})
+PUBLIC_PURPOSES: Final = frozenset({"website", "mastodon", "peertube"})
 """Purposes whose buckets are publicly readable through the website endpoint."""
-_FOR_ALL: Final = {
+_PUBLIC_CORS_RULE: Final = {
     "AllowedOrigin": ["*"],
     "AllowedMethod": ["GET", "HEAD"],
     "AllowedHeader": ["*"],
@@ -36,14 +36,18 @@ _FOR_ALL: Final = {
 
 
 @step("bucket")
-async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
     purpose = progress.drafts.get("purpose", "files")
-    return _page(visit, purpose, progress.drafts.get("bucket", PURPOSES[purpose]))
+    return _page(ctx, purpose, progress.drafts.get("bucket", PURPOSES[purpose]))
 
 
 @step("bucket")
-async def make(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    fields = await visit.form()
+async def make(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    fields = await ctx.form()
     purpose = fields.get("purpose", "")
     if purpose not in PURPOSES:
         purpose = "other"
@@ -51,28 +55,28 @@ async def make(visit: Visit, progress: Progress, machine: Machine) -> web.Stream
     if name == progress.drafts.get("bucket"):
         return see_other(progress.page())
     try:
-        key_id = await _make(visit, progress, name, shown=purpose in SHOWN)
+        key_id = await _make(ctx, progress, name, public=purpose in PUBLIC_PURPOSES)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
-        wrong = visit.t("bucket.taken") if taken else error.message
-        return _page(visit, purpose, name, wrong=wrong)
-    await progress.keep(bucket=name, purpose=purpose, key=key_id)
+        wrong = ctx.t("bucket.taken") if taken else error.message
+        return _page(ctx, purpose, name, wrong=wrong)
+    await progress.save_drafts(bucket=name, purpose=purpose, key=key_id)
     return see_other(progress.page())
 
 
-async def _make(visit: Visit, progress: Progress, name: str, *, shown: bool) -> str:
+async def _make(ctx: RequestContext, progress: WizardProgress, name: str, *, public: bool) -> str:
     """Create the bucket and its access key, and return the key's id.
 
     Raises AdminError. A retry reuses the bucket that the first attempt created.
     """
-    admin = visit.node.admin
+    admin = ctx.node.admin
     if progress.drafts.get("made") != name:
         await call(admin, "CreateBucket", {"globalAlias": name})
-        await progress.keep(made=name)
+        await progress.save_drafts(made=name)
     bucket: dict[str, Any] = await call(admin, "GetBucketInfo", {"globalAlias": name})
-    if shown:
+    if public:
         access = {"enabled": True, "indexDocument": "index.html"}
-        body = {"websiteAccess": access, "corsRules": [_FOR_ALL]}
+        body = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
         await call(admin, "UpdateBucket", {"id": bucket["id"], "body": body})
     key = await call(admin, "CreateKey", {"name": name})
     permissions = {"read": True, "write": True, "owner": True}
@@ -81,8 +85,8 @@ async def _make(visit: Visit, progress: Progress, name: str, *, shown: bool) -> 
     return str(key["accessKeyId"])
 
 
-def _page(visit: Visit, chosen: str, name: str, wrong: str = "") -> web.Response:
-    t = visit.t
+def _page(ctx: RequestContext, chosen: str, name: str, wrong: str = "") -> web.Response:
+    t = ctx.t
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
         f' data-name="{proposed}"{" checked" if purpose == chosen else ""}><span>'
@@ -107,7 +111,7 @@ def _page(visit: Visit, chosen: str, name: str, wrong: str = "") -> web.Response
         f'<form method="post" action="/setup/finish">{button(t("bucket.later"), "quiet")}</form>'
     )
     status = 400 if wrong else 200
-    return step_page(visit, "bucket", body, status=status, scripts=("bucket.js",), previous=False)
+    return step_page(ctx, "bucket", body, status=status, scripts=("bucket.js",), previous=False)
 
 
 ROUTES: Final = (

@@ -12,76 +12,76 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.auth.local_network import is_near
-from garage_lite.web.console.auth.passwords import LENGTH_MAX, LENGTH_MIN, complaint
-from garage_lite.web.console.handlers.login import give_session
-from garage_lite.web.console.state.context import Route, Visit, Who
+from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.auth.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
+from garage_lite.web.console.handlers.login import start_session
+from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
-from garage_lite.web.console.state.wizard_state import Event, State
-from garage_lite.web.console.wizard.steps import steps
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
+from garage_lite.web.console.wizard.steps import step_indicator
 
 
-async def show(visit: Visit) -> web.StreamResponse:
-    await visit.console.account.obey_reset()
-    if visit.console.account.is_claimed:
-        return see_other("/" if visit.session is not None else "/login")
-    return _form(visit)
+async def show(ctx: RequestContext) -> web.StreamResponse:
+    await ctx.console.account.apply_reset()
+    if ctx.console.account.is_claimed:
+        return see_other("/" if ctx.session is not None else "/login")
+    return _form(ctx)
 
 
-async def claim(visit: Visit) -> web.StreamResponse:
-    console, request = visit.console, visit.request
-    if not is_near(request.remote, request.headers):
-        raise AdminError("AccessDenied", visit.t("claim.far"))
+async def claim(ctx: RequestContext) -> web.StreamResponse:
+    console, request = ctx.console, ctx.request
+    if not is_local_client(request.remote, request.headers):
+        raise AdminError("AccessDenied", ctx.t("claim.far"))
     if console.account.is_claimed:
-        return _taken(visit)
-    fields = await visit.form()
-    wait = console.attempts.wait_seconds(request.remote, console.now_s)
+        return _already_claimed(ctx)
+    fields = await ctx.form()
+    wait = console.rate_limiter.wait_seconds(request.remote, console.now_s)
     if wait:
-        return _form(visit, wait=wait)
-    if not console.account.opens(fields.get("code", "")):
-        console.attempts.failed(request.remote, console.now_s)
-        wait = console.attempts.wait_seconds(request.remote, console.now_s)
-        left = console.attempts.left(request.remote, console.now_s)
-        return _form(visit, wrong_code=visit.t("claim.wrong", n=left), wait=wait)
+        return _form(ctx, wait=wait)
+    if not console.account.is_setup_code(fields.get("code", "")):
+        console.rate_limiter.failed(request.remote, console.now_s)
+        wait = console.rate_limiter.wait_seconds(request.remote, console.now_s)
+        left = console.rate_limiter.remaining(request.remote, console.now_s)
+        return _form(ctx, wrong_code=ctx.t("claim.wrong", n=left), wait=wait)
     password = fields.get("password", "")
-    found = complaint(password, console.guard.names)
+    found = password_problem(password, console.origin_check.names)
     if found is not None:
-        told = visit.t(f"password.{found}")
-        return _form(visit, code=fields["code"], wrong_password=told)
+        message = ctx.t(f"password.{found}")
+        return _form(ctx, code=fields["code"], wrong_password=message)
     if not await console.account.claim(password):
-        return _taken(visit)
-    console.attempts.succeeded(request.remote)
+        return _already_claimed(ctx)
+    console.rate_limiter.succeeded(request.remote)
     if console.progress is not None:
-        await console.progress.take(Event.CLAIMED)
+        await console.progress.advance(WizardEvent.CLAIMED)
     response = see_other("/")
-    await give_session(visit, response)
+    await start_session(ctx, response)
     return response
 
 
-def _taken(visit: Visit) -> web.Response:
+def _already_claimed(ctx: RequestContext) -> web.Response:
     """Return the page that warns the user that someone else claimed the node first."""
-    t = visit.t
+    t = ctx.t
     body = (
         f"<p>{escape(t('claim.taken_why'))}</p><pre>garage-lite reset-admin</pre>"
         f'<p><a href="/login">{escape(t("login.title"))}</a></p>'
     )
-    return document(visit, t("claim.taken"), body, status=409)
+    return document(ctx, t("claim.taken"), body, status=409)
 
 
 def _form(
-    visit: Visit,
+    ctx: RequestContext,
     *,
     code: str = "",
     wrong_code: str = "",
     wrong_password: str = "",
     wait: int = 0,
 ) -> web.Response:
-    t, progress = visit.t, visit.console.progress
-    is_new = progress is not None and progress.state in (State.UNCLAIMED, State.CLAIMED)
+    t, progress = ctx.t, ctx.console.progress
+    is_new = progress is not None and progress.state in (WizardState.UNCLAIMED, WizardState.CLAIMED)
     kind = "claim" if is_new else "reclaim"
     ways = "".join(f"<li>{escape(t(f'claim.way_{n}'))}</li>" for n in ("screen", "shell", "card"))
     body = (
-        f"<p>{escape(t(f'{kind}.intro'))}</p>{pause_notice(visit, wait) if wait else ''}"
+        f"<p>{escape(t(f'{kind}.intro'))}</p>{pause_notice(ctx, wait) if wait else ''}"
         '<form class="card stack wide" method="post" action="/setup/claim"><div class="stack">'
         + field(
             "code",
@@ -103,12 +103,12 @@ def _form(
     )
     status = 429 if wait else 403 if wrong_code else 400 if wrong_password else 200
     scripts = ("countdown.js", "claim.js")
-    above = steps(visit, 1) if is_new else ""
+    above = step_indicator(ctx, 1) if is_new else ""
     title = t(f"{kind}.title")
-    return document(visit, title, body, status=status, scripts=scripts, above=above, back="/setup")
+    return document(ctx, title, body, status=status, scripts=scripts, above=above, back="/setup")
 
 
 ROUTES: Final = (
-    Route("GET", "/setup", show, Who.ANYBODY),
-    Route("POST", "/setup/claim", claim, Who.ANYBODY, form=True),
+    Route("GET", "/setup", show, AccessLevel.PUBLIC),
+    Route("POST", "/setup/claim", claim, AccessLevel.PUBLIC, form=True),
 )

@@ -12,73 +12,77 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
-from garage_lite.web.console.state.context import Route, Visit
-from garage_lite.web.console.state.machine import Machine, Plan
+from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.machine import Machine, SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import Event, Progress
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
-SLOW_BYTES: Final = 10_000_000
+SLOW_BYTES_PER_SECOND: Final = 10_000_000
 """In bytes per second. A slower disk cannot keep up with an ordinary Internet connection."""
 NEW, JOIN, RESTORE = "new", "join", "restore"
 
 
 @step("cluster")
-async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
     speed = int(progress.drafts.get("speed", 0))
     cluster, join = progress.drafts.get("cluster", NEW), progress.drafts.get("join", "")
-    return _page(visit, cluster, join, speed=speed)
+    return _page(ctx, cluster, join, speed=speed)
 
 
 @step("cluster")
-async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    fields = await visit.form()
+async def choose(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    fields = await ctx.form()
     cluster = fields.get("cluster", NEW)
     if cluster == RESTORE:
-        return await _restore(visit, progress, machine, fields)
+        return await _restore(ctx, progress, machine, fields)
     if cluster != JOIN:
-        await progress.keep(cluster=NEW, join="")
+        await progress.save_drafts(cluster=NEW, join="")
         return see_other(progress.page())
     text = "".join(fields.get("join", "").split())
     try:
         decode(text)
     except GarageLiteError as error:
-        wrong = visit.t("cluster.unreadable", why=error.message)
-        return _page(visit, JOIN, text, wrong_join=wrong)
-    await progress.keep(cluster=JOIN, join=text)
+        wrong = ctx.t("cluster.unreadable", why=error.message)
+        return _page(ctx, JOIN, text, wrong_join=wrong)
+    await progress.save_drafts(cluster=JOIN, join=text)
     return see_other(progress.page())
 
 
 async def _restore(
-    visit: Visit, progress: Progress, machine: Machine, fields: dict[str, str]
+    ctx: RequestContext, progress: WizardProgress, machine: Machine, fields: dict[str, str]
 ) -> web.StreamResponse:
     """Restore the node immediately, so that the kit's secrets are stored only in the node's own
     files."""
     try:
         opened = partial(unseal, fields.get("kit", ""), fields.get("phrase", ""))
-        kit = await visit.console.slow_hash().run(opened)
-        await machine.begin(_plan(progress, machine, kit))
+        kit = await ctx.console.slow_hash().run(opened)
+        await machine.set_up(_plan(progress, machine, kit))
     except GarageLiteError as error:
-        return _page(visit, RESTORE, "", failure=error.message)
-    await progress.take(Event.LAID_OUT)
-    await progress.take(Event.FINISHED)
+        return _page(ctx, RESTORE, "", failure=error.message)
+    await progress.advance(WizardEvent.LAID_OUT)
+    await progress.advance(WizardEvent.FINISHED)
     return see_other("/setup/done")
 
 
-def _plan(progress: Progress, machine: Machine, kit: RecoveryKit) -> Plan:
+def _plan(progress: WizardProgress, machine: Machine, kit: RecoveryKit) -> SetupPlan:
     """Return a plan with the node's former role. That role is used only if no other node remembers
     it."""
     path, capacity = progress.drafts["path"], int(progress.drafts["capacity"])
     own = key_from_seed(kit.node_key[:32]).node.hex()
     for node, zone, _, tags in kit.roles:
         if node == own:
-            return Plan(path, capacity, str(zone), tuple(map(str, tags)), kit=kit)
-    return Plan(path, capacity, kit.hostname or machine.hostname, kit=kit)
+            return SetupPlan(path, capacity, str(zone), tuple(map(str, tags)), kit=kit)
+    return SetupPlan(path, capacity, kit.hostname or machine.hostname, kit=kit)
 
 
 def _page(
-    visit: Visit,
+    ctx: RequestContext,
     chosen: str,
     join: str,
     *,
@@ -88,7 +92,7 @@ def _page(
 ) -> web.Response:
     """Render the page. `speed` is the measured write speed of the chosen disk in bytes per second,
     or 0 if it is unknown."""
-    t = visit.t
+    t = ctx.t
     tiles = "".join(
         f'<label class="choice"><input type="radio" name="cluster" value="{name}" id="is-{name}"'
         f"{' checked' if name == chosen else ''}><span><strong>{escape(t(f'cluster.{name}'))}"
@@ -97,7 +101,7 @@ def _page(
     )
     plain = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
     body = (
-        f"{notice(failure, 'bad') if failure else ''}{_told_speed(visit, speed)}"
+        f"{notice(failure, 'bad') if failure else ''}{_speed_notice(ctx, speed)}"
         '<form class="card stack wide" method="post" action="/setup/cluster">'
         f'<fieldset class="stack"><legend class="hidden-text">{escape(t("cluster.title"))}</legend>'
         f'{tiles}</fieldset><div class="join">'
@@ -116,16 +120,16 @@ def _page(
         f"{field('phrase', t('cluster.phrase'), plain)}</div>{button(t('setup.next'))}</form>"
     )
     status = 400 if wrong_join or failure else 200
-    return step_page(visit, "cluster", body, status=status, scripts=("kit.js",))
+    return step_page(ctx, "cluster", body, status=status, scripts=("kit.js",))
 
 
-def _told_speed(visit: Visit, speed: int) -> str:
+def _speed_notice(ctx: RequestContext, speed: int) -> str:
     if not speed:
         return ""
-    slow = speed < SLOW_BYTES
-    told = size_text(visit.language, speed)
+    slow = speed < SLOW_BYTES_PER_SECOND
+    speed_text = size_text(ctx.language, speed)
     return notice(
-        visit.t("disk.slow" if slow else "disk.speed", speed=told), "warn" if slow else "good"
+        ctx.t("disk.slow" if slow else "disk.speed", speed=speed_text), "warn" if slow else "good"
     )
 
 

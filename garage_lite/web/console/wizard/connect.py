@@ -10,16 +10,16 @@ from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.admin.handlers.access_keys import existing_key
-from garage_lite.web.console.state.context import Route, Visit
+from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
-from garage_lite.web.console.state.wizard_state import Event, Progress, State
-from garage_lite.web.console.wizard.durability_text import copies_in_words
-from garage_lite.web.console.wizard.smoke_test import try_out
-from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, Access, Snippet, snippets
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
+from garage_lite.web.console.wizard.durability_text import describe_durability
+from garage_lite.web.console.wizard.smoke_test import run_smoke_test
+from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, BucketAccess, Snippet, snippets
 from garage_lite.web.console.wizard.steps import step, step_page
 
-_FITTING: Final = {
+_APPLICATION_BY_PURPOSE: Final = {
     "files": "rclone",
     "backups": "restic",
     "nextcloud": "nextcloud",
@@ -31,63 +31,75 @@ _FITTING: Final = {
 
 
 @step("connect")
-async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    return _page(visit, progress, machine)
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    return _page(ctx, progress, machine)
 
 
 @step("connect")
-async def test(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    region, now_s = visit.node.admin.facts.region, visit.console.clock.now_us() // 1_000_000
+async def test(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    region, now_s = ctx.node.admin.facts.region, ctx.console.clock.now_us() // 1_000_000
     host = f"127.0.0.1:{machine.s3_port}"
-    trouble = await try_out(host, progress.drafts["bucket"], _key(visit, progress), region, now_s)
-    if trouble:
-        told = notice(visit.t("connect.failed", why=trouble), "bad")
+    error = await run_smoke_test(
+        host, progress.drafts["bucket"], _key(ctx, progress), region, now_s
+    )
+    if error:
+        text = notice(ctx.t("connect.failed", why=error), "bad")
     else:
-        told = notice(visit.t("connect.works"), "good", ' role="status"')
-    return _page(visit, progress, machine, told, worked=not trouble)
+        text = notice(ctx.t("connect.works"), "good", ' role="status"')
+    return _page(ctx, progress, machine, text, worked=not error)
 
 
 @step("bucket")
-async def finish(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    await progress.take(Event.FINISHED)
+async def finish(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    await progress.advance(WizardEvent.FINISHED)
     return see_other("/setup/done")
 
 
-def _key(visit: Visit, progress: Progress) -> AccessKey:
+def _key(ctx: RequestContext, progress: WizardProgress) -> AccessKey:
     """Return the access key that the wizard created. Raises NoSuchAccessKey."""
-    return existing_key(visit.node.admin, progress.drafts["key"])
+    return existing_key(ctx.node.admin, progress.drafts["key"])
 
 
 def _page(
-    visit: Visit, progress: Progress, machine: Machine, result: str = "", worked: bool = False
+    ctx: RequestContext,
+    progress: WizardProgress,
+    machine: Machine,
+    result: str = "",
+    worked: bool = False,
 ) -> web.Response:
-    t, key = visit.t, _key(visit, progress)
-    host = urlsplit(f"//{visit.request.headers['Host']}").hostname or "127.0.0.1"
+    t, key = ctx.t, _key(ctx, progress)
+    host = urlsplit(f"//{ctx.request.headers['Host']}").hostname or "127.0.0.1"
     host = f"[{host}]" if ":" in host else host
-    access = Access(
+    access = BucketAccess(
         host,
         machine.s3_port,
-        visit.node.admin.facts.region,
+        ctx.node.admin.facts.region,
         progress.drafts["bucket"],
         key.id,
         key.secret,
     )
-    opened = _FITTING.get(progress.drafts.get("purpose", ""), "aws")
-    texts = "".join(_snippet(visit, each, each.name == opened) for each in snippets(access))
+    opened = _APPLICATION_BY_PURPOSE.get(progress.drafts.get("purpose", ""), "aws")
+    texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
     first, second = ("", "primary") if worked else ("primary", "")
     body = (
         f"<p>{escape(t('connect.intro'))}</p>"
         f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
-        f"{_facts(visit, access)}"
+        f"{_facts(ctx, access)}"
         f'<form method="post" action="/setup/test">{button(t("connect.test"), first)}</form>'
         f"{result}</section>"
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
         f'<form method="post" action="/setup/finish">{button(t("connect.finish"), second)}</form>'
     )
-    return step_page(visit, "connect", body, scripts=("connect.js",), previous=False)
+    return step_page(ctx, "connect", body, scripts=("connect.js",), previous=False)
 
 
-def _facts(visit: Visit, access: Access) -> str:
+def _facts(ctx: RequestContext, access: BucketAccess) -> str:
     rows = (
         ("endpoint", access.endpoint),
         ("region", access.region),
@@ -96,40 +108,40 @@ def _facts(visit: Visit, access: Access) -> str:
         ("secret", access.secret),
     )
     items = "".join(
-        f'<dt>{escape(visit.t(f"connect.{name}"))}</dt><dd class="secret">'
+        f'<dt>{escape(ctx.t(f"connect.{name}"))}</dt><dd class="secret">'
         f"<code data-copy{' data-hide' if name == 'secret' else ''}>{escape(value)}</code></dd>"
         for name, value in rows
     )
-    return f'<dl class="facts">{items}</dl><p class="hint">{escape(visit.t("connect.again"))}</p>'
+    return f'<dl class="facts">{items}</dl><p class="hint">{escape(ctx.t("connect.again"))}</p>'
 
 
-def _snippet(visit: Visit, snippet: Snippet, opened: bool) -> str:
+def _snippet(ctx: RequestContext, snippet: Snippet, opened: bool) -> str:
     more = ""
     if EXAMPLE_DOMAIN in snippet.text:
-        more = f'<p class="hint">{escape(visit.t("connect.domain", domain=EXAMPLE_DOMAIN))}</p>'
+        more = f'<p class="hint">{escape(ctx.t("connect.domain", domain=EXAMPLE_DOMAIN))}</p>'
     if snippet.page:
-        told = escape(visit.t("connect.more"))
-        more += f'<p><a href="/manual/{snippet.page}" target="_blank">{told}</a></p>'
+        text = escape(ctx.t("connect.more"))
+        more += f'<p><a href="/manual/{snippet.page}" target="_blank">{text}</a></p>'
     return (
         f'<details name="application"{" open" if opened else ""}><summary>{escape(snippet.title)}'
         f'</summary><pre tabindex="0" data-copy>{escape(snippet.text)}</pre>{more}</details>'
     )
 
 
-async def done(visit: Visit) -> web.StreamResponse:
+async def done(ctx: RequestContext) -> web.StreamResponse:
     """Show the final page, which lists the recommended next steps."""
-    progress = visit.console.progress
-    if progress is None or progress.state is not State.DONE:
+    progress = ctx.console.progress
+    if progress is None or progress.state is not WizardState.DONE:
         return see_other("/")
-    t = visit.t
-    current = visit.node.admin.layout.history.current
-    words = copies_in_words(
+    t = ctx.t
+    current = ctx.node.admin.layout.history.current
+    words = describe_durability(
         current.copies, len({current.roles[node].zone for node in current.storage_nodes})
     )
-    alone = words.key in ("copies.one", "copies.one_place")
+    single_zone = words.key in ("copies.one", "copies.one_place")
     todo = "".join(
         f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(t(f'done.{name}_why'))}</li>"
-        for name in ("kit", *(["second"] if alone else []), "alerts")
+        for name in ("kit", *(["second"] if single_zone else []), "alerts")
     )
     body = (
         f"{notice(t(words.key, **words.values))}"
@@ -137,7 +149,7 @@ async def done(visit: Visit) -> web.StreamResponse:
         f'<ul class="stack">{todo}</ul><div id="kit"></div></section>'
         f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
-    return document(visit, t("done.title"), body, back="/setup/done", scripts=("done.js",))
+    return document(ctx, t("done.title"), body, back="/setup/done", scripts=("done.js",))
 
 
 ROUTES: Final = (

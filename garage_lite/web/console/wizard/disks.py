@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from html import escape
 from typing import Final
 
-from garage_lite.privileged.protocol import Disk, Refused
-from garage_lite.web.console.state.context import Visit
+from garage_lite.privileged.protocol import HostDisk, Refused
+from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.page import field
 from garage_lite.web.i18n import size_text, texts
 
@@ -25,18 +25,18 @@ FOLDER: Final = "garage-lite"
 """The name of the data directory on a disk."""
 
 
-async def found(visit: Visit) -> list[Disk]:
+async def list_disks(ctx: RequestContext) -> list[HostDisk]:
     """Return the machine's disks, or an empty list if they cannot be listed."""
-    if visit.console.caretaker is None:
+    if ctx.console.privileged is None:
         return []
     try:
-        return await visit.console.caretaker.disks()
+        return await ctx.console.privileged.disks()
     except Refused as refused:
         log.warning("The disks can't be listed: %s", refused.message)
         return []
 
 
-def offered(disks: Sequence[Disk]) -> list[Disk]:
+def usable_disks(disks: Sequence[HostDisk]) -> list[HostDisk]:
     """Return the disks that can be used: Garage Lite's own first, then empty ones, with larger
     disks first."""
     order = {"ours": 0, "empty": 1, "full": 2}
@@ -44,42 +44,42 @@ def offered(disks: Sequence[Disk]) -> list[Disk]:
     return sorted(free, key=lambda disk: (order[disk.state], disk.kind == "sd", -disk.size))
 
 
-async def taken(visit: Visit, choice: str, fields: Mapping[str, str]) -> str:
+async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, str]) -> str:
     """Mount the chosen disk and return its data directory. The disk is formatted unless it is
     already a Garage Lite disk.
 
     Raises Refused, in particular if the disk holds data and `fields` do not confirm its name.
     """
-    caretaker, id = visit.console.caretaker, choice.removeprefix(CHOICE)
-    if caretaker is None:
+    privileged, id = ctx.console.privileged, choice.removeprefix(CHOICE)
+    if privileged is None:
         raise Refused("absent")
-    disk = next((each for each in await caretaker.disks() if each.id == id), None)
+    disk = next((each for each in await privileged.disks() if each.id == id), None)
     if disk is None:
         raise Refused("changed")
     if disk.state == "ours":
-        done = await caretaker.ask("mount_disk", disk=id)
+        done = await privileged.call("mount_disk", disk=id)
     else:
         typed = fields.get(f"{ERASE}{disk.name}", "").strip().lower()
         name = disk.name if typed == disk.name else ""
-        done = await caretaker.ask("format_disk", disk=id, confirmation=name)
+        done = await privileged.call("format_disk", disk=id, confirmation=name)
     return f"{done['path']}/{FOLDER}"
 
 
-def refusal(visit: Visit, refused: Refused) -> str:
+def error_text(ctx: RequestContext, refused: Refused) -> str:
     """Return the error message for the user who chose the disk."""
     key = f"disk.refused_{refused.code}"
-    return visit.t(key if key in texts(visit.language) else "disk.failed", why=refused.message)
+    return ctx.t(key if key in texts(ctx.language) else "disk.failed", why=refused.message)
 
 
-def health_tag(visit: Visit, disk: Disk | None) -> str:
+def health_tag(ctx: RequestContext, disk: HostDisk | None) -> str:
     """Return the markup for a disk's self-reported health, or "" if it reports none."""
     if disk is None or not disk.health:
         return ""
-    told = visit.t(f"disk.{disk.health}")
+    text = ctx.t(f"disk.{disk.health}")
     if disk.celsius is not None:
-        told += f", {disk.celsius}\N{NO-BREAK SPACE}°C"
+        text += f", {disk.celsius}\N{NO-BREAK SPACE}°C"
     tone = {"good": "good", "worn": "warn", "failing": "bad"}[disk.health]
-    return f'<span class="tag {tone}">{escape(told)}</span>'
+    return f'<span class="tag {tone}">{escape(text)}</span>'
 
 
 def tag_row(tags: str) -> str:
@@ -87,29 +87,29 @@ def tag_row(tags: str) -> str:
     return f'<span class="row">{tags}</span>' if tags else ""
 
 
-def tile(visit: Visit, disk: Disk, chosen: bool) -> str:
+def tile(ctx: RequestContext, disk: HostDisk, chosen: bool) -> str:
     """Return the option for a whole disk, followed by any confirmation field, which is shown when
     the option is selected."""
-    t = visit.t
-    size = size_text(visit.language, disk.size)
-    told = t(f"disk.is_{disk.state}", size=size)
+    t = ctx.t
+    size = size_text(ctx.language, disk.size)
+    text = t(f"disk.is_{disk.state}", size=size)
     if disk.state == "full" and disk.holds:
-        told = t("disk.holds", size=size, what=disk.holds)
+        text = t("disk.holds", size=size, what=disk.holds)
     name = disk.model or t(f"storage.kind_{disk.kind}")
-    tags = health_tag(visit, disk)
+    tags = health_tag(ctx, disk)
     if disk.kind == "sd":
         tags += f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
     if disk.state == "full":
         tags += f'<span class="tag bad">{escape(t("disk.erases"))}</span>'
     below = ""
     if disk.state == "full":
-        asked = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
+        attributes = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
         label, hint = t("disk.erase", disk=disk.name), t("disk.erase_hint")
-        below = f'<div class="erase">{field(ERASE + disk.name, label, asked, hint=hint)}</div>'
+        below = f'<div class="erase">{field(ERASE + disk.name, label, attributes, hint=hint)}</div>'
     return (
         f'<label class="choice"><input type="radio" name="place" value="{CHOICE}{escape(disk.id)}"'
         f' data-free="{disk.size}"{" checked" if chosen else ""}><span class="stack tight">'
-        f"<strong>{escape(name)}</strong><span>{escape(told)}</span>"
+        f"<strong>{escape(name)}</strong><span>{escape(text)}</span>"
         f'<span class="soft mono">{escape(disk.name)}</span>'
         f"{tag_row(tags)}</span></label>{below}"
     )

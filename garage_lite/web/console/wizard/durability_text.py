@@ -10,26 +10,28 @@ from typing import NamedTuple
 from garage_lite.core.quorum import Consistency, quorums
 
 
-class Words(NamedTuple):
+class DurabilityText(NamedTuple):
     """A translation key and the values of its placeholders."""
 
     key: str
     values: Mapping[str, object]
 
 
-def copies_in_words(copies: int, zones: int, mode: Consistency = Consistency.CONSISTENT) -> Words:
+def describe_durability(
+    copies: int, zones: int, mode: Consistency = Consistency.CONSISTENT
+) -> DurabilityText:
     """Describe the durability of `copies` replicas that are spread over `zones` zones."""
     if copies <= 1:
-        return Words("copies.one", {})
+        return DurabilityText("copies.one", {})
     if zones <= 1:
-        return Words("copies.one_place", {"copies": copies})
+        return DurabilityText("copies.one_place", {"copies": copies})
     # Assume that the zone with the most replicas is the one that fails.
-    apart = min(copies, zones)
-    in_one = -(-copies // apart)
+    zones_used = min(copies, zones)
+    largest_zone = -(-copies // zones_used)
     needed = quorums(copies, mode)
-    values = {"copies": copies, "places": apart}
-    if copies - in_one >= needed.write:
-        return Words("copies.all_go_on", values)
-    if copies - in_one >= needed.read:
-        return Words("copies.reads_go_on", values)
-    return Words("copies.nothing_lost", values)
+    values = {"copies": copies, "places": zones_used}
+    if copies - largest_zone >= needed.write:
+        return DurabilityText("copies.all_go_on", values)
+    if copies - largest_zone >= needed.read:
+        return DurabilityText("copies.reads_go_on", values)
+    return DurabilityText("copies.nothing_lost", values)

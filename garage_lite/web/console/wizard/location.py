@@ -9,58 +9,62 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.web.console.state.context import Route, Visit
-from garage_lite.web.console.state.machine import Machine, Plan
+from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.machine import Machine, SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import Event, Progress
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress
 from garage_lite.web.console.wizard.steps import step, step_page
 
 NAME_LENGTH_MAX: Final = 60
-_SPOT: Final = re.compile(r"-?\d{1,3}(\.\d{1,4})?,-?\d{1,3}(\.\d{1,4})?")
+_COORDINATES: Final = re.compile(r"-?\d{1,3}(\.\d{1,4})?,-?\d{1,3}(\.\d{1,4})?")
 
 
 @step("place")
-async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
     drafts = {"name": machine.hostname, **progress.drafts}
-    return _page(visit, drafts)
+    return _page(ctx, drafts)
 
 
 @step("place")
-async def begin(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    fields = await visit.form()
+async def start_node(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    fields = await ctx.form()
     name = " ".join(fields.get("name", "").split())[:NAME_LENGTH_MAX]
     zone = " ".join(fields.get("zone", "").split())[:NAME_LENGTH_MAX]
     spot = fields.get("spot", "")
-    spot = spot if _SPOT.fullmatch(spot) else ""
-    await progress.keep(name=name, zone=zone, spot=spot)
+    spot = spot if _COORDINATES.fullmatch(spot) else ""
+    await progress.save_drafts(name=name, zone=zone, spot=spot)
     if not zone:
-        return _page(visit, progress.drafts, wrong_zone=visit.t("place.no_zone"))
+        return _page(ctx, progress.drafts, wrong_zone=ctx.t("place.no_zone"))
     drafts = progress.drafts
     tags = tuple(tag for tag in (name, f"geo:{spot}" if spot else "") if tag)
-    plan = Plan(
+    plan = SetupPlan(
         drafts["path"],
         int(drafts["capacity"]),
         zone,
         tags,
         drafts.get("join", ""),
-        holds=drafts.get("holds", ""),
+        existing_node=drafts.get("holds", ""),
     )
     try:
-        await machine.begin(plan)
+        await machine.set_up(plan)
     except GarageLiteError as error:
-        return _page(visit, drafts, failure=error.message)
-    await progress.take(Event.LAID_OUT)
+        return _page(ctx, drafts, failure=error.message)
+    await progress.advance(WizardEvent.LAID_OUT)
     return see_other(progress.page())
 
 
 def _page(
-    visit: Visit, drafts: dict[str, str], *, wrong_zone: str = "", failure: str = ""
+    ctx: RequestContext, drafts: dict[str, str], *, wrong_zone: str = "", failure: str = ""
 ) -> web.Response:
-    t = visit.t
+    t = ctx.t
     joins = bool(drafts.get("join"))
-    told = f"{notice(t('place.failed', why=failure), 'bad')}" if failure else ""
+    alert = f"{notice(t('place.failed', why=failure), 'bad')}" if failure else ""
     body = (
-        f"<p>{escape(t('place.intro'))}</p>{told}"
+        f"<p>{escape(t('place.intro'))}</p>{alert}"
         '<form class="card stack wide" method="post" action="/setup/place">'
         + field(
             "zone",
@@ -82,10 +86,10 @@ def _page(
         + f"{button(t('place.start'))}</form>"
     )
     status = 400 if wrong_zone else 503 if failure else 200
-    return step_page(visit, "place", body, status=status, scripts=("place.js",))
+    return step_page(ctx, "place", body, status=status, scripts=("place.js",))
 
 
 ROUTES: Final = (
     Route("GET", "/setup/place", show),
-    Route("POST", "/setup/place", begin, form=True),
+    Route("POST", "/setup/place", start_node, form=True),
 )

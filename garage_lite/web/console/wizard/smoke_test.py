@@ -39,7 +39,7 @@ def signed_headers(
     return headers
 
 
-async def try_out(host: str, bucket: str, key: AccessKey, region: str, now_s: int) -> str:
+async def run_smoke_test(host: str, bucket: str, key: AccessKey, region: str, now_s: int) -> str:
     """Store, read and delete one object at `host` (host:port). Return "" on success, or else a
     description of the failure."""
     path = f"/{bucket}/{OBJECT_KEY}"
@@ -49,11 +49,11 @@ async def try_out(host: str, bucket: str, key: AccessKey, region: str, now_s: in
             for method, status in (("PUT", 200), ("GET", 200), ("DELETE", 204)):
                 headers = signed_headers(method, host, path, key, region, now_s)
                 body = CONTENT if method == "PUT" else None
-                async with session.request(method, path, headers=headers, data=body) as answer:
-                    content = await answer.read()
-                if answer.status != status:
-                    told = content[:500].decode("utf-8", "replace")
-                    return f"{method}: {answer.status} {told}"
+                async with session.request(method, path, headers=headers, data=body) as response:
+                    content = await response.read()
+                if response.status != status:
+                    excerpt = content[:500].decode("utf-8", "replace")
+                    return f"{method}: {response.status} {excerpt}"
                 if method == "GET" and content != CONTENT:
                     return "GET: another content than the one stored"
     except (ClientError, OSError, TimeoutError) as error:

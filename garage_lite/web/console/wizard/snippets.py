@@ -23,7 +23,7 @@ one."""
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class BucketAccess:
     """The settings that an application needs to access a bucket."""
 
     host: str
@@ -66,7 +66,7 @@ def example(page: str) -> str:
     return next(block for block in blocks if EXAMPLE_SECRET in block).rstrip()
 
 
-def snippets(access: Access) -> list[Snippet]:
+def snippets(access: BucketAccess) -> list[Snippet]:
     """Return a snippet for each known application."""
     found = [_aws(access)]
     for page, title, bucket in _PAGES:
@@ -79,7 +79,7 @@ def snippets(access: Access) -> list[Snippet]:
     return [*found, _cyberduck(access)]
 
 
-def _aws(access: Access) -> Snippet:
+def _aws(access: BucketAccess) -> Snippet:
     text = (
         f"export AWS_ACCESS_KEY_ID={access.key_id}\n"
         f"export AWS_SECRET_ACCESS_KEY={access.secret}\n"
@@ -91,7 +91,7 @@ def _aws(access: Access) -> Snippet:
     return Snippet("aws", "AWS CLI", text)
 
 
-def _cyberduck(access: Access) -> Snippet:
+def _cyberduck(access: BucketAccess) -> Snippet:
     text = (
         f"Server: {access.host}\nPort: {access.port}\nAccess Key ID: {access.key_id}\n"
         f"Secret Access Key: {access.secret}\nPath: /{access.bucket}"

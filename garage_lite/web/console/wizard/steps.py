@@ -11,29 +11,29 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.state.context import Handler, Visit
+from garage_lite.web.console.state.context import Handler, RequestContext
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import document, see_other
-from garage_lite.web.console.state.wizard_state import PAGES, Progress
+from garage_lite.web.console.state.wizard_state import PAGES, WizardProgress
 
 STEPS: Final = 1 + len(PAGES)
 
 
-def steps(visit: Visit, number: int) -> str:
+def step_indicator(ctx: RequestContext, number: int) -> str:
     """Return the markup of the step indicator."""
     marks = "".join(
         f"<li{' class=done' if n < number else ' aria-current=step' if n == number else ''}></li>"
         for n in range(1, STEPS + 1)
     )
-    told = visit.t("setup.step", number=number, all=STEPS)
+    caption = ctx.t("setup.step", number=number, all=STEPS)
     return (
         f'<div class="stack tight"><ol class="steps" aria-hidden="true">{marks}</ol>'
-        f'<p class="soft small-text">{escape(told)}</p></div>'
+        f'<p class="soft small-text">{escape(caption)}</p></div>'
     )
 
 
 def step_page(
-    visit: Visit,
+    ctx: RequestContext,
     page: str,
     body: str,
     *,
@@ -45,29 +45,29 @@ def step_page(
     changed."""
     number = PAGES.index(page)
     if previous and number:
-        label = escape(visit.t("setup.back"))
+        label = escape(ctx.t("setup.back"))
         body += f'<p><a href="/setup/{PAGES[number - 1]}">{label}</a></p>'
-    title = visit.t(f"{page}.title")
-    above = steps(visit, number + 2)
+    title = ctx.t(f"{page}.title")
+    above = step_indicator(ctx, number + 2)
     back = f"/setup/{page}"
-    return document(visit, title, body, status=status, scripts=scripts, above=above, back=back)
+    return document(ctx, title, body, status=status, scripts=scripts, above=above, back=back)
 
 
-Step = Callable[[Visit, Progress, Machine], Awaitable[web.StreamResponse]]
+StepHandler = Callable[[RequestContext, WizardProgress, Machine], Awaitable[web.StreamResponse]]
 
 
-def step(page: str) -> Callable[[Step], Handler]:
+def step(page: str) -> Callable[[StepHandler], Handler]:
     """Decorate a handler so that it runs only while its page is available. Otherwise the user is
     redirected to the current step."""
 
-    def decorate(handler: Step) -> Handler:
-        async def guarded(visit: Visit) -> web.StreamResponse:
-            progress, machine = visit.console.progress, visit.console.machine
+    def decorate(handler: StepHandler) -> Handler:
+        async def guarded(ctx: RequestContext) -> web.StreamResponse:
+            progress, machine = ctx.console.progress, ctx.console.machine
             if progress is None or machine is None:
                 raise AdminError("NoSuchEndpoint", "This node was set up by its configuration.")
             if machine.failure or not progress.may_show(page):
                 return see_other("/" if machine.failure else progress.page())
-            return await handler(visit, progress, machine)
+            return await handler(ctx, progress, machine)
 
         return guarded
 

@@ -11,62 +11,66 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.privileged.protocol import Disk, Refused
-from garage_lite.web.console.state.context import Route, Visit
-from garage_lite.web.console.state.machine import Machine, Place
+from garage_lite.privileged.protocol import HostDisk, Refused
+from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.machine import DataLocation, Machine
 from garage_lite.web.console.state.page import button, field, notice, see_other
-from garage_lite.web.console.state.wizard_state import Progress
+from garage_lite.web.console.state.wizard_state import WizardProgress
 from garage_lite.web.console.wizard import disks
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
-SHARE: Final = 80
+DEFAULT_PERCENT: Final = 80
 """The default capacity, as a percentage of the free space."""
-SHARE_MIN: Final = 10
-SHARE_MAX: Final = 95
+PERCENT_MIN: Final = 10
+PERCENT_MAX: Final = 95
 LEFT_BYTES_MIN: Final = 5 * 10**9
 """Space left free for the system, unless the disk is too small for that."""
 OTHER: Final = "other"
-ON_DEMAND: Final = 7
+NO_PRESELECT_RANK: Final = 7
 """Options with this rank or a higher one are never preselected."""
 
 
 @step("storage")
-async def show(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    return await _page(visit, progress, machine)
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    return await _page(ctx, progress, machine)
 
 
 @step("storage")
-async def choose(visit: Visit, progress: Progress, machine: Machine) -> web.StreamResponse:
-    fields = await visit.form()
+async def choose(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    fields = await ctx.form()
     path = fields.get("place", "")
     if path == OTHER:
         path = fields.get("folder", "").strip().rstrip("/")
     share = fields.get("share", "")
-    if not share.isdecimal() or not SHARE_MIN <= int(share) <= SHARE_MAX:
-        share = str(SHARE)
+    if not share.isdecimal() or not PERCENT_MIN <= int(share) <= PERCENT_MAX:
+        share = str(DEFAULT_PERCENT)
     if path.startswith(disks.CHOICE):
         try:
-            path = await disks.taken(visit, path, fields)
+            path = await disks.prepare_disk(ctx, path, fields)
         except Refused as refused:
-            told = disks.refusal(visit, refused)
-            return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
+            message = disks.error_text(ctx, refused)
+            return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
     if not path.startswith("/") or "\0" in path or "/../" in f"{path}/":
-        told = visit.t("storage.no_path")
-        return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
-    place = await machine.look(path)
-    if place.trouble:
-        told = visit.t(f"storage.{place.trouble}", path=path)
-        return await _page(visit, progress, machine, wrong=told, status=400, picked=path)
+        message = ctx.t("storage.no_path")
+        return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
+    place = await machine.probe(path)
+    if place.problem:
+        message = ctx.t(f"storage.{place.problem}", path=path)
+        return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
     capacity = capacity_of(place, int(share))
     speed = str(place.speed)
-    await progress.keep(
-        path=path, share=share, capacity=str(capacity), holds=place.holds, speed=speed
+    await progress.save_drafts(
+        path=path, share=share, capacity=str(capacity), holds=place.existing_node, speed=speed
     )
     return see_other(progress.page())
 
 
-def capacity_of(place: Place, share: int) -> int:
+def capacity_of(place: DataLocation, share: int) -> int:
     """Return the capacity in bytes: `share` percent of the free space, leaving some for the
     system."""
     wanted = place.free_bytes * share // 100
@@ -74,8 +78,8 @@ def capacity_of(place: Place, share: int) -> int:
 
 
 async def _page(
-    visit: Visit,
-    progress: Progress,
+    ctx: RequestContext,
+    progress: WizardProgress,
     machine: Machine,
     *,
     wrong: str = "",
@@ -84,23 +88,25 @@ async def _page(
 ) -> web.Response:
     """Render the page. If the form is shown again, `picked` is the disk or directory that was
     selected."""
-    t, places, found = visit.t, await machine.places(), await disks.found(visit)
-    offers = _offers(places, found)
+    t, places, found = ctx.t, await machine.locations(), await disks.list_disks(ctx)
+    offers = _options(places, found)
     before, folder = picked or progress.drafts.get("path", ""), ""
     if before in offers:
         chosen = before
     elif before and not before.startswith(disks.CHOICE):
         folder, chosen = before, OTHER
     else:
-        chosen = next((value for value, (rank, _) in offers.items() if rank < ON_DEMAND), OTHER)
+        chosen = next(
+            (value for value, (rank, _) in offers.items() if rank < NO_PRESELECT_RANK), OTHER
+        )
     known = {disk.name: disk for disk in found}
     tiles = "".join(
-        _tile(visit, offer, value == chosen, known.get(offer.device))
-        if isinstance(offer, Place)
-        else disks.tile(visit, offer, value == chosen)
+        _tile(ctx, offer, value == chosen, known.get(offer.device))
+        if isinstance(offer, DataLocation)
+        else disks.tile(ctx, offer, value == chosen)
         for value, (_, offer) in offers.items()
     )
-    share = progress.drafts.get("share", str(SHARE))
+    share = progress.drafts.get("share", str(DEFAULT_PERCENT))
     body = (
         f"<p>{escape(t('storage.intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
         '<form class="card stack wide" method="post" action="/setup/storage">'
@@ -117,59 +123,63 @@ async def _page(
         )
         + '</div></fieldset><div class="field">'
         f'<label for="share">{escape(t("storage.share"))}</label>'
-        f'<input type="range" id="share" name="share" min="{SHARE_MIN}" max="{SHARE_MAX}" step="5"'
+        f'<input type="range" id="share" name="share" min="{PERCENT_MIN}"'
+        f' max="{PERCENT_MAX}" step="5"'
         f' value="{escape(share)}" aria-describedby="share-hint">'
         f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
         f"{button(t('setup.next'))}</form>"
     )
-    return step_page(visit, "storage", body, status=status, scripts=("storage.js",))
+    return step_page(ctx, "storage", body, status=status, scripts=("storage.js",))
 
 
-def _offers(places: list[Place], found: list[Disk]) -> dict[str, tuple[int, Place | Disk]]:
+def _options(
+    places: list[DataLocation], found: list[HostDisk]
+) -> dict[str, tuple[int, DataLocation | HostDisk]]:
     """Return the options and their ranks by form value, best first."""
-    offers: dict[str, tuple[int, Place | Disk]] = {
-        **{place.path: (_place_rank(place), place) for place in places},
-        **{disks.CHOICE + disk.id: (_disk_rank(disk), disk) for disk in disks.offered(found)},
+    offers: dict[str, tuple[int, DataLocation | HostDisk]] = {
+        **{place.path: (_location_rank(place), place) for place in places},
+        **{disks.CHOICE + disk.id: (_disk_rank(disk), disk) for disk in disks.usable_disks(found)},
     }
     return dict(sorted(offers.items(), key=lambda offer: offer[1][0]))
 
 
-def _place_rank(place: Place) -> int:
+def _location_rank(place: DataLocation) -> int:
     """Return a location's rank; lower is better. From NO_PRESELECT_RANK on, only the user can
     select it."""
-    if place.trouble:
-        return ON_DEMAND + 1
-    return 0 if place.holds else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
+    if place.problem:
+        return NO_PRESELECT_RANK + 1
+    return 0 if place.existing_node else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
 
 
-def _disk_rank(disk: Disk) -> int:
+def _disk_rank(disk: HostDisk) -> int:
     if disk.state == "full" or disk.health == "failing":
-        return ON_DEMAND
+        return NO_PRESELECT_RANK
     return 0 if disk.state == "ours" else 6 if disk.kind == "sd" else 2
 
 
-def _tile(visit: Visit, place: Place, chosen: bool, disk: Disk | None) -> str:
+def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk | None) -> str:
     """Return the markup of one option. `disk` is the disk that holds the location, if it is
     known."""
-    t = visit.t
-    free = size_text(visit.language, place.free_bytes)
+    t = ctx.t
+    free = size_text(ctx.language, place.free_bytes)
     name = place.model or t(f"storage.kind_{place.kind}")
-    told = t("storage.free", free=free, total=size_text(visit.language, place.total_bytes))
+    message = t("storage.free", free=free, total=size_text(ctx.language, place.total_bytes))
     remark = ""
-    if place.trouble:
-        text = t(f"storage.{place.trouble}", path=place.path)
+    if place.problem:
+        text = t(f"storage.{place.problem}", path=place.path)
         remark = f'<span class="error">{escape(text)}</span>'
-    elif place.holds:
-        text = t("storage.holds", node=place.holds[:8])
+    elif place.existing_node:
+        text = t("storage.holds", node=place.existing_node[:8])
         remark = f'<span class="tag good">{escape(text)}</span>'
     elif place.kind == "sd":
         remark = f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
-    remark += disks.health_tag(visit, disk)
-    state = " disabled" if place.trouble else " checked" if chosen else ""
+    remark += disks.health_tag(ctx, disk)
+    state = " disabled" if place.problem else " checked" if chosen else ""
     return (
         f'<label class="choice"><input type="radio" name="place" value="{escape(place.path)}"'
         f' data-free="{place.free_bytes}"{state}><span class="stack tight"><strong>{escape(name)}'
-        f'</strong><span>{escape(told)}</span><span class="soft mono">{escape(place.path)}</span>'
+        f"</strong><span>{escape(message)}</span>"
+        f'<span class="soft mono">{escape(place.path)}</span>'
         f"{disks.tag_row(remark)}</span></label>"
     )
 

@@ -6,22 +6,24 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.web.s3.protocol.operations import Right
+from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
 
 BITS: Final = {
-    Right.READ: int(Permission.READ),
-    Right.WRITE: int(Permission.WRITE),
-    Right.OWNER: int(Permission.OWNER),
+    RequiredPermission.READ: int(Permission.READ),
+    RequiredPermission.WRITE: int(Permission.WRITE),
+    RequiredPermission.OWNER: int(Permission.OWNER),
 }
 """Plain integers, because combining flags creates a Flag, which costs more than the rest of a
 check."""
 
 
-def check_right(request: S3Request, bucket: Bucket, right: Right) -> None:
+def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
     """Raise AccessDenied unless the request's key has the permission on the bucket."""
-    if not (bucket.keys.get(request.access_key.id) or 0) & BITS[right]:
-        raise AccessDenied(f"Access Denied. This key has no {right.value} right on the bucket.")
+    if not (bucket.keys.get(request.access_key.id) or 0) & BITS[permission]:
+        raise AccessDenied(
+            f"Access Denied. This key has no {permission.value} right on the bucket."
+        )
 
 
 def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:

@@ -17,14 +17,16 @@ from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.web.s3.protocol.errors import S3Error
 
-_UNCOVERED: Final = frozenset(["policy", "file", "x-amz-signature", "signature", "awsaccesskeyid"])
+_EXEMPT_FIELDS: Final = frozenset(
+    ["policy", "file", "x-amz-signature", "signature", "awsaccesskeyid"]
+)
 """Fields that need no condition, in addition to those that start with x-ignore-."""
 _EXPIRATION: Final = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,9})?Z", re.ASCII
 ).fullmatch
 
 
-class Condition(NamedTuple):
+class PolicyCondition(NamedTuple):
     """A condition on one form field."""
 
     operator: str
@@ -45,12 +47,12 @@ class Condition(NamedTuple):
         return given.startswith(self.value)
 
 
-class Policy(NamedTuple):
+class PostPolicy(NamedTuple):
     expires_s: float
-    conditions: tuple[Condition, ...]
-    least: int = 0
+    conditions: tuple[PolicyCondition, ...]
+    size_min: int = 0
     """Minimum file size in bytes."""
-    most: int = PUT_BYTES_MAX
+    size_max: int = PUT_BYTES_MAX
 
     def check(self, fields: Mapping[str, str], now_s: float) -> None:
         """Check that every condition holds and that every field is covered by a condition.
@@ -63,7 +65,7 @@ class Policy(NamedTuple):
             given = fields.get(condition.field)
             if given is None or not condition.holds(given):
                 raise _refused(f"Policy Condition failed: {condition.text}")
-        covered = {condition.field for condition in self.conditions} | _UNCOVERED
+        covered = {condition.field for condition in self.conditions} | _EXEMPT_FIELDS
         extra = [
             name for name in fields if name not in covered and not name.startswith("x-ignore-")
         ]
@@ -75,7 +77,7 @@ def _refused(reason: str) -> AccessDenied:
     return AccessDenied(f"Invalid according to Policy: {reason}")
 
 
-def read_policy(text: str) -> Policy:
+def read_policy(text: str) -> PostPolicy:
     """Parse the policy field, which is base64-encoded JSON. Raises InvalidPolicyDocument."""
     try:
         document = json.loads(base64.b64decode(text, validate=True))
@@ -88,14 +90,14 @@ def read_policy(text: str) -> Policy:
         raise _invalid("Policy missing expiration.")
     if not isinstance(conditions, list):
         raise _invalid("Policy missing conditions.")
-    found: list[Condition] = []
-    least, most = 0, PUT_BYTES_MAX
+    found: list[PolicyCondition] = []
+    size_min, size_max = 0, PUT_BYTES_MAX
     for item in conditions:
         if (limits := _length_range(item)) is not None:
-            least, most = max(least, limits[0]), min(most, limits[1])
+            size_min, size_max = max(size_min, limits[0]), min(size_max, limits[1])
         else:
             found += _conditions(item)
-    return Policy(_expiration(document["expiration"]), tuple(found), least, most)
+    return PostPolicy(_expiration(document["expiration"]), tuple(found), size_min, size_max)
 
 
 def _expiration(text: Any) -> float:
@@ -125,14 +127,16 @@ def _length(limit: Any) -> int:
     return limit
 
 
-def _conditions(item: Any) -> list[Condition]:
+def _conditions(item: Any) -> list[PolicyCondition]:
     match item:
         case [str() as operator, str() as field, value] if field.startswith("$"):
             if operator.lower() not in ("eq", "starts-with"):
                 raise _invalid(f"Invalid operator: '{operator}'")
-            return [Condition(operator.lower(), field[1:].lower(), _value(value))]
+            return [PolicyCondition(operator.lower(), field[1:].lower(), _value(value))]
         case dict() if item:
-            return [Condition("eq", name.lower(), _value(value)) for name, value in item.items()]
+            return [
+                PolicyCondition("eq", name.lower(), _value(value)) for name, value in item.items()
+            ]
     raise _invalid("Invalid condition.")
 
 

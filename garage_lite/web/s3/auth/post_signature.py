@@ -18,18 +18,20 @@ from garage_lite.web.s3.auth.sigv4 import (
     UNSIGNED_PAYLOAD,
     Verifier,
     credential_fields,
+    require_signer,
     scope_problem,
     seconds_of,
-    signer_if,
 )
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 
 _V2: Final = ("awsaccesskeyid", "signature")
 _V4: Final = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature")
 
 
-def verify_form(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified | None:
+def verify_form(
+    verifier: Verifier, fields: Mapping[str, str], now_s: int
+) -> VerifiedSignature | None:
     """Verify the signature of the form's policy. Return None if the form is unsigned.
 
     `fields` are keyed by lower-case name. Raises InvalidArgument if only some of the signature
@@ -55,7 +57,7 @@ def missing_field(name: str) -> S3Error:
     )
 
 
-def _verify_v4(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified:
+def _verify_v4(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> VerifiedSignature:
     algorithm, credential, timestamp, signature = (fields[name] for name in _V4)
     if algorithm != ALGORITHM:
         raise S3Error(
@@ -83,13 +85,13 @@ def _verify_v4(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Ver
     key, secret = verifier.secret_of(key_id)
     signing_key = verifier.signing_keys.get(secret, date, region)
     expected = signing_key.sign(fields["policy"].encode())
-    right = hmac.compare_digest(expected.encode(), signature.encode())
-    return Verified(signer_if(right, key, key_id), UNSIGNED_PAYLOAD)
+    valid = hmac.compare_digest(expected.encode(), signature.encode())
+    return VerifiedSignature(require_signer(valid, key, key_id), UNSIGNED_PAYLOAD)
 
 
-def _verify_v2(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> Verified:
+def _verify_v2(verifier: Verifier, fields: Mapping[str, str], now_s: int) -> VerifiedSignature:
     key_id, signature = (fields[name] for name in _V2)
     key, secret = verifier.secret_of(key_id)
     digest = hmac.digest(secret.encode(), fields["policy"].encode(), "sha1")
-    right = hmac.compare_digest(base64.b64encode(digest), signature.encode())
-    return Verified(signer_if(right, key, key_id), UNSIGNED_PAYLOAD)
+    valid = hmac.compare_digest(base64.b64encode(digest), signature.encode())
+    return VerifiedSignature(require_signer(valid, key, key_id), UNSIGNED_PAYLOAD)

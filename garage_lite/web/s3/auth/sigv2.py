@@ -15,11 +15,17 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
-from garage_lite.web.s3.auth.sigv4 import S3, UNSIGNED_PAYLOAD, Verifier, signer_if, split_target
+from garage_lite.web.s3.auth.sigv4 import (
+    S3,
+    UNSIGNED_PAYLOAD,
+    Verifier,
+    require_signer,
+    split_target,
+)
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import Scope
 from garage_lite.web.s3.protocol.request import S3Request, decode_query_part
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 
 _KEY, _SIGNATURE, _EXPIRES = "AWSAccessKeyId", "Signature", "Expires"
 _OVERRIDES: Final = frozenset(
@@ -53,7 +59,7 @@ def is_presigned_v2(query: Mapping[str, str]) -> bool:
     return _KEY in query and _SIGNATURE in query
 
 
-def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> Verified:
+def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> VerifiedSignature:
     """Verify a presigned request, and treat its x-amz-* parameters as headers.
 
     Raises AccessDenied or S3Error.
@@ -62,7 +68,11 @@ def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> V
     query = request.query
     payload = request.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD)
     streams = payload.startswith("STREAMING-")
-    if verifier.service != S3 or streams or not all(map(_is_plain, query.keys(), query.values())):
+    if (
+        verifier.service != S3
+        or streams
+        or not all(map(_is_safe_parameter, query.keys(), query.values()))
+    ):
         raise S3Error(
             "InvalidRequest",
             "The authorization mechanism you have provided is not supported for this request."
@@ -72,11 +82,11 @@ def verify_presigned_v2(verifier: Verifier, request: S3Request, now_s: int) -> V
     key, secret = verifier.secret_of(query[_KEY])
     text = string_to_sign(request).encode("utf-8", "surrogateescape")
     expected = base64.b64encode(hmac.digest(secret.encode(), text, "sha1"))
-    right = hmac.compare_digest(expected, query[_SIGNATURE].encode())
-    return Verified(signer_if(right, key, query[_KEY]), payload)
+    valid = hmac.compare_digest(expected, query[_SIGNATURE].encode())
+    return VerifiedSignature(require_signer(valid, key, query[_KEY]), payload)
 
 
-def _is_plain(name: str, value: str) -> bool:
+def _is_safe_parameter(name: str, value: str) -> bool:
     """Return whether a parameter is covered by the signature and keeps the signed text unambiguous.
 
     Ambiguity is possible because the signed text concatenates the decoded values.

@@ -26,12 +26,12 @@ from garage_lite.core.limits import CLOCK_SKEW_SECONDS_MAX, PRESIGN_SECONDS_MAX
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import decode_query_part
-from garage_lite.web.s3.protocol.signature import SigningKey, Verified
+from garage_lite.web.s3.protocol.signature import SigningKey, VerifiedSignature
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 S3: Final = "s3"
 UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
-_NOBODY: Final = "0" * 64
+_DUMMY_SECRET: Final = "0" * 64
 """Dummy secret for unknown access keys, so that they take as long to check as known ones."""
 
 _AUTHORIZATION = re.compile(
@@ -151,8 +151,8 @@ def canonical_request(
     try:
         lines = form % tuple(map(headers.__getitem__, names))
     except KeyError as error:
-        told = f"The signed header {error.args[0]!r} is not there."
-        raise S3Error("SignatureDoesNotMatch", told) from None
+        message = f"The signed header {error.args[0]!r} is not there."
+        raise S3Error("SignatureDoesNotMatch", message) from None
     if "  " in lines or "\t" in lines:
         lines = _BLANKS.sub(" ", lines)
     return f"{method}\n{canonical_path(path)}\n{query}\n{lines}\n{signed_headers}\n{payload}"
@@ -187,9 +187,11 @@ class Verifier:
         """Return the access key and its secret, or None and a dummy secret if the key is
         unknown."""
         key = self._find_key(access_key_id)
-        return (None, _NOBODY) if key is None or key.deleted else (key, key.secret)
+        return (None, _DUMMY_SECRET) if key is None or key.deleted else (key, key.secret)
 
-    def verify_header(self, method: str, target: str, headers: Headers, now_s: int) -> Verified:
+    def verify_header(
+        self, method: str, target: str, headers: Headers, now_s: int
+    ) -> VerifiedSignature:
         """Verify a request that has an Authorization header. Raises S3Error."""
         text = headers.get("authorization") or ""
         found = _AUTHORIZATION(text)
@@ -212,7 +214,7 @@ class Verifier:
 
     def verify_query(
         self, method: str, target: str, query: Mapping[str, str], headers: Headers, now_s: int
-    ) -> Verified:
+    ) -> VerifiedSignature:
         """Verify a presigned request, whose decoded parameters are `query`. Raises S3Error."""
         if "authorization" in headers:
             raise S3Error(
@@ -236,7 +238,7 @@ class Verifier:
         query: str,
         headers: Headers,
         payload: str,
-    ) -> Verified:
+    ) -> VerifiedSignature:
         key_id, date, region, signed_headers, timestamp, scope = claim
         _check_all_signed(tuple(headers), signed_headers)
         key, secret = self.secret_of(key_id)
@@ -244,12 +246,12 @@ class Verifier:
         if self.service != S3:
             path = quote_from_bytes(path.encode("utf-8", "surrogateescape"), safe="/-_.~")
         canonical = canonical_request(method, path, query, headers, signed_headers, payload)
-        right = hmac.compare_digest(sign(signing_key, timestamp, scope, canonical), signature)
-        signer = signer_if(right, key, key_id)
-        return Verified(signer, payload, timestamp, scope, signing_key, signature)
+        valid = hmac.compare_digest(sign(signing_key, timestamp, scope, canonical), signature)
+        signer = require_signer(valid, key, key_id)
+        return VerifiedSignature(signer, payload, timestamp, scope, signing_key, signature)
 
 
-def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
+def require_signer(valid: bool, key: AccessKey | None, access_key_id: str) -> AccessKey:
     """Return the key if it exists and the signature is valid.
 
     Raises InvalidAccessKeyId or SignatureDoesNotMatch.
@@ -260,7 +262,7 @@ def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessK
             "The AWS Access Key Id you provided does not exist in our records.",
             ("AWSAccessKeyId", access_key_id),
         )
-    if not right:
+    if not valid:
         raise S3Error(
             "SignatureDoesNotMatch",
             "The request signature we calculated does not match the signature you provided."
@@ -272,7 +274,7 @@ def signer_if(right: bool, key: AccessKey | None, access_key_id: str) -> AccessK
 
 @lru_cache(maxsize=16)
 def _claim_of_header(
-    credential: str, signed_headers: str, timestamp: str, region: str, its_service: str
+    credential: str, signed_headers: str, timestamp: str, region: str, expected_service: str
 ) -> _Claim:
     """Parse the header's parameters. Cached, because a client's stay the same within a second."""
     fields = credential_fields(credential)
@@ -282,7 +284,7 @@ def _claim_of_header(
             "The authorization header is malformed; the Credential is mal-formed; expecting"
             ' "<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request".',
         )
-    problem = scope_problem(fields, region, timestamp, its_service)
+    problem = scope_problem(fields, region, timestamp, expected_service)
     if problem:
         raise S3Error(
             "AuthorizationHeaderMalformed",
@@ -329,15 +331,15 @@ def credential_fields(credential: str) -> tuple[str, str, str, str] | None:
 
 
 def scope_problem(
-    fields: tuple[str, str, str, str], region: str, timestamp: str, its_service: str = S3
+    fields: tuple[str, str, str, str], region: str, timestamp: str, expected_service: str = S3
 ) -> str | None:
     """Return why the credential does not match this endpoint and the date of `timestamp`, or
     None."""
-    _, date, its_region, service = fields
-    if its_region != region:
-        return f"the region '{its_region}' is wrong; expecting '{region}'"
-    if service != its_service:
-        return f"incorrect service '{service}'. This endpoint belongs to '{its_service}'."
+    _, date, credential_region, service = fields
+    if credential_region != region:
+        return f"the region '{credential_region}' is wrong; expecting '{region}'"
+    if service != expected_service:
+        return f"incorrect service '{service}'. This endpoint belongs to '{expected_service}'."
     if seconds_of(timestamp) is not None and date != timestamp[:8]:
         return (
             f"invalid credential date '{date}'."
@@ -373,7 +375,9 @@ def _check_skew(timestamp: str, now_s: int) -> None:
         )
 
 
-def _claim_of_query(query: Mapping[str, str], region: str, now_s: int, its_service: str) -> _Claim:
+def _claim_of_query(
+    query: Mapping[str, str], region: str, now_s: int, expected_service: str
+) -> _Claim:
     values = [query.get(name, "") for name in _PRESIGNED]
     if not all(values):
         raise _query_error(
@@ -390,7 +394,7 @@ def _claim_of_query(query: Mapping[str, str], region: str, now_s: int, its_servi
             "Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; expecting"
             ' "<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request".'
         )
-    problem = scope_problem(fields, region, timestamp, its_service)
+    problem = scope_problem(fields, region, timestamp, expected_service)
     if problem:
         raise S3Error(
             "AuthorizationQueryParametersError",

@@ -36,7 +36,7 @@ _CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,12})(?:;chunk-signature=([0-9a-f]{64}
 _TRAILER_LINE = re.compile(rb"([A-Za-z0-9-]+)[ \t]*:[ \t]*([\x21-\x7e]*)[ \t\n]*").fullmatch
 
 
-class Form(Enum):
+class ChunkedVariant(Enum):
     """The variant of the encoding, identified by the value of x-amz-content-sha256."""
 
     SIGNED = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
@@ -45,7 +45,7 @@ class Form(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Seed:
+class SeedSignature:
     """The request's own signature, which starts the chain of chunk signatures."""
 
     signing_key: SigningKey
@@ -62,7 +62,7 @@ class _State(Enum):
     END = "end"
 
 
-class Decoder:
+class ChunkedDecoder:
     """An incremental decoder. Pass the body to `feed` as it arrives, and call `finish` at the end.
 
     The content must be exactly `decoded_length` (x-amz-decoded-content-length) bytes long. Content
@@ -72,8 +72,10 @@ class Decoder:
     Raises IncompleteBody, SignatureDoesNotMatch, InvalidChunkSizeError or MalformedTrailerError.
     """
 
-    def __init__(self, form: Form, decoded_length: int, seed: Seed | None) -> None:
-        if (seed is None) != (form is Form.UNSIGNED_TRAILER):
+    def __init__(
+        self, form: ChunkedVariant, decoded_length: int, seed: SeedSignature | None
+    ) -> None:
+        if (seed is None) != (form is ChunkedVariant.UNSIGNED_TRAILER):
             raise ValueError("signed chunks need a seed, unsigned ones have none")
         self.trailers: dict[str, str] = {}
         self._form = form
@@ -177,17 +179,21 @@ class Decoder:
 
     def _compare(self, text: str, claimed: str, what: str) -> None:
         assert self._seed is not None
-        right = self._seed.signing_key.sign(text.encode())
-        if not hmac.compare_digest(right, claimed):
+        expected = self._seed.signing_key.sign(text.encode())
+        if not hmac.compare_digest(expected, claimed):
             raise S3Error(
                 "SignatureDoesNotMatch",
                 f"The {what} signature we calculated does not match the signature you provided.",
             )
-        self._signature = right
+        self._signature = expected
 
     def _trailer(self, line: bytes) -> None:
         found = _TRAILER_LINE(line)
-        if found is None or self._form is Form.SIGNED or len(self.trailers) >= TRAILERS_MAX:
+        if (
+            found is None
+            or self._form is ChunkedVariant.SIGNED
+            or len(self.trailers) >= TRAILERS_MAX
+        ):
             raise S3Error("MalformedTrailerError", "The request's trailers can't be read.")
         name, value = found[1].decode().lower(), found[2].decode()
         if name in self.trailers or "x-amz-trailer-signature" in self.trailers:
@@ -198,7 +204,7 @@ class Decoder:
 
     def _check_trailers(self) -> None:
         claimed = self.trailers.pop("x-amz-trailer-signature", "")
-        if self._form is not Form.SIGNED_TRAILER or self._seed is None:
+        if self._form is not ChunkedVariant.SIGNED_TRAILER or self._seed is None:
             return
         if not claimed and not self._signed_trailers:
             return

@@ -38,7 +38,7 @@ _PARAMETER: Final = re.compile(r""";\s*([\w*-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([
 _ESCAPED: Final = re.compile(r'\\(["\\])')
 
 
-class Part(NamedTuple):
+class PartStart(NamedTuple):
     """The start of a part."""
 
     name: str
@@ -49,7 +49,7 @@ class PartEnd(NamedTuple):
     """The end of a part."""
 
 
-Event = Part | PartEnd | bytes
+FormEvent = PartStart | PartEnd | bytes
 
 
 class _State(Enum):
@@ -66,13 +66,13 @@ class FormDecoder:
 
     def __init__(self, boundary: bytes) -> None:
         self._delimiter = b"\r\n--" + boundary
-        self._held = b"\r\n"  # the body may start with the first delimiter
+        self._buffer = b"\r\n"  # the body may start with the first delimiter
         self._state = _State.PREAMBLE
 
-    def feed(self, data: bytes) -> list[Event]:
+    def feed(self, data: bytes) -> list[FormEvent]:
         """Decode the next bytes and return the resulting events. Content pieces are never empty."""
-        self._held += data
-        events: list[Event] = []
+        self._buffer += data
+        events: list[FormEvent] = []
         while self._advance(events):
             pass
         return events
@@ -82,7 +82,7 @@ class FormDecoder:
         if self._state is not _State.EPILOGUE:
             raise malformed()
 
-    def _advance(self, events: list[Event]) -> bool:
+    def _advance(self, events: list[FormEvent]) -> bool:
         """Take one decoding step, and return whether another may be possible without more input."""
         if self._state is _State.PREAMBLE or self._state is _State.CONTENT:
             return self._to_boundary(events)
@@ -90,14 +90,14 @@ class FormDecoder:
             return self._past_boundary()
         if self._state is _State.HEADERS:
             return self._read_headers(events)
-        self._held = b""
+        self._buffer = b""
         return False
 
-    def _to_boundary(self, events: list[Event]) -> bool:
-        held, delimiter = self._held, self._delimiter
-        at = held.find(delimiter)
+    def _to_boundary(self, events: list[FormEvent]) -> bool:
+        buffer, delimiter = self._buffer, self._delimiter
+        at = buffer.find(delimiter)
         keep = len(delimiter) - 1
-        content = held[:at] if at >= 0 else held[:-keep] if len(held) > keep else b""
+        content = buffer[:at] if at >= 0 else buffer[:-keep] if len(buffer) > keep else b""
         if self._state is _State.CONTENT:
             if content:
                 events.append(content)
@@ -108,41 +108,41 @@ class FormDecoder:
         elif at < 0:
             return False  # keep the preamble buffered, since it is short
         if at < 0:
-            self._held = held[len(content) :]
+            self._buffer = buffer[len(content) :]
             return False
-        self._held = held[at + len(delimiter) :]
+        self._buffer = buffer[at + len(delimiter) :]
         self._state = _State.BOUNDARY
         return True
 
     def _past_boundary(self) -> bool:
-        held = self._held
-        if held.startswith(b"--"):
+        buffer = self._buffer
+        if buffer.startswith(b"--"):
             self._state = _State.EPILOGUE
             return True
-        end = held.find(b"\r\n")
-        padding = held if end < 0 else held[:end]
+        end = buffer.find(b"\r\n")
+        padding = buffer if end < 0 else buffer[:end]
         if len(padding) > _PADDING_BYTES_MAX or padding.strip(b" \t\r-" if end < 0 else b" \t"):
             raise malformed()
         if end < 0:
             return False
-        self._held = held[end + 2 :]
+        self._buffer = buffer[end + 2 :]
         self._state = _State.HEADERS
         return True
 
-    def _read_headers(self, events: list[Event]) -> bool:
-        end = self._held.find(b"\r\n\r\n")
-        if (len(self._held) if end < 0 else end) > PART_HEADER_BYTES_MAX:
+    def _read_headers(self, events: list[FormEvent]) -> bool:
+        end = self._buffer.find(b"\r\n\r\n")
+        if (len(self._buffer) if end < 0 else end) > PART_HEADER_BYTES_MAX:
             raise malformed()
         if end < 0:
             return False
-        events.append(_part(self._held[:end]))
+        events.append(_part(self._buffer[:end]))
         # Skip the headers and the blank line that ends them.
-        self._held = self._held[end + 4 :]
+        self._buffer = self._buffer[end + 4 :]
         self._state = _State.CONTENT
         return True
 
 
-def _part(headers: bytes) -> Part:
+def _part(headers: bytes) -> PartStart:
     try:
         lines = headers.decode().split("\r\n")
     except UnicodeDecodeError as error:
@@ -154,7 +154,7 @@ def _part(headers: bytes) -> Part:
     raise malformed()
 
 
-def _disposition(value: str) -> Part:
+def _disposition(value: str) -> PartStart:
     kind, _, _ = value.partition(";")
     parameters = {
         found[1].lower(): _unescaped(found[2]) if found[2] is not None else found[3]
@@ -167,7 +167,7 @@ def _disposition(value: str) -> Part:
     extended = parameters.get("filename*", "")
     if file_name is None and extended.lower().startswith("utf-8''"):
         file_name = unquote(extended[7:])
-    return Part(name, file_name)
+    return PartStart(name, file_name)
 
 
 def _unescaped(text: str) -> str:
@@ -200,7 +200,7 @@ class FormReader:
         """`read` returns the next bytes of the body, or b"" at its end."""
         self._read = read
         self._decoder = FormDecoder(boundary)
-        self._events: deque[Event] = deque()
+        self._events: deque[FormEvent] = deque()
         self._file_ended = False
 
     async def fields(self) -> tuple[dict[str, str], str]:
@@ -215,7 +215,7 @@ class FormReader:
             event = await self._next()
             if event is None:
                 raise _no_single_file()
-            assert isinstance(event, Part)
+            assert isinstance(event, PartStart)
             name = event.name.lower()
             if name == "file":
                 return fields, event.file_name or ""
@@ -252,20 +252,20 @@ class FormReader:
         if isinstance(event, bytes):
             return event
         self._file_ended = True
-        await self._pass_over_rest()
+        await self._discard_rest()
         return b""
 
-    async def _pass_over_rest(self) -> None:
+    async def _discard_rest(self) -> None:
         """Discard the fields after the file, and reject a second file."""
         passed = 0
         while (event := await self._next()) is not None:
-            if isinstance(event, Part) and event.name.lower() == "file":
+            if isinstance(event, PartStart) and event.name.lower() == "file":
                 raise _no_single_file()
             passed += len(event) if isinstance(event, bytes) else 1
             if passed > FORM_BYTES_MAX:
                 raise malformed()
 
-    async def _next(self) -> Event | None:
+    async def _next(self) -> FormEvent | None:
         """Return the next event, or None at the end of the body."""
         while not self._events:
             data = await self._read()

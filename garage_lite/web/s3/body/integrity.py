@@ -17,7 +17,7 @@ from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES, MD5
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
-from garage_lite.web.s3.body.aws_chunked import Form
+from garage_lite.web.s3.body.aws_chunked import ChunkedVariant
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import Header, decode_checksum
 
@@ -26,12 +26,12 @@ CHECKSUM_HEADERS: Final = {f"{_HEADER_PREFIX}{name.lower()}": name for name in D
 _ABOUT_CHECKSUMS: Final = frozenset(
     [f"{_HEADER_PREFIX}algorithm", f"{_HEADER_PREFIX}mode", f"{_HEADER_PREFIX}type"]
 )
-_NOT_BUILT: Final = frozenset(
+_UNSUPPORTED: Final = frozenset(
     [f"{_HEADER_PREFIX}{name}" for name in ("xxhash3", "xxhash64", "xxhash128")]
 )
 _SHA256 = re.compile(r"[0-9a-fA-F]{64}").fullmatch
 _LENGTH = re.compile(r"[0-9]{1,19}", re.ASCII).fullmatch
-_FORMS: Final = {form.value: form for form in Form}
+_FORMS: Final = {form.value: form for form in ChunkedVariant}
 _WANTED: Final = {
     (algorithm, is_signed): frozenset(filter(None, [algorithm, "SHA256" if is_signed else None]))
     for algorithm in (None, *DIGEST_BYTES)
@@ -41,12 +41,12 @@ _WANTED: Final = {
 signed."""
 
 
-class Announcement(NamedTuple):
+class DeclaredBody(NamedTuple):
     """The properties that a request's headers declare for its body."""
 
     size: int | None
     """Content length after aws-chunked decoding, or None if it is unknown until the body ends."""
-    form: Form | None = None
+    form: ChunkedVariant | None = None
     sha256: bytes | None = None
     """The value of x-amz-content-sha256."""
     md5: bytes | None = None
@@ -97,7 +97,7 @@ class Announcement(NamedTuple):
         return value
 
 
-def announcement(headers: Mapping[str, str], payload: str) -> Announcement:
+def parse_declared_body(headers: Mapping[str, str], payload: str) -> DeclaredBody:
     """Parse the body's properties from the request headers, which are keyed by lower-case name.
 
     `payload` is the signed value of x-amz-content-sha256. Raises S3Error with the code
@@ -118,7 +118,7 @@ def announcement(headers: Mapping[str, str], payload: str) -> Announcement:
         )
     md5 = _content_md5(headers["content-md5"]) if "content-md5" in headers else None
     wanted = _WANTED[algorithm, sha256 is not None]
-    return Announcement(size, form, sha256, md5, algorithm, value, trailer, wanted)
+    return DeclaredBody(size, form, sha256, md5, algorithm, value, trailer, wanted)
 
 
 def _payload_hash(payload: str) -> bytes | None:
@@ -136,7 +136,7 @@ def _payload_hash(payload: str) -> bytes | None:
     )
 
 
-def _size(header: Header, form: Form | None) -> int | None:
+def _size(header: Header, form: ChunkedVariant | None) -> int | None:
     if form is not None:
         text = header("x-amz-decoded-content-length")
         if text is None or not _LENGTH(text):
@@ -164,7 +164,7 @@ def _content_md5(text: str) -> bytes:
 
 
 def _additional(
-    headers: Mapping[str, str], form: Form | None
+    headers: Mapping[str, str], form: ChunkedVariant | None
 ) -> tuple[str | None, bytes | None, str | None]:
     """Return the algorithm, value and trailer name of the additional checksum, if there is one."""
     checksums = [name for name in headers if name[:15] == _HEADER_PREFIX]
@@ -172,8 +172,8 @@ def _additional(
     trailer = headers.get("x-amz-trailer")
     given = [name for name in checksums if name in CHECKSUM_HEADERS]
     if len(given) + sum(name in _ABOUT_CHECKSUMS for name in checksums) < len(checksums):
-        raise _checksum_not_built()
-    trailers = _announced_trailers(trailer, form)
+        raise _unsupported_checksum()
+    trailers = _declared_trailers(trailer, form)
     if len(given) + len(trailers) > 1 or any("," in headers[name] for name in given):
         raise S3Error(
             "InvalidRequest",
@@ -199,24 +199,24 @@ def _additional(
     return algorithm, value, None
 
 
-def check_checksum_is_built(header: str) -> None:
+def check_checksum_supported(header: str) -> None:
     """Raise NotImplemented for a checksum header that S3 supports and this server does not."""
-    if header.lower() in _NOT_BUILT:
-        raise _checksum_not_built()
+    if header.lower() in _UNSUPPORTED:
+        raise _unsupported_checksum()
 
 
-def _checksum_not_built() -> S3Error:
+def _unsupported_checksum() -> S3Error:
     return S3Error(
         "NotImplemented", f"Of checksums only {', '.join(DIGEST_BYTES)} are implemented."
     )
 
 
-def _announced_trailers(text: str | None, form: Form | None) -> list[str]:
+def _declared_trailers(text: str | None, form: ChunkedVariant | None) -> list[str]:
     if text is None:
         return []
     names = [name.strip().lower() for name in text.split(",") if name.strip()]
     for name in names:
-        check_checksum_is_built(name)
-    if form in (None, Form.SIGNED) or any(name not in CHECKSUM_HEADERS for name in names):
+        check_checksum_supported(name)
+    if form in (None, ChunkedVariant.SIGNED) or any(name not in CHECKSUM_HEADERS for name in names):
         raise S3Error("InvalidRequest", "The value specified in the x-amz-trailer is not supported")
     return names

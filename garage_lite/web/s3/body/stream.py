@@ -19,9 +19,9 @@ from garage_lite.core.limits import (
     PUT_BYTES_MAX,
 )
 from garage_lite.core.model.objects import Checksum
-from garage_lite.core.store.objects.checksums import MD5, Digests
-from garage_lite.web.s3.body.aws_chunked import Decoder
-from garage_lite.web.s3.body.integrity import Announcement
+from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.web.s3.body.aws_chunked import ChunkedDecoder
+from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.protocol.errors import S3Error
 
 SILENCE_SECONDS_MAX: Final = 30
@@ -52,28 +52,28 @@ class RequestBody:
     def __init__(
         self,
         stream: Stream,
-        announced: Announcement,
-        decoder: Decoder | None,
-        go_on: Callable[[], None],
+        declared: DeclaredBody,
+        decoder: ChunkedDecoder | None,
+        send_continue: Callable[[], None],
     ) -> None:
-        self.announced = announced
-        self.size: int | None = announced.size
-        self.digests: frozenset[str] = announced.digests
+        self.declared = declared
+        self.size: int | None = declared.size
+        self.digests: frozenset[str] = declared.digests
         self._stream = stream
         self._decoder = decoder
-        self._go_on: Callable[[], None] | None = go_on
+        self._send_continue: Callable[[], None] | None = send_continue
         self._pieces: deque[bytes] = deque()
         self._received = 0
         self._waiting_since: float | None = None
-        self._alarm: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     async def read(self) -> bytes:
         """Return the next chunk of content, or b"" at the end."""
         if self._received == self.size and self._stream.at_eof() and self._decoder is None:
             return b""
-        if self._go_on is not None:
-            go_on, self._go_on = self._go_on, None
-            go_on()
+        if self._send_continue is not None:
+            send_continue, self._send_continue = self._send_continue, None
+            send_continue()
         if self._decoder is None:
             data = await self._receive()
             self._count(data)
@@ -110,7 +110,7 @@ class RequestBody:
         if self.size is not None and size != self.size:
             raise IncompleteBody
         trailers = self._decoder.trailers if self._decoder else {}
-        return self.announced.check(digests, trailers)
+        return self.declared.check(digests, trailers)
 
     async def read_all(self, size_max: int) -> bytes:
         """Read and verify the whole of a small body.
@@ -118,7 +118,7 @@ class RequestBody:
         Raises BodyTooLarge above `size_max`. Raises TooBusy if many large bodies arrive at once,
         because waiting for memory would mean waiting for other clients.
         """
-        digests = Digests({MD5, *self.digests})
+        digests = MultiDigest({MD5, *self.digests})
         parts = []
         try:
             while data := await self.read():
@@ -137,17 +137,19 @@ class RequestBody:
 
     def close(self) -> None:
         """Cancel the idle timer. Must be called when the request has finished."""
-        self._go_on = None  # break the reference cycle, so that the request is freed without the GC
-        if self._alarm is not None:
-            self._alarm.cancel()
-            self._alarm = None
+        self._send_continue = (
+            None  # break the reference cycle, so that the request is freed without the GC
+        )
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+            self._idle_timer = None
 
     async def _receive(self) -> bytes:
         stream = self._stream
         try:
             if stream.is_eof():
                 return b"" if stream.at_eof() else stream.read_nowait()
-            self._expect()
+            self._start_waiting()
             return await stream.readany()
         except TimeoutError as error:
             raise S3Error(
@@ -162,7 +164,7 @@ class RequestBody:
         finally:
             self._waiting_since = None
 
-    def _expect(self) -> None:
+    def _start_waiting(self) -> None:
         """Start waiting for the client.
 
         One timer serves the whole body, because a timeout around each read would cost as much as
@@ -170,18 +172,18 @@ class RequestBody:
         """
         loop = asyncio.get_running_loop()
         self._waiting_since = loop.time()
-        if self._alarm is None:
-            self._alarm = loop.call_later(SILENCE_SECONDS_MAX, self._listen)
+        if self._idle_timer is None:
+            self._idle_timer = loop.call_later(SILENCE_SECONDS_MAX, self._check_idle)
 
-    def _listen(self) -> None:
+    def _check_idle(self) -> None:
         """Fail the read if the client has been idle for too long, or else reschedule the check."""
         loop = asyncio.get_running_loop()
         since = loop.time() if self._waiting_since is None else self._waiting_since
         left = since + SILENCE_SECONDS_MAX - loop.time()
         if left > 0:
-            self._alarm = loop.call_later(left, self._listen)
+            self._idle_timer = loop.call_later(left, self._check_idle)
         else:
-            self._alarm = None
+            self._idle_timer = None
             self._stream.set_exception(TimeoutError())
 
     def _count(self, data: bytes) -> None:

@@ -13,12 +13,12 @@ from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.buckets import Setting
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.headers import check_promises, iso_date
+from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, owner_xml, parse_body, xml_reply
+from garage_lite.web.s3.protocol.responses import malformed_xml, owner_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.xml import escape
 
@@ -32,9 +32,9 @@ _ALL_READ: Final = (
 )
 
 
-async def list_buckets(context: S3Context, request: S3Request) -> Reply:
+async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
     """List the buckets on which the key has any permission, under every name that it may use."""
-    await context.directory.look()
+    await context.directory.fetch_latest()
     key = request.access_key
     region = context.settings.region
     prefix = request.query.get("prefix", "")
@@ -57,7 +57,7 @@ async def list_buckets(context: S3Context, request: S3Request) -> Reply:
         ]
     )
     token = base64.urlsafe_b64encode(page[-1].encode()).decode() if more else ""
-    return xml_reply(
+    return xml_response(
         "ListAllMyBucketsResult",
         f"{owner_xml(key.id, key.name.value)}<Buckets>{rows}</Buckets>"
         + (f"<ContinuationToken>{token}</ContinuationToken>" if more else "")
@@ -81,13 +81,13 @@ def _decode_token(token: str | None) -> str:
         raise S3Error("InvalidArgument", "The continuation token provided is incorrect") from error
 
 
-_FORGIVING_REGION: Final = "us-east-1"
+_IDEMPOTENT_CREATE_REGION: Final = "us-east-1"
 """The only AWS region in which creating a bucket that one already owns is not an error."""
 
 
-async def create_bucket(context: S3Context, request: S3Request) -> Reply:
+async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     """Create a bucket under a free global name, and give the key all permissions on it."""
-    check_promises(request.headers)
+    check_supported_headers(request.headers)
     body = await request.body.read_all(XML_BYTES_MAX)
     region = context.settings.region
     settings: dict[Setting, Any] = {}
@@ -108,16 +108,16 @@ async def create_bucket(context: S3Context, request: S3Request) -> Reply:
     try:
         new = await context.buckets.create_by_key(request.bucket_name, request.access_key.id)
     except BucketAlreadyOwned:
-        if region != _FORGIVING_REGION:
+        if region != _IDEMPOTENT_CREATE_REGION:
             raise
     else:
         if settings:
             await context.buckets.configure(new, settings)
-    return Reply(headers=[("Location", f"/{request.bucket_name}")])
+    return HttpResponse(headers=[("Location", f"/{request.bucket_name}")])
 
 
-async def head_bucket(context: S3Context, request: S3Request) -> Reply:
-    return Reply(
+async def head_bucket(context: S3Context, request: S3Request) -> HttpResponse:
+    return HttpResponse(
         headers=[
             ("x-amz-bucket-region", context.settings.region),
             ("x-amz-access-point-alias", "false"),
@@ -126,7 +126,7 @@ async def head_bucket(context: S3Context, request: S3Request) -> Reply:
     )
 
 
-async def delete_bucket(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     """Delete a bucket together with its incomplete multipart uploads, as AWS does."""
     name, key_id = request.bucket_name, request.access_key.id
     assert name is not None
@@ -137,22 +137,22 @@ async def delete_bucket(context: S3Context, request: S3Request) -> Reply:
             request.bucket.id, 0, context.uploads.abort
         )
         await context.buckets.delete_by_key(name, key_id)
-    return Reply(204)
+    return HttpResponse(204)
 
 
-async def get_bucket_location(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_location(context: S3Context, request: S3Request) -> HttpResponse:
     """Return the region. As in AWS, us-east-1 is an empty element."""
     region = context.settings.region
-    return xml_reply("LocationConstraint", "" if region == "us-east-1" else escape(region))
+    return xml_response("LocationConstraint", "" if region == "us-east-1" else escape(region))
 
 
-async def get_bucket_versioning(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_versioning(context: S3Context, request: S3Request) -> HttpResponse:
     state = Versioning(request.bucket.versioning.value)
     text = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}.get(state)
-    return xml_reply("VersioningConfiguration", f"<Status>{text}</Status>" if text else "")
+    return xml_response("VersioningConfiguration", f"<Status>{text}</Status>" if text else "")
 
 
-async def put_bucket_versioning(context: S3Context, request: S3Request) -> Reply:
+async def put_bucket_versioning(context: S3Context, request: S3Request) -> HttpResponse:
     """Set versioning to Enabled or Suspended. As in AWS, it can never be turned off again."""
     root = parse_body(await request.body.read_all(XML_BYTES_MAX), "VersioningConfiguration")
     if (root.value("MfaDelete") or "").strip() == "Enabled":
@@ -162,10 +162,10 @@ async def put_bucket_versioning(context: S3Context, request: S3Request) -> Reply
     if state is None:
         raise malformed_xml()
     await context.buckets.set_versioning(request.bucket.id, state)
-    return Reply()
+    return HttpResponse()
 
 
-async def put_acl(context: S3Context, request: S3Request) -> Reply:
+async def put_acl(context: S3Context, request: S3Request) -> HttpResponse:
     """Set the canned ACL of a bucket or an object.
 
     Only `private` is supported, which both are by default, and `public-read` on a bucket, which
@@ -178,17 +178,17 @@ async def put_acl(context: S3Context, request: S3Request) -> Reply:
             "Only the canned ACL 'private' is implemented, and 'public-read' of buckets.",
             ("Header", "x-amz-acl"),
         )
-    check_promises(request.headers)
+    check_supported_headers(request.headers)
     if request.key:
         version_id = request.query.get("versionId") or None
         await context.objects.head(request.bucket.id, request.key, version_id)
     else:
         acl = canned if canned == PUBLIC_READ else None
         await context.buckets.configure(request.bucket.id, {"acl": acl})
-    return Reply()
+    return HttpResponse()
 
 
-async def get_object_acl(context: S3Context, request: S3Request) -> Reply:
+async def get_object_acl(context: S3Context, request: S3Request) -> HttpResponse:
     """Return the ACL of an object. The bucket's owner owns all its objects."""
     await context.objects.head(
         request.bucket.id, request.key, request.query.get("versionId") or None
@@ -196,7 +196,7 @@ async def get_object_acl(context: S3Context, request: S3Request) -> Reply:
     return _acl(context, request, [])
 
 
-async def get_bucket_acl(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_acl(context: S3Context, request: S3Request) -> HttpResponse:
     """Return the permissions of the access keys and of the public as an ACL."""
     return _acl(context, request, [_ALL_READ] if request.bucket.acl.value == PUBLIC_READ else [])
 
@@ -209,21 +209,21 @@ def _grants(bits: int) -> list[str]:
     """
     if bits & Permission.OWNER:
         return ["FULL_CONTROL"]
-    return [word for right, word in _GRANTS if bits & right]
+    return [grant for permission, grant in _GRANTS if bits & permission]
 
 
-def _acl(context: S3Context, request: S3Request, grants: list[str]) -> Reply:
+def _acl(context: S3Context, request: S3Request, grants: list[str]) -> HttpResponse:
     for key_id, bits in request.bucket.keys.items():
         key = context.directory.key(key_id)
         name = key.name.value if key else ""
         grants += [
             '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
             f' xsi:type="CanonicalUser"><ID>{escape(key_id)}</ID><DisplayName>'
-            f"{escape(name)}</DisplayName></Grantee><Permission>{word}</Permission></Grant>"
-            for word in _grants(bits)
+            f"{escape(name)}</DisplayName></Grantee><Permission>{grant}</Permission></Grant>"
+            for grant in _grants(bits)
         ]
     owner = owner_xml(request.access_key.id, request.access_key.name.value)
-    return xml_reply(
+    return xml_response(
         "AccessControlPolicy",
         f"{owner}<AccessControlList>{''.join(grants)}</AccessControlList>",
     )

@@ -7,18 +7,18 @@ from collections.abc import Iterator
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
-from garage_lite.core.model.objects import MOVED, ObjectVersion
-from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, Source
+from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
+from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.multipart.service import upload_id_from
-from garage_lite.web.http.response import Reply
-from garage_lite.web.s3.auth.permissions import check_owner, check_right
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.permissions import check_owner, check_permission
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.multipart import checksum_algorithm, part_number
-from garage_lite.web.s3.handlers.put import require_whole
+from garage_lite.web.s3.handlers.put import require_whole_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
-    check_promises,
+    check_supported_headers,
     customer_key,
     encryption_headers,
     iso_date,
@@ -27,49 +27,49 @@ from garage_lite.web.s3.protocol.headers import (
     stored_headers,
     write_condition,
 )
-from garage_lite.web.s3.protocol.operations import Right
+from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request, check_key
-from garage_lite.web.s3.protocol.responses import checksum_xml, xml_reply
-from garage_lite.web.s3.protocol.tags import of_header
+from garage_lite.web.s3.protocol.responses import checksum_xml, xml_response
+from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from garage_lite.web.s3.protocol.xml import document
 
 _SOURCE = "x-amz-copy-source-"
 
 
-async def copy_object(context: S3Context, request: S3Request) -> Reply:
-    require_whole(request)
-    check_promises(request.headers)
+async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
+    require_whole_object(request)
+    check_supported_headers(request.headers)
     headers = tags = None
     if _replaces(request, "metadata"):
         headers = stored_headers(request.headers)
-    moved = request.header(MOVED)
+    moved = request.header(REDIRECT_LOCATION_HEADER)
     if _replaces(request, "tagging"):
-        tags = of_header(request.header("x-amz-tagging"))
+        tags = parse_tagging_header(request.header("x-amz-tagging"))
     copy = CopyRequest(
         source=await _source(context, request),
         bucket=request.bucket,
         key=request.key,
         headers=headers,
-        own=stored_headers({MOVED: moved}) if moved else (),
+        extra_headers=stored_headers({REDIRECT_LOCATION_HEADER: moved}) if moved else (),
         checksum_algorithm=checksum_algorithm(request),
         customer_key=customer_key(request.header),
         guard=write_condition(request.header),
         tags=tags,
     )
-    with _naming(copy.source):
+    with _source_errors(copy.source):
         version, source = await context.copies.copy_object(copy)
-    answered = _source_headers(source)
-    answered += expiration_headers(context, request.bucket, request.key, version)
+    response_headers = _source_headers(source)
+    response_headers += expiration_headers(context, request.bucket, request.key, version)
     if not version.null:
-        answered.append(("x-amz-version-id", version.version_id))
+        response_headers.append(("x-amz-version-id", version.version_id))
     if version.meta.encryption:
-        answered += encryption_headers(version.meta.encryption.key_md5)
-    return xml_reply(
+        response_headers += encryption_headers(version.meta.encryption.key_md5)
+    return xml_response(
         "CopyObjectResult",
         f"<LastModified>{iso_date(version.mtime_ms)}</LastModified>"
         f"<ETag>&quot;{version.etag_text}&quot;</ETag>"
         + checksum_xml(version.meta.checksum, version.parts),
-        *answered,
+        *response_headers,
     )
 
 
@@ -90,8 +90,8 @@ def _replaces(request: S3Request, what: str) -> bool:
     return directive == "REPLACE"
 
 
-async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def upload_part_copy(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     number = part_number(request)
     bounds = parse_copy_range(request.header("x-amz-copy-source-range"))
     secret = customer_key(request.header)
@@ -105,7 +105,7 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
         last=bounds[1] - 1 if bounds else None,
         customer_key=secret,
     )
-    with _naming(copy.source):
+    with _source_errors(copy.source):
         source = await context.copies.source_of_part(copy)
 
     async def copied() -> bytes:
@@ -120,11 +120,11 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> Reply:
     headers = [("Content-Type", "application/xml"), *_source_headers(source)]
     if secret:
         headers += encryption_headers(secret.md5)
-    return Reply(headers=headers, work=copied)
+    return HttpResponse(headers=headers, deferred_body=copied)
 
 
 @contextlib.contextmanager
-def _naming(source: Source) -> Iterator[None]:
+def _source_errors(source: CopySource) -> Iterator[None]:
     """Make not-found errors name the copy's source key instead of its destination."""
     try:
         yield
@@ -137,16 +137,16 @@ def _source_headers(source: ObjectVersion) -> list[tuple[str, str]]:
     return [] if source.null else [("x-amz-copy-source-version-id", source.version_id)]
 
 
-async def _source(context: S3Context, request: S3Request) -> Source:
+async def _source(context: S3Context, request: S3Request) -> CopySource:
     """Resolve x-amz-copy-source. Raises InvalidArgument, NoSuchBucket or AccessDenied."""
     bucket_name, key, version_id = parse_copy_source(request.header("x-amz-copy-source") or "")
     try:
         bucket = await context.directory.find(bucket_name, request.access_key.id)
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
-    check_right(request, bucket, Right.READ)
+    check_permission(request, bucket, RequiredPermission.READ)
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
-    return Source(
+    return CopySource(
         bucket=bucket.id,
         key=key,
         version_id=version_id,

@@ -14,10 +14,10 @@ from garage_lite.core.model.cors import (
     HeaderList,
     allowed,
     check,
-    of_answer,
     requested,
+    response_headers,
 )
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
@@ -31,7 +31,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import Scope
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_reply
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
 from garage_lite.web.s3.protocol.xml import Element
 
 XML_BYTES_MAX: Final = 64 * 1024
@@ -39,14 +39,14 @@ _LISTS: Final = ("AllowedHeader", "AllowedMethod", "AllowedOrigin", "ExposeHeade
 _ELEMENTS: Final = frozenset([*_LISTS, "ID", "MaxAgeSeconds"])
 
 
-async def put_bucket_cors(context: S3Context, request: S3Request) -> Reply:
+async def put_bucket_cors(context: S3Context, request: S3Request) -> HttpResponse:
     root = await read_document(request, "CORSConfiguration", XML_BYTES_MAX)
     check_children(root, ["CORSRule"], ["CORSRule"])
     if not root.children:
         raise malformed_xml()
     document = document_of(root.children)
     await context.buckets.configure(request.bucket.id, {"cors": document})
-    return Reply()
+    return HttpResponse()
 
 
 def document_of(elements: Iterable[Element]) -> CorsDocument:
@@ -75,11 +75,11 @@ def _rule(element: Element) -> CorsRule:
     return rule
 
 
-async def get_bucket_cors(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_cors(context: S3Context, request: S3Request) -> HttpResponse:
     document: CorsDocument | None = request.bucket.cors.value
     if document is None:
         raise S3Error("NoSuchCORSConfiguration", "The CORS configuration does not exist")
-    return xml_reply("CORSConfiguration", tree_xml({"CORSRule": rule_trees(document)}))
+    return xml_response("CORSConfiguration", tree_xml({"CORSRule": rule_trees(document)}))
 
 
 def rule_trees(document: CorsDocument) -> list[Tree]:
@@ -98,15 +98,15 @@ def _rule_tree(rule: CorsRule) -> Tree:
     return tree | ({"MaxAgeSeconds": rule["max_age"]} if "max_age" in rule else {})
 
 
-async def delete_bucket_cors(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket_cors(context: S3Context, request: S3Request) -> HttpResponse:
     await context.buckets.configure(request.bucket.id, {"cors": None})
-    return Reply(204)
+    return HttpResponse(204)
 
 
 # --- preflight requests and response headers
 
 
-async def preflight(context: S3Context, request: S3Request) -> Reply:
+async def preflight(context: S3Context, request: S3Request) -> HttpResponse:
     """Respond to a browser's unsigned CORS preflight request.
 
     Raises BadRequest or AccessForbidden, with AWS's messages.
@@ -114,7 +114,7 @@ async def preflight(context: S3Context, request: S3Request) -> Reply:
     if request.bucket_name is None:
         # As in Garage, a page of any origin may list buckets if it has an access key.
         allow = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Allow-Methods", "GET")]
-        return Reply(200, allow)
+        return HttpResponse(200, allow)
     origin = request.header("origin")
     if not origin:
         raise S3Error("BadRequest", "Insufficient information. Origin request header needed.")
@@ -122,23 +122,23 @@ async def preflight(context: S3Context, request: S3Request) -> Reply:
     if method is None or method not in METHODS - {"*"}:
         raise S3Error("BadRequest", f"Invalid Access-Control-Request-Method: {method or 'null'}")
     names = requested(request.header("access-control-request-headers"))
-    buckets = await _named(context, request.bucket_name)
+    buckets = await _buckets_named(context, request.bucket_name)
     for bucket in buckets:
         headers = allowed(bucket.cors.value, origin, method, names)
         if headers is not None:
-            return Reply(200, headers)
+            return HttpResponse(200, headers)
     raise _refused(request, method, buckets)
 
 
-async def _named(context: S3Context, name: str) -> list[Bucket]:
+async def _buckets_named(context: S3Context, name: str) -> list[Bucket]:
     """Return all buckets with this global or local alias, since a preflight has no access key."""
     directory = context.directory
     if not directory.is_fresh:
-        await directory.fresh()
-    found = directory.named(name)
+        await directory.ensure_fresh()
+    found = directory.buckets_named(name)
     if not found:
-        await directory.look()
-        found = directory.named(name)
+        await directory.fetch_latest()
+        found = directory.buckets_named(name)
     return found
 
 
@@ -162,7 +162,7 @@ def _refused(request: S3Request, method: str, buckets: list[Bucket]) -> S3Error:
     )
 
 
-def answer_headers(context: S3Context, request: S3Request) -> HeaderList:
+def cors_response_headers(context: S3Context, request: S3Request) -> HeaderList:
     """Return the CORS headers for a response, whether it is a success or an error."""
     bucket = getattr(request, "bucket", None)
     if bucket is None:
@@ -175,4 +175,4 @@ def answer_headers(context: S3Context, request: S3Request) -> HeaderList:
     document = bucket.cors.value
     if document is None:
         return []
-    return of_answer(document, request.header("origin"), request.method)
+    return response_headers(document, request.header("origin"), request.method)

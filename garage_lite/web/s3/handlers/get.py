@@ -8,25 +8,30 @@ from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import PartEntry
-from garage_lite.core.model.objects import Kind, ObjectVersion
-from garage_lite.core.store.objects.requests import Outcome
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
     NAMES,
-    USUAL,
+    ORDINARY_HEADERS,
     checksum_headers,
     customer_key,
     http_date,
     object_headers,
     read_condition,
-    wanted_range,
+    requested_range,
 )
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import checksum_xml, fill, word, xml_reply
+from garage_lite.web.s3.protocol.responses import (
+    attach_content,
+    checksum_xml,
+    xml_bool,
+    xml_response,
+)
 
 OVERRIDES: Final = {
     "response-content-type": "content-type",
@@ -40,32 +45,32 @@ _NOT_MODIFIED_KEEPS: Final = frozenset(["etag", "last-modified", "cache-control"
 ATTRIBUTES: Final = frozenset(["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"])
 
 
-async def get_object(context: S3Context, request: S3Request) -> Reply:
-    if not request.query and USUAL.issuperset(request.headers):
+async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
+    if not request.query and ORDINARY_HEADERS.issuperset(request.headers):
         version = await _find(context, request, None)
-        reply = Reply(200, object_headers(version, checksum=_wants_checksum(request)))
+        reply = HttpResponse(200, object_headers(version, checksum=_wants_checksum(request)))
         reply.headers += expiration_headers(context, request.bucket, request.key, version)
-        await fill(reply, context.objects, request.bucket.id, version, 0, version.size)
+        await attach_content(reply, context.objects, request.bucket.id, version, 0, version.size)
         return reply
     secret = customer_key(request.header)
     version = await _find(context, request, secret)
     reply, start, end = await _describe(context, request, version)
-    _tell_expiry(context, request, version, reply)
+    _add_expiration_header(context, request, version, reply)
     if reply.status in (200, 206):
-        await fill(reply, context.objects, request.bucket.id, version, start, end, secret)
+        await attach_content(reply, context.objects, request.bucket.id, version, start, end, secret)
     return reply
 
 
-async def head_object(context: S3Context, request: S3Request) -> Reply:
+async def head_object(context: S3Context, request: S3Request) -> HttpResponse:
     version = await _find(context, request, customer_key(request.header))
     reply, start, end = await _describe(context, request, version)
-    _tell_expiry(context, request, version, reply)
+    _add_expiration_header(context, request, version, reply)
     reply.length = end - start
     return reply
 
 
-def _tell_expiry(
-    context: S3Context, request: S3Request, version: ObjectVersion, reply: Reply
+def _add_expiration_header(
+    context: S3Context, request: S3Request, version: ObjectVersion, reply: HttpResponse
 ) -> None:
     """Add x-amz-expiration unless a version was named.
 
@@ -99,7 +104,7 @@ def marker_error(marker: KeyIsDeleted, request: S3Request, *, named: bool) -> S3
         ("x-amz-version-id", marker.version_id),
     ]
     if named:
-        told = error.headers
+        marker_headers = error.headers
         error = S3Error(
             "MethodNotAllowed",
             "The specified method is not allowed against this resource.",
@@ -107,18 +112,18 @@ def marker_error(marker: KeyIsDeleted, request: S3Request, *, named: bool) -> S3
             ("ResourceType", "DeleteMarker"),
         )
         modified = http_date(marker.mtime_ms // 1000)
-        error.headers = [*told, ("Allow", "DELETE"), ("Last-Modified", modified)]
+        error.headers = [*marker_headers, ("Allow", "DELETE"), ("Last-Modified", modified)]
     return error
 
 
 async def _describe(
     context: S3Context, request: S3Request, version: ObjectVersion
-) -> tuple[Reply, int, int]:
+) -> tuple[HttpResponse, int, int]:
     """Return the response without its body, and the byte range [start, end) of the body."""
     wants_checksum = _wants_checksum(request)
-    refusal = _condition_reply(request, version)
-    if refusal is not None:
-        return refusal, 0, 0
+    not_modified = _conditional_response(request, version)
+    if not_modified is not None:
+        return not_modified, 0, 0
     number = request.query.get("partNumber")
     if number is not None:
         if request.header("range") is not None:
@@ -126,37 +131,37 @@ async def _describe(
                 "InvalidRequest", "Cannot specify both Range header and partNumber query parameter"
             )
         return await _describe_part(context, request, version, wants_checksum)
-    bounds = wanted_range(request.header, version)
+    bounds = requested_range(request.header, version)
     headers = object_headers(version, checksum=wants_checksum and bounds is None)
     _override(headers, request)
     start, end = bounds or (0, version.size)
     if bounds is not None:
         headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
-    return Reply(200 if bounds is None else 206, headers), start, end
+    return HttpResponse(200 if bounds is None else 206, headers), start, end
 
 
 def _wants_checksum(request: S3Request) -> bool:
     return (request.header("x-amz-checksum-mode") or "").upper() == "ENABLED"
 
 
-def _condition_reply(request: S3Request, version: ObjectVersion) -> Reply | None:
+def _conditional_response(request: S3Request, version: ObjectVersion) -> HttpResponse | None:
     condition = read_condition(request.header)
     if condition is None:
         return None
     outcome, header = condition.outcome(version)
-    if outcome is Outcome.FAILED:
+    if outcome is ConditionOutcome.FAILED:
         raise S3Error(
             "PreconditionFailed",
             "At least one of the pre-conditions you specified did not hold",
             ("Condition", header),
         )
-    if outcome is Outcome.NOT_MODIFIED:
+    if outcome is ConditionOutcome.NOT_MODIFIED:
         headers = [
             (name, value)
             for name, value in object_headers(version, checksum=False)
             if name.lower() in _NOT_MODIFIED_KEEPS
         ]
-        return Reply(304, headers, error_code="NotModified")
+        return HttpResponse(304, headers, error_code="NotModified")
     return None
 
 
@@ -173,7 +178,7 @@ def _override(headers: list[tuple[str, str]], request: S3Request) -> None:
 
 async def _describe_part(
     context: S3Context, request: S3Request, version: ObjectVersion, wants_checksum: bool
-) -> tuple[Reply, int, int]:
+) -> tuple[HttpResponse, int, int]:
     """Describe a GET with partNumber, which returns the part as a range of the object.
 
     As in AWS, a copy has a single part, even if it has a multipart ETag.
@@ -181,7 +186,7 @@ async def _describe_part(
     number = request.number("partNumber", 1, 1)
     if number > PART_NUMBER_MAX:
         raise S3Error("InvalidArgument", "Part number must be an integer between 1 and 10000")
-    in_parts = version.kind is Kind.MULTIPART
+    in_parts = version.kind is VersionKind.MULTIPART
     headers = object_headers(version, checksum=wants_checksum and not in_parts)
     _override(headers, request)
     start, end = 0, version.size
@@ -198,7 +203,7 @@ async def _describe_part(
         raise _no_such_part()
     if end > start:
         headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
-    return Reply(206, headers), start, end
+    return HttpResponse(206, headers), start, end
 
 
 async def _part(
@@ -214,10 +219,10 @@ def _no_such_part() -> S3Error:
     return S3Error("InvalidPartNumber", "The requested partnumber is not satisfiable")
 
 
-async def get_object_attributes(context: S3Context, request: S3Request) -> Reply:
+async def get_object_attributes(context: S3Context, request: S3Request) -> HttpResponse:
     """Return the attributes listed in x-amz-object-attributes. Parts are paginated."""
-    asked = (request.header("x-amz-object-attributes") or "").split(",")
-    wanted = {name.strip() for name in asked if name.strip()}
+    requested = (request.header("x-amz-object-attributes") or "").split(",")
+    wanted = {name.strip() for name in requested if name.strip()}
     if not wanted or not wanted <= ATTRIBUTES:
         raise S3Error("InvalidArgument", "Invalid attribute name specified.")
     version = await _find(context, request, customer_key(request.header))
@@ -225,7 +230,7 @@ async def get_object_attributes(context: S3Context, request: S3Request) -> Reply
     checksum = version.meta.checksum
     if "Checksum" in wanted and checksum:
         content += f"<Checksum>{checksum_xml(checksum, version.parts)}</Checksum>"
-    if "ObjectParts" in wanted and version.kind is Kind.MULTIPART:
+    if "ObjectParts" in wanted and version.kind is VersionKind.MULTIPART:
         content += await _parts_xml(context, request, version)
     if "StorageClass" in wanted:
         content += "<StorageClass>STANDARD</StorageClass>"
@@ -234,7 +239,7 @@ async def get_object_attributes(context: S3Context, request: S3Request) -> Reply
     headers = [("Last-Modified", http_date(version.mtime_ms // 1000))]
     if not version.null:
         headers.append(("x-amz-version-id", version.version_id))
-    return xml_reply("GetObjectAttributesResponse", content, *headers)
+    return xml_response("GetObjectAttributesResponse", content, *headers)
 
 
 async def _parts_xml(context: S3Context, request: S3Request, version: ObjectVersion) -> str:
@@ -260,7 +265,7 @@ async def _parts_xml(context: S3Context, request: S3Request, version: ObjectVers
         f"<ObjectParts><PartsCount>{version.parts}</PartsCount>"
         f"<PartNumberMarker>{marker}</PartNumberMarker>"
         f"<NextPartNumberMarker>{last}</NextPartNumberMarker><MaxParts>{limit}</MaxParts>"
-        f"<IsTruncated>{word(more)}</IsTruncated>{''.join(rows)}</ObjectParts>"
+        f"<IsTruncated>{xml_bool(more)}</IsTruncated>{''.join(rows)}</ObjectParts>"
     )
 
 

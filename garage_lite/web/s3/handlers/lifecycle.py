@@ -13,15 +13,15 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     LifecycleDocument,
     LifecycleRule,
-    Seen,
-    completed,
+    VersionSummary,
+    build_document,
     expiry,
     read_date,
     rules_for,
 )
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import document, of_document, of_registers
-from garage_lite.web.http.response import Reply
+from garage_lite.core.model.tags import document, from_attributes, from_document
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import (
     Tree,
     check_children,
@@ -34,7 +34,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_reply
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
 from garage_lite.web.s3.protocol.tags import read_tags, tag_trees
 from garage_lite.web.s3.protocol.xml import Element
 
@@ -53,36 +53,36 @@ _RULE: Final = frozenset(
     ]
 )
 _CRITERIA: Final = frozenset(["ObjectSizeGreaterThan", "ObjectSizeLessThan", "Prefix", "Tag"])
-_NOT_THERE: Final = frozenset(["NoncurrentVersionTransition", "Transition"])
-_SMALLEST_MOVED: Final = (
+_UNSUPPORTED: Final = frozenset(["NoncurrentVersionTransition", "Transition"])
+_TRANSITION_MIN_SIZE_HEADER: Final = (
     "x-amz-transition-default-minimum-object-size",
     "all_storage_classes_128K",
 )
 """S3's default. It is sent although transitions never happen, because Terraform waits for it."""
 
 
-async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+async def put_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
     root = await read_document(request, "LifecycleConfiguration", XML_BYTES_MAX)
     check_children(root, ["Rule"], ["Rule"])
     document = document_of(root.children)
-    name, only = _SMALLEST_MOVED
+    name, only = _TRANSITION_MIN_SIZE_HEADER
     if request.header(name) not in (None, only):
         raise S3Error("NotImplemented", f"{name} can only be {only}.", ("Header", name))
     await context.buckets.configure(request.bucket.id, {"lifecycle": document})
-    return Reply(headers=[_SMALLEST_MOVED])
+    return HttpResponse(headers=[_TRANSITION_MIN_SIZE_HEADER])
 
 
-async def get_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
     document: LifecycleDocument | None = request.bucket.lifecycle.value
     if document is None:
         raise S3Error("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist")
     rules = tree_xml({"Rule": rule_trees(document)})
-    return xml_reply("LifecycleConfiguration", rules, _SMALLEST_MOVED)
+    return xml_response("LifecycleConfiguration", rules, _TRANSITION_MIN_SIZE_HEADER)
 
 
-async def delete_bucket_lifecycle(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket_lifecycle(context: S3Context, request: S3Request) -> HttpResponse:
     await context.buckets.configure(request.bucket.id, {"lifecycle": None})
-    return Reply(204)
+    return HttpResponse(204)
 
 
 # --- parsing
@@ -93,12 +93,12 @@ def document_of(elements: Iterable[Element]) -> LifecycleDocument:
 
     Raises MalformedXML, NotImplemented, InvalidArgument or InvalidSetting.
     """
-    return completed([_rule(element) for element in elements])
+    return build_document([_rule(element) for element in elements])
 
 
 def _check(element: Element, known: Iterable[str]) -> None:
     for child in element.children:
-        if child.name in _NOT_THERE:
+        if child.name in _UNSUPPORTED:
             raise S3Error("NotImplemented", f"{child.name} in lifecycle rules is not implemented.")
     check_children(element, frozenset(known))
 
@@ -213,7 +213,7 @@ def _rule_tree(rule: LifecycleRule) -> Tree:
         )
         if field in rule
     }
-    tags = tag_trees(of_document(rule.get("tags")))
+    tags = tag_trees(from_document(rule.get("tags")))
     if tags:
         criteria["Tag"] = tags
     if rule.get("old_form"):
@@ -244,8 +244,8 @@ def expiration_headers(
     document: LifecycleDocument | None = bucket.lifecycle.value
     if document is None:
         return []
-    tags = of_registers(version.registers)
-    seen = Seen(version.size, version.mtime_ms, False, tags)
+    tags = from_attributes(version.attributes)
+    seen = VersionSummary(version.size, version.mtime_ms, False, tags)
     due = expiry(rules_for(document, key), seen, context.calendar)
     if due is None:
         return []

@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.limits import KEY_BYTES_MAX, LIST_KEYS_MAX
-from garage_lite.core.store.listing.pages import ListEntry, Mark, VersionEntry
-from garage_lite.web.http.response import Reply
+from garage_lite.core.store.listing.pages import ListEntry, ListMarker, VersionEntry
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import iso_date
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import owner_xml, word, xml_reply
+from garage_lite.web.s3.protocol.responses import owner_xml, xml_bool, xml_response
 from garage_lite.web.s3.protocol.xml import escape, name_text, name_texts
 
 _NOT_XML: Final = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]")
@@ -56,12 +56,12 @@ def etag_text(etag: bytes, parts: int) -> str:
     return f"{etag.hex()}-{parts}" if parts else etag.hex()
 
 
-def encode_token(mark: Mark) -> str:
+def encode_token(mark: ListMarker) -> str:
     kind = b"i" if mark.inclusive else b"x"
     return base64.urlsafe_b64encode(kind + mark.key).decode()
 
 
-def decode_token(token: str) -> Mark:
+def decode_token(token: str) -> ListMarker:
     """Invert `encode_token`. Raises InvalidArgument for an invalid token."""
     try:
         data = base64.b64decode(token, altchars=b"-_", validate=True)
@@ -74,7 +74,7 @@ def decode_token(token: str) -> Mark:
             "The continuation token provided is incorrect",
             ("ArgumentName", "continuation-token"),
         )
-    return Mark(data[1:], data[:1] == b"i")
+    return ListMarker(data[1:], data[:1] == b"i")
 
 
 def _contents(entries: Sequence[ListEntry], encoded: bool, owner: str) -> str:
@@ -97,7 +97,7 @@ def _owner(request: S3Request) -> str:
     return owner_xml(request.access_key.id, request.access_key.name.value)
 
 
-async def list_objects(context: S3Context, request: S3Request) -> Reply:
+async def list_objects(context: S3Context, request: S3Request) -> HttpResponse:
     """List objects with version 1 of the API, in which a page starts after `marker`."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
@@ -108,7 +108,7 @@ async def list_objects(context: S3Context, request: S3Request) -> Reply:
     truncated = page.next is not None and limit > 0
     last_items = [entry.key for entry in page.entries[-1:]] + page.prefixes[-1:]
     next_marker = max(last_items) if truncated else b""
-    return xml_reply(
+    return xml_response(
         "ListBucketResult",
         f"<Name>{escape(request.bucket_name or '')}</Name>"
         # SDKs do not decode the Prefix of version 1, so encode it only if XML cannot represent it.
@@ -118,19 +118,19 @@ async def list_objects(context: S3Context, request: S3Request) -> Reply:
         + f"<MaxKeys>{limit}</MaxKeys>"
         + name_element("Delimiter", delimiter, encoded)
         + ("<EncodingType>url</EncodingType>" if encoded else "")
-        + f"<IsTruncated>{word(truncated)}</IsTruncated>"
+        + f"<IsTruncated>{xml_bool(truncated)}</IsTruncated>"
         + _contents(page.entries, encoded, _owner(request))
         + prefixes_xml(page.prefixes, encoded),
     )
 
 
-async def list_objects_v2(context: S3Context, request: S3Request) -> Reply:
+async def list_objects_v2(context: S3Context, request: S3Request) -> HttpResponse:
     """List objects with version 2 of the API, in which a page starts at its continuation token."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     start_after, limit = request.name("start-after"), _max_keys(request)
     token = request.query.get("continuation-token")
-    mark = decode_token(token) if token else Mark(start_after, False)
+    mark = decode_token(token) if token else ListMarker(start_after, False)
     page = await context.listing.objects(
         request.bucket.id,
         prefix=prefix,
@@ -142,7 +142,7 @@ async def list_objects_v2(context: S3Context, request: S3Request) -> Reply:
     truncated = page.next is not None and limit > 0
     next_token = encode_token(page.next) if page.next is not None and truncated else None
     owner = _owner(request) if request.query.get("fetch-owner") == "true" else ""
-    return xml_reply(
+    return xml_response(
         "ListBucketResult",
         f"<Name>{escape(request.bucket_name or '')}</Name>"
         + name_element("Prefix", prefix, encoded, empty=True)
@@ -153,13 +153,13 @@ async def list_objects_v2(context: S3Context, request: S3Request) -> Reply:
         + f"<MaxKeys>{limit}</MaxKeys>"
         + name_element("Delimiter", delimiter, encoded)
         + ("<EncodingType>url</EncodingType>" if encoded else "")
-        + f"<IsTruncated>{word(truncated)}</IsTruncated>"
+        + f"<IsTruncated>{xml_bool(truncated)}</IsTruncated>"
         + _contents(page.entries, encoded, owner)
         + prefixes_xml(page.prefixes, encoded),
     )
 
 
-async def list_object_versions(context: S3Context, request: S3Request) -> Reply:
+async def list_object_versions(context: S3Context, request: S3Request) -> HttpResponse:
     """List all versions and delete markers, newest first within each key."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
@@ -186,7 +186,7 @@ async def list_object_versions(context: S3Context, request: S3Request) -> Reply:
             if following.version_id
             else ""
         )
-    return xml_reply(
+    return xml_response(
         "ListVersionsResult",
         f"<Name>{escape(request.bucket_name or '')}</Name>"
         + name_element("Prefix", prefix, encoded, empty=True)
@@ -196,7 +196,7 @@ async def list_object_versions(context: S3Context, request: S3Request) -> Reply:
         + f"<MaxKeys>{limit}</MaxKeys>"
         + name_element("Delimiter", delimiter, encoded)
         + ("<EncodingType>url</EncodingType>" if encoded else "")
-        + f"<IsTruncated>{word(following is not None)}</IsTruncated>"
+        + f"<IsTruncated>{xml_bool(following is not None)}</IsTruncated>"
         + "".join([_version(entry, encoded, owner) for entry in page.entries])
         + prefixes_xml(page.prefixes, encoded),
     )
@@ -205,7 +205,7 @@ async def list_object_versions(context: S3Context, request: S3Request) -> Reply:
 def _version(entry: VersionEntry, encoded: bool, owner: str) -> str:
     head = (
         f"<Key>{name_text(entry.key, encoded)}</Key><VersionId>{entry.version_id}</VersionId>"
-        f"<IsLatest>{word(entry.is_latest)}</IsLatest>"
+        f"<IsLatest>{xml_bool(entry.is_latest)}</IsLatest>"
         f"<LastModified>{iso_date(entry.mtime_ms)}</LastModified>{owner}"
     )
     if entry.is_marker:

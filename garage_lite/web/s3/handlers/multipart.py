@@ -8,20 +8,24 @@ from typing import Final
 from garage_lite.core.errors import BadDigest
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
 from garage_lite.core.model.objects import Checksum, ChecksumType
-from garage_lite.core.model.tags import made_with
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.listing import UploadEntry, UploadMark
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest, upload_id_from
+from garage_lite.core.model.tags import initial_attributes
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
+from garage_lite.core.store.multipart.service import (
+    CreateUploadRequest,
+    PartRequest,
+    upload_id_from,
+)
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES
-from garage_lite.web.http.response import Reply
-from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_is_built
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
 from garage_lite.web.s3.handlers.put import require_length
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
-    check_promises,
+    check_supported_headers,
     checksum_headers,
     customer_key,
     decode_checksum,
@@ -37,18 +41,18 @@ from garage_lite.web.s3.protocol.responses import (
     object_location,
     owner_xml,
     parse_body,
-    word,
-    xml_reply,
+    xml_bool,
+    xml_response,
 )
-from garage_lite.web.s3.protocol.tags import of_header
+from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from garage_lite.web.s3.protocol.xml import Element, escape, name_text
 
 
-async def create_multipart_upload(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def create_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     algorithm, kind = _checksum_choice(request)
     upload_id, upload = await context.uploads.create(
-        CreateRequest(
+        CreateUploadRequest(
             bucket=request.bucket,
             key=request.key,
             initiator=request.access_key.id,
@@ -56,7 +60,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Rep
             customer_key=customer_key(request.header),
             checksum_algorithm=algorithm,
             checksum_type=kind,
-            registers=made_with(of_header(request.header("x-amz-tagging"))),
+            attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
         )
     )
     headers = []
@@ -67,7 +71,7 @@ async def create_multipart_upload(context: S3Context, request: S3Request) -> Rep
         ]
     if upload.meta.encryption:
         headers += encryption_headers(upload.meta.encryption.key_md5)
-    return xml_reply(
+    return xml_response(
         "InitiateMultipartUploadResult",
         f"<Bucket>{escape(request.bucket_name or '')}</Bucket>"
         f"<Key>{name_text(request.key, False)}</Key><UploadId>{upload_id.hex()}</UploadId>",
@@ -84,7 +88,7 @@ def checksum_algorithm(request: S3Request) -> str | None:
     if text is None:
         return None
     if text.upper() not in DIGEST_BYTES:
-        check_checksum_is_built(f"x-amz-checksum-{text}")
+        check_checksum_supported(f"x-amz-checksum-{text}")
         raise S3Error(
             "InvalidRequest",
             "Checksum algorithm provided is unsupported. Please try again with any of the valid"
@@ -122,8 +126,8 @@ def part_number(request: S3Request) -> int:
     )
 
 
-async def upload_part(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def upload_part(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     require_length(request)
     number = part_number(request)
     secret = customer_key(request.header)
@@ -138,16 +142,16 @@ async def upload_part(context: S3Context, request: S3Request) -> Reply:
         )
     )
     headers = [("ETag", f'"{part.etag_text}"')]
-    if part.checksum and request.body.announced.algorithm:
+    if part.checksum and request.body.declared.algorithm:
         # Omit the checksum type, which AWS reports only for whole objects.
         headers += checksum_headers(part.checksum, 0)[:1]
     if secret:
         headers += encryption_headers(secret.md5)
-    return Reply(headers=headers)
+    return HttpResponse(headers=headers)
 
 
-async def complete_multipart_upload(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def complete_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     body = await request.body.read_all(XML_BYTES_MAX)
     root = parse_body(body, "CompleteMultipartUpload")
     claims = [_claim(element) for element in root.all("Part")]
@@ -173,7 +177,7 @@ async def complete_multipart_upload(context: S3Context, request: S3Request) -> R
     if result.version is not None:
         headers += expiration_headers(context, request.bucket, request.key, result.version)
     location = object_location(context.settings, request)
-    return xml_reply(
+    return xml_response(
         "CompleteMultipartUploadResult",
         f"<Location>{escape(location)}</Location><Bucket>{escape(request.bucket_name or '')}"
         f"</Bucket><Key>{name_text(request.key, False)}</Key><ETag>&quot;{result.etag}&quot;</ETag>"
@@ -185,7 +189,7 @@ async def complete_multipart_upload(context: S3Context, request: S3Request) -> R
 _CHECKSUM_ELEMENTS: Final = {f"Checksum{name}": name for name in DIGEST_BYTES}
 
 
-def _claim(element: Element) -> PartClaim:
+def _claim(element: Element) -> CompletedPart:
     number = (element.value("PartNumber") or "").strip()
     etag = (element.value("ETag") or "").strip()
     if not (number.isascii() and number.isdigit() and len(number) < 10) or not etag:
@@ -200,7 +204,7 @@ def _claim(element: Element) -> PartClaim:
         if algorithm is not None:
             # An invalid checksum becomes b"", which matches no part.
             checksum = decode_checksum(algorithm, child.text.strip()) or b""
-    return PartClaim(int(number), etag, checksum)
+    return CompletedPart(int(number), etag, checksum)
 
 
 def _object_checksum(request: S3Request) -> Checksum | None:
@@ -222,14 +226,14 @@ def _object_checksum(request: S3Request) -> Checksum | None:
     return Checksum(algorithm, value, ChecksumType.COMPOSITE if dash else ChecksumType.FULL_OBJECT)
 
 
-async def abort_multipart_upload(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def abort_multipart_upload(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     upload_id = upload_id_from(request.query["uploadId"])
     await context.uploads.abort(request.bucket.id, request.key, upload_id)
-    return Reply(204)
+    return HttpResponse(204)
 
 
-async def list_parts(context: S3Context, request: S3Request) -> Reply:
+async def list_parts(context: S3Context, request: S3Request) -> HttpResponse:
     encoded = url_encoded(request)
     limit = request.number("max-parts", LIST_KEYS_MAX, 0, LIST_KEYS_MAX)
     marker = request.number("part-number-marker", 0, 0, PART_NUMBER_MAX)
@@ -257,7 +261,7 @@ async def list_parts(context: S3Context, request: S3Request) -> Reply:
     )
     initiator = context.directory.key(upload.initiator)
     name = initiator.name.value if initiator else ""
-    return xml_reply(
+    return xml_response(
         "ListPartsResult",
         f"<Bucket>{escape(request.bucket_name or '')}</Bucket>"
         f"<Key>{name_text(request.key, encoded)}</Key><UploadId>{upload_id.hex()}</UploadId>"
@@ -267,11 +271,12 @@ async def list_parts(context: S3Context, request: S3Request) -> Reply:
         + "<StorageClass>STANDARD</StorageClass>"
         + f"<PartNumberMarker>{marker}</PartNumberMarker>"
         + f"<NextPartNumberMarker>{last}</NextPartNumberMarker>"
-        + f"<MaxParts>{limit}</MaxParts><IsTruncated>{word(truncated)}</IsTruncated>{kind}{parts}",
+        + f"<MaxParts>{limit}</MaxParts><IsTruncated>{xml_bool(truncated)}</IsTruncated>"
+        + f"{kind}{parts}",
     )
 
 
-async def list_multipart_uploads(context: S3Context, request: S3Request) -> Reply:
+async def list_multipart_uploads(context: S3Context, request: S3Request) -> HttpResponse:
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     key_marker = request.name("key-marker")
@@ -279,7 +284,7 @@ async def list_multipart_uploads(context: S3Context, request: S3Request) -> Repl
     limit = request.number("max-uploads", LIST_KEYS_MAX, 0, LIST_KEYS_MAX)
     after = None
     if key_marker:
-        after = UploadMark(key_marker, upload_id_from(id_marker) if id_marker else None)
+        after = UploadListMarker(key_marker, upload_id_from(id_marker) if id_marker else None)
     page = await context.uploads.list_uploads(
         request.bucket.id, prefix=prefix, delimiter=delimiter, after=after, limit=limit
     )
@@ -289,7 +294,7 @@ async def list_multipart_uploads(context: S3Context, request: S3Request) -> Repl
         markers = name_element("NextKeyMarker", following.key, encoded)
         if following.upload_id is not None:
             markers += f"<NextUploadIdMarker>{following.upload_id.hex()}</NextUploadIdMarker>"
-    return xml_reply(
+    return xml_response(
         "ListMultipartUploadsResult",
         f"<Bucket>{escape(request.bucket_name or '')}</Bucket>"
         + name_element("KeyMarker", key_marker, encoded, empty=True)
@@ -299,7 +304,7 @@ async def list_multipart_uploads(context: S3Context, request: S3Request) -> Repl
         + name_element("Delimiter", delimiter, encoded)
         + ("<EncodingType>url</EncodingType>" if encoded else "")
         + f"<MaxUploads>{limit}</MaxUploads>"
-        + f"<IsTruncated>{word(following is not None)}</IsTruncated>"
+        + f"<IsTruncated>{xml_bool(following is not None)}</IsTruncated>"
         + _uploads_xml(context, page.entries, encoded)
         + prefixes_xml(page.prefixes, encoded),
     )

@@ -22,30 +22,30 @@ from garage_lite.core.model.policy import (
     EVERYTHING,
     PUBLIC_READ,
     PolicyDocument,
-    everybody_lists,
-    everybody_locates,
-    everybody_reads,
+    allows_public_list,
+    allows_public_location,
+    allows_public_read,
 )
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import xml_reply
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.responses import xml_response
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 
 POLICY_BYTES_MAX: Final = 20 * KIB
 """AWS's limit."""
-ANONYMOUS: Final = Verified(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
+ANONYMOUS: Final = VerifiedSignature(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
 """The identity of unsigned requests: a key with no permissions, and the id "-" for the log."""
 
 _READS: Final = frozenset(["GetObject", "HeadObject"])
 _LISTS: Final = frozenset(["HeadBucket", "ListObjects", "ListObjectsV2"])
 _LOCATES: Final = frozenset(["GetBucketLocation"])
-FOR_EVERYBODY: Final = _READS | _LISTS | _LOCATES
+PUBLIC_OPERATIONS: Final = _READS | _LISTS | _LOCATES
 """The operations that a policy can allow."""
 
 _GET, _LIST, _LOCATE = "s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation"
-_OF_BUCKET: Final = frozenset([_LIST, _LOCATE])
+_BUCKET_ACTIONS: Final = frozenset([_LIST, _LOCATE])
 _ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 _STATEMENT: Final = frozenset(["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])
@@ -54,24 +54,25 @@ _STATEMENT: Final = frozenset(["Sid", "Effect", "Principal", "Action", "Resource
 # --- authorization
 
 
-def may_everybody(request: S3Request, bucket: Bucket) -> bool:
+def is_publicly_allowed(request: S3Request, bucket: Bucket) -> bool:
     """Return whether the bucket's policy allows anyone to make this request."""
     name = request.operation.name
     if name in _READS:
         # Reading a specific version is a different action, s3:GetObjectVersion.
         return not request.query.get("versionId") and (
-            everybody_reads(bucket.policy.value, request.key) or _may_look(request, bucket)
+            allows_public_read(bucket.policy.value, request.key)
+            or _may_reveal_absence(request, bucket)
         )
     if name in _LOCATES:
-        return everybody_locates(bucket.policy.value)
+        return allows_public_location(bucket.policy.value)
     return name in _LISTS and _lists(bucket, request.query.get("prefix"))
 
 
 def _lists(bucket: Bucket, prefix: str | None) -> bool:
-    return bucket.acl.value == PUBLIC_READ or everybody_lists(bucket.policy.value, prefix)
+    return bucket.acl.value == PUBLIC_READ or allows_public_list(bucket.policy.value, prefix)
 
 
-def _may_look(request: S3Request, bucket: Bucket) -> bool:
+def _may_reveal_absence(request: S3Request, bucket: Bucket) -> bool:
     """Return whether the public may learn that the object does not exist."""
     return _lists(bucket, request.key.decode())
 
@@ -81,7 +82,7 @@ async def check_object(context: S3Context, request: S3Request) -> None:
 
     Raises NoSuchKey or AccessDenied.
     """
-    if request.key and not everybody_reads(request.bucket.policy.value, request.key):
+    if request.key and not allows_public_read(request.bucket.policy.value, request.key):
         await context.objects.head(request.bucket.id, request.key, None)
         raise AccessDenied
 
@@ -95,39 +96,39 @@ def check_overrides(request: S3Request) -> None:
         )
 
 
-def hides(error: Exception, request: S3Request) -> bool:
+def must_hide_error(error: Exception, request: S3Request) -> bool:
     """Return whether the error would reveal a missing object to a requester who may not list."""
     absent = as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
-    return absent and not _may_look(request, request.bucket)
+    return absent and not _may_reveal_absence(request, request.bucket)
 
 
 # --- operations
 
 
-async def put_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+async def put_bucket_policy(context: S3Context, request: S3Request) -> HttpResponse:
     try:
         body = await request.body.read_all(POLICY_BYTES_MAX)
     except BodyTooLarge as error:
         raise _malformed("Policy exceeds the maximum allowed document size.") from error
     document = parse(body, request.bucket_name or "")
     await context.buckets.configure(request.bucket.id, {"policy": document})
-    return Reply(204)
+    return HttpResponse(204)
 
 
-async def get_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_policy(context: S3Context, request: S3Request) -> HttpResponse:
     text = _document(request)["text"]
-    return Reply(200, [("Content-Type", "application/json")], text.encode())
+    return HttpResponse(200, [("Content-Type", "application/json")], text.encode())
 
 
-async def get_bucket_policy_status(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_policy_status(context: S3Context, request: S3Request) -> HttpResponse:
     """Report the bucket as public, since every supported policy grants public access."""
     _document(request)
-    return xml_reply("PolicyStatus", "<IsPublic>true</IsPublic>")
+    return xml_response("PolicyStatus", "<IsPublic>true</IsPublic>")
 
 
-async def delete_bucket_policy(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket_policy(context: S3Context, request: S3Request) -> HttpResponse:
     await context.buckets.configure(request.bucket.id, {"policy": None})
-    return Reply(204)
+    return HttpResponse(204)
 
 
 def _document(request: S3Request) -> PolicyDocument:
@@ -177,25 +178,25 @@ def _read_statement(statement: Any, bucket: str, document: PolicyDocument) -> No
     if not isinstance(statement, dict):
         raise _malformed("Statement must be an object")
     for name in sorted(set(statement) - _STATEMENT):
-        raise _not_here(name)
+        raise _unsupported(name)
     if statement.get("Effect") != "Allow":
-        raise _not_here("Effect other than Allow")
-    if _everybody(statement.get("Principal")) is False:
-        raise _not_here("Principal other than *")
+        raise _unsupported("Effect other than Allow")
+    if _is_wildcard_principal(statement.get("Principal")) is False:
+        raise _unsupported("Principal other than *")
     actions = _texts(statement, "Action")
     resources = _texts(statement, "Resource")
     for action in actions:
-        if action != _GET and action not in _OF_BUCKET:
-            raise _not_here(f"Action {action}")
+        if action != _GET and action not in _BUCKET_ACTIONS:
+            raise _unsupported(f"Action {action}")
     names = [_object_name(resource, bucket) for resource in resources]
     objects = [name for name in names if name is not None]
-    reads, asks = _GET in actions, not _OF_BUCKET.isdisjoint(actions)
-    if (reads and not objects) or (asks and None not in names):
+    reads, has_bucket_action = _GET in actions, not _BUCKET_ACTIONS.isdisjoint(actions)
+    if (reads and not objects) or (has_bucket_action and None not in names):
         raise _malformed("Action does not apply to any resource(s) in statement")
     prefixes: Collection[str | None] = [None]
     if statement.get("Condition") is not None:
         if actions != [_LIST]:
-            raise _not_here("Condition on other actions than s3:ListBucket alone")
+            raise _unsupported("Condition on other actions than s3:ListBucket alone")
         prefixes = _prefixes(statement["Condition"])
     document["read"] += objects if reads else []
     document["list"] += prefixes if _LIST in actions else []
@@ -203,7 +204,7 @@ def _read_statement(statement: Any, bucket: str, document: PolicyDocument) -> No
         document["locate"] = True
 
 
-def _everybody(principal: Any) -> bool:
+def _is_wildcard_principal(principal: Any) -> bool:
     if isinstance(principal, dict) and set(principal) == {"AWS"}:
         principal = principal["AWS"]
     return principal in (EVERYTHING, [EVERYTHING])
@@ -230,21 +231,21 @@ def _object_name(resource: str, bucket: str) -> str | None:
 def _prefixes(condition: Any) -> list[str]:
     """Return the prefixes that a condition on s3:ListBucket allows."""
     if not isinstance(condition, dict) or len(condition) != 1:
-        raise _not_here("Condition of several parts")
+        raise _unsupported("Condition of several parts")
     ((operator, tested),) = condition.items()
     if operator not in ("StringLike", "StringEquals"):
-        raise _not_here("Condition other than StringLike and StringEquals")
+        raise _unsupported("Condition other than StringLike and StringEquals")
     if not isinstance(tested, dict) or set(tested) != {"s3:prefix"}:
-        raise _not_here("Condition on other keys than s3:prefix")
+        raise _unsupported("Condition on other keys than s3:prefix")
     prefixes = [_checked("s3:prefix", prefix) for prefix in _texts(tested, "s3:prefix")]
     if operator == "StringEquals" and any(prefix.endswith(EVERYTHING) for prefix in prefixes):
-        raise _not_here("StringEquals with a prefix that ends with *")
+        raise _unsupported("StringEquals with a prefix that ends with *")
     return prefixes
 
 
 def _checked(where: str, name: str) -> str:
     if "?" in name or "${" in name or EVERYTHING in name[:-1]:
-        raise _not_here(f"{where} with a wildcard before its end, or a variable")
+        raise _unsupported(f"{where} with a wildcard before its end, or a variable")
     return name
 
 
@@ -252,7 +253,7 @@ def _malformed(message: str) -> S3Error:
     return S3Error("MalformedPolicy", message)
 
 
-def _not_here(what: str) -> S3Error:
+def _unsupported(what: str) -> S3Error:
     return S3Error(
         "NotImplemented",
         f"A bucket policy can only let everybody read or list. Not implemented: {what[:200]}.",

@@ -14,21 +14,21 @@ from urllib.parse import urlencode, urlsplit, urlunsplit
 
 from garage_lite.core.errors import EntityTooSmall
 from garage_lite.core.model.objects import Checksum, ObjectVersion
-from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, made_with
+from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, initial_attributes
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.web.http.response import Reply
-from garage_lite.web.s3.auth.post_policy import Policy, read_policy
+from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
 from garage_lite.web.s3.auth.post_signature import missing_field
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 from garage_lite.web.s3.body.form_data import FormReader, boundary_of
-from garage_lite.web.s3.body.integrity import Announcement, announcement
+from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.handlers.put import require_length, version_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
-    check_promises,
+    check_supported_headers,
     customer_key,
     stored_headers,
     write_condition,
@@ -36,12 +36,12 @@ from garage_lite.web.s3.protocol.headers import (
 from garage_lite.web.s3.protocol.operations import Scope, find_operation
 from garage_lite.web.s3.protocol.request import S3Request, check_key
 from garage_lite.web.s3.protocol.responses import object_location
-from garage_lite.web.s3.protocol.tags import of_header, tagging
+from garage_lite.web.s3.protocol.tags import parse_tagging, parse_tagging_header
 from garage_lite.web.s3.protocol.xml import DECLARATION, escape
 
 _FILE_NAME: Final = "${filename}"
 _STATUSES: Final = {"200": 200, "201": 201}
-_OF_POST: Final = {"acl": "x-amz-acl"}
+_HEADER_NAMES: Final = {"acl": "x-amz-acl"}
 """Form fields whose names differ from those of the equivalent headers."""
 
 
@@ -71,7 +71,7 @@ class PostForm:
     def headers(self) -> dict[str, str]:
         """The fields as the equivalent PutObject headers."""
         return {
-            _OF_POST.get(name, name): value
+            _HEADER_NAMES.get(name, name): value
             for name, value in self.fields.items()
             if not name.startswith("x-ignore-")
         }
@@ -84,9 +84,9 @@ class PostForm:
         """
         text = self.fields.get("tagging", "")
         return (
-            tagging(text.encode(), OBJECT_TAGS_MAX)
+            parse_tagging(text.encode(), OBJECT_TAGS_MAX)
             if text
-            else of_header(self.fields.get("x-amz-tagging"))
+            else parse_tagging_header(self.fields.get("x-amz-tagging"))
         )
 
 
@@ -95,29 +95,29 @@ class FileBody:
 
     size: int | None = None
 
-    def __init__(self, reader: FormReader, announced: Announcement, policy: Policy) -> None:
-        self.digests: frozenset[str] = announced.digests
+    def __init__(self, reader: FormReader, declared: DeclaredBody, policy: PostPolicy) -> None:
+        self.digests: frozenset[str] = declared.digests
         self._reader = reader
-        self._announced = announced
+        self._declared = declared
         self._policy = policy
         self._received = 0
 
     async def read(self) -> bytes:
         data = await self._reader.chunk()
         self._received += len(data)
-        if self._received > self._policy.most:
+        if self._received > self._policy.size_max:
             raise S3Error(
                 "EntityTooLarge",
                 "Your proposed upload exceeds the maximum allowed size",
                 ("ProposedSize", str(self._received)),
-                ("MaxSizeAllowed", str(self._policy.most)),
+                ("MaxSizeAllowed", str(self._policy.size_max)),
             )
         return data
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
-        if size < self._policy.least:
+        if size < self._policy.size_min:
             raise EntityTooSmall
-        return self._announced.check(digests, {})
+        return self._declared.check(digests, {})
 
 
 def is_form(request: S3Request) -> bool:
@@ -129,8 +129,8 @@ def is_form(request: S3Request) -> bool:
 
 
 @asynccontextmanager
-async def opened(
-    request: S3Request, stream: Stream, go_on: Callable[[], None]
+async def open_form(
+    request: S3Request, stream: Stream, send_continue: Callable[[], None]
 ) -> AsyncIterator[None]:
     """Read the form's fields, and set the request's `form` and `body` for the enclosed block.
 
@@ -139,7 +139,9 @@ async def opened(
     boundary = boundary_of(request.header("content-type"))
     require_length(request)
     plain = {name: request.headers[name] for name in ("content-length",) if name in request.headers}
-    request.body = RequestBody(stream, announcement(plain, UNSIGNED_PAYLOAD), None, go_on)
+    request.body = RequestBody(
+        stream, parse_declared_body(plain, UNSIGNED_PAYLOAD), None, send_continue
+    )
     try:
         reader = FormReader(request.body.read, boundary)
         fields, file_name = await reader.fields()
@@ -149,7 +151,7 @@ async def opened(
         request.body.close()
 
 
-async def post_object(context: S3Context, request: S3Request) -> Reply:
+async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
     form = request.form
     assert isinstance(form, PostForm) and request.bucket_name is not None
     policy = read_policy(form.fields["policy"])
@@ -161,24 +163,24 @@ async def post_object(context: S3Context, request: S3Request) -> Reply:
         )
     policy.check(named | {"key": request.key.decode()}, context.clock.now_us() / 1_000_000)
     headers = form.headers
-    check_promises(headers)
-    announced = announcement(headers, UNSIGNED_PAYLOAD)
+    check_supported_headers(headers)
+    declared = parse_declared_body(headers, UNSIGNED_PAYLOAD)
     tags = form.tags
     version = await context.objects.put(
         PutRequest(
             bucket=request.bucket,
             key=request.key,
-            body=FileBody(form.reader, announced, policy),
+            body=FileBody(form.reader, declared, policy),
             headers=stored_headers(headers),
             customer_key=customer_key(headers.get),
             guard=write_condition(headers.get),
-            registers=made_with(tags),
+            attributes=initial_attributes(tags),
         )
     )
     return _reply(context, request, version)
 
 
-def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> Reply:
+def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> HttpResponse:
     """Return the response selected by success_action_redirect or success_action_status, or a
     204."""
     assert request.form is not None and request.bucket_name is not None
@@ -189,18 +191,18 @@ def _reply(context: S3Context, request: S3Request, version: ObjectVersion) -> Re
     wanted = fields.get("success_action_redirect") or fields.get("redirect")
     target = _redirect(wanted, bucket, request.key, etag) if wanted else None
     if target is not None:
-        return Reply(303, [*headers, ("Location", target)])
+        return HttpResponse(303, [*headers, ("Location", target)])
     location = object_location(context.settings, request)
     headers.append(("Location", location))
     status = _STATUSES.get(fields.get("success_action_status", ""), 204)
     if status != 201:
-        return Reply(status, headers)
+        return HttpResponse(status, headers)
     body = (
         f"{DECLARATION}<PostResponse><Location>{escape(location)}</Location>"
         f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(request.key.decode())}</Key>"
         f"<ETag>{escape(etag)}</ETag></PostResponse>"
     )
-    return Reply(201, [*headers, ("Content-Type", "application/xml")], body.encode())
+    return HttpResponse(201, [*headers, ("Content-Type", "application/xml")], body.encode())
 
 
 def _redirect(wanted: str, bucket: str, key: bytes, etag: str) -> str | None:
@@ -214,5 +216,5 @@ def _redirect(wanted: str, bucket: str, key: bytes, etag: str) -> str | None:
         return None
     if url.scheme not in ("http", "https") or not url.netloc or not wanted.isprintable():
         return None
-    told = urlencode({"bucket": bucket, "key": key, "etag": etag})
-    return urlunsplit(url._replace(query=f"{url.query}&{told}" if url.query else told))
+    parameters = urlencode({"bucket": bucket, "key": key, "etag": etag})
+    return urlunsplit(url._replace(query=f"{url.query}&{parameters}" if url.query else parameters))

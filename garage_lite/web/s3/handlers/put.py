@@ -7,16 +7,16 @@ from typing import Final
 from garage_lite.core.errors import CallerError, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import made_with
+from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.lifecycle import expiration_headers
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.headers import (
-    USUAL,
-    check_promises,
+    ORDINARY_HEADERS,
+    check_supported_headers,
     checksum_headers,
     customer_key,
     encryption_headers,
@@ -24,12 +24,12 @@ from garage_lite.web.s3.protocol.headers import (
     write_condition,
 )
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_reply
-from garage_lite.web.s3.protocol.tags import of_header
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
+from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from garage_lite.web.s3.protocol.xml import escape
 
-_CONDITIONS_NOT_BUILT: Final = frozenset(["LastModifiedTime", "Size"])
-_NOT_OF_A_WHOLE: Final = {
+_UNSUPPORTED_CONDITIONS: Final = frozenset(["LastModifiedTime", "Size"])
+_FORBIDDEN_PARAMETERS: Final = {
     "partNumber": "partNumber without uploadId",
     "versionId": "a version-id.",
 }
@@ -41,13 +41,13 @@ def require_length(request: S3Request) -> None:
         raise S3Error("MissingContentLength", "You must provide the Content-Length HTTP header.")
 
 
-def require_whole(request: S3Request) -> None:
+def require_whole_object(request: S3Request) -> None:
     """Raise InvalidArgument if the request names a part or a version.
 
     The operation always stores a new version of the whole object, so such a request intends
     something else.
     """
-    for name, words in _NOT_OF_A_WHOLE.items():
+    for name, words in _FORBIDDEN_PARAMETERS.items():
         if name in request.query:
             raise S3Error(
                 "InvalidArgument",
@@ -57,15 +57,15 @@ def require_whole(request: S3Request) -> None:
             )
 
 
-async def put_object(context: S3Context, request: S3Request) -> Reply:
+async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
     if request.query:
-        require_whole(request)
+        require_whole_object(request)
     require_length(request)
-    if USUAL.issuperset(request.headers):
+    if ORDINARY_HEADERS.issuperset(request.headers):
         body, stored = request.body, stored_headers(request.headers)
         put = PutRequest(request.bucket, request.key, body, stored, content=body.take_whole())
     else:
-        check_promises(request.headers)
+        check_supported_headers(request.headers)
         put = PutRequest(
             bucket=request.bucket,
             key=request.key,
@@ -73,12 +73,12 @@ async def put_object(context: S3Context, request: S3Request) -> Reply:
             headers=stored_headers(request.headers),
             customer_key=customer_key(request.header),
             guard=write_condition(request.header),
-            registers=made_with(of_header(request.header("x-amz-tagging"))),
+            attributes=initial_attributes(parse_tagging_header(request.header("x-amz-tagging"))),
         )
     version = await context.objects.put(put)
     headers = version_headers(version)
     headers += expiration_headers(context, request.bucket, request.key, version)
-    return Reply(headers=headers)
+    return HttpResponse(headers=headers)
 
 
 def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
@@ -93,8 +93,8 @@ def version_headers(version: ObjectVersion) -> list[tuple[str, str]]:
     return headers
 
 
-async def delete_object(context: S3Context, request: S3Request) -> Reply:
-    check_promises(request.headers)
+async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
+    check_supported_headers(request.headers)
     condition = write_condition(request.header)
     version_id = request.query.get("versionId") or None
     result = await context.objects.delete(request.bucket, request.key, version_id, condition)
@@ -103,13 +103,13 @@ async def delete_object(context: S3Context, request: S3Request) -> Reply:
         headers.append(("x-amz-version-id", result.version_id))
     if result.delete_marker:
         headers.append(("x-amz-delete-marker", "true"))
-    return Reply(204, headers)
+    return HttpResponse(204, headers)
 
 
-async def delete_objects(context: S3Context, request: S3Request) -> Reply:
+async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse:
     """Delete up to 1,000 keys. A failure on one key does not affect the others."""
-    announced = request.body.announced
-    if announced.md5 is None and announced.algorithm is None and announced.sha256 is None:
+    declared = request.body.declared
+    if declared.md5 is None and declared.algorithm is None and declared.sha256 is None:
         raise S3Error(
             "InvalidRequest",
             "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
@@ -124,22 +124,22 @@ async def delete_objects(context: S3Context, request: S3Request) -> Reply:
             failed.append(_error_row(item, as_s3_error(result)))
         elif not quiet:
             deleted.append(_deleted_row(item, result))
-    return xml_reply("DeleteResult", "".join([*deleted, *failed]))
+    return xml_response("DeleteResult", "".join([*deleted, *failed]))
 
 
 def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
     root = parse_body(body, "Delete")
     wanted = []
     for element in root.all("Object"):
-        said = {child.name: child.text for child in reversed(element.children)}
-        key = said.get("Key")
+        values = {child.name: child.text for child in reversed(element.children)}
+        key = values.get("Key")
         if not key:
             raise malformed_xml()
-        if not _CONDITIONS_NOT_BUILT.isdisjoint(said):
+        if not _UNSUPPORTED_CONDITIONS.isdisjoint(values):
             raise S3Error("NotImplemented", "The only condition of a deletion here is the ETag.")
-        etag = said.get("ETag")
+        etag = values.get("ETag")
         condition = WriteCondition(if_match=etag) if etag else None
-        wanted.append(DeleteKey(key.encode(), said.get("VersionId") or None, condition))
+        wanted.append(DeleteKey(key.encode(), values.get("VersionId") or None, condition))
     if not 0 < len(wanted) <= DELETE_KEYS_MAX:
         raise malformed_xml()
     return wanted, (root.value("Quiet") or "").strip().lower() == "true"

@@ -12,52 +12,52 @@ from typing import Final
 from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import (
+    ATTRIBUTE,
     BUCKET_TAGS_MAX,
     OBJECT_TAGS_MAX,
-    REGISTER,
     Tags,
     document,
-    of_document,
-    of_registers,
+    from_attributes,
+    from_document,
 )
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.handlers.get import marker_error
 from garage_lite.web.s3.protocol.config_xml import read_body, tree_xml
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import xml_reply
-from garage_lite.web.s3.protocol.tags import tagging, tagging_tree
+from garage_lite.web.s3.protocol.responses import xml_response
+from garage_lite.web.s3.protocol.tags import parse_tagging, tagging_tree
 
 XML_BYTES_MAX: Final = 256 * 1024
 """Large enough for fifty tags of maximum length, with every character as a character reference."""
 
 
-async def get_object_tagging(context: S3Context, request: S3Request) -> Reply:
+async def get_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
     version_id = request.query.get("versionId") or None
     try:
         version = await context.objects.head(request.bucket.id, request.key, version_id)
     except KeyIsDeleted as marker:
         raise marker_error(marker, request, named=version_id is not None) from None
-    tags = of_registers(version.registers)
-    return xml_reply("Tagging", tree_xml(tagging_tree(tags)), *_version_header(version))
+    tags = from_attributes(version.attributes)
+    return xml_response("Tagging", tree_xml(tagging_tree(tags)), *_version_header(version))
 
 
-async def put_object_tagging(context: S3Context, request: S3Request) -> Reply:
-    tags = tagging(await read_body(request, XML_BYTES_MAX), OBJECT_TAGS_MAX)
-    return Reply(headers=_version_header(await _set(context, request, tags)))
+async def put_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
+    tags = parse_tagging(await read_body(request, XML_BYTES_MAX), OBJECT_TAGS_MAX)
+    return HttpResponse(headers=_version_header(await _set(context, request, tags)))
 
 
-async def delete_object_tagging(context: S3Context, request: S3Request) -> Reply:
-    return Reply(204, _version_header(await _set(context, request, ())))
+async def delete_object_tagging(context: S3Context, request: S3Request) -> HttpResponse:
+    return HttpResponse(204, _version_header(await _set(context, request, ())))
 
 
 async def _set(context: S3Context, request: S3Request, tags: Tags) -> ObjectVersion:
     version_id = request.query.get("versionId") or None
     value = document(tags) or None
     try:
-        return await context.objects.set_register(
-            request.bucket.id, request.key, version_id, REGISTER, value
+        return await context.objects.set_attribute(
+            request.bucket.id, request.key, version_id, ATTRIBUTE, value
         )
     except KeyIsDeleted as marker:
         raise marker_error(marker, request, named=version_id is not None) from None
@@ -67,19 +67,19 @@ def _version_header(version: ObjectVersion) -> list[tuple[str, str]]:
     return [] if version.null else [("x-amz-version-id", version.version_id)]
 
 
-async def get_bucket_tagging(context: S3Context, request: S3Request) -> Reply:
-    tags = of_document(request.bucket.tags.value)
+async def get_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
+    tags = from_document(request.bucket.tags.value)
     if not tags:
         raise S3Error("NoSuchTagSet", "The TagSet does not exist")
-    return xml_reply("Tagging", tree_xml(tagging_tree(tags)))
+    return xml_response("Tagging", tree_xml(tagging_tree(tags)))
 
 
-async def put_bucket_tagging(context: S3Context, request: S3Request) -> Reply:
-    tags = tagging(await read_body(request, XML_BYTES_MAX), BUCKET_TAGS_MAX)
+async def put_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
+    tags = parse_tagging(await read_body(request, XML_BYTES_MAX), BUCKET_TAGS_MAX)
     await context.buckets.configure(request.bucket.id, {"tags": document(tags) or None})
-    return Reply()
+    return HttpResponse()
 
 
-async def delete_bucket_tagging(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket_tagging(context: S3Context, request: S3Request) -> HttpResponse:
     await context.buckets.configure(request.bucket.id, {"tags": None})
-    return Reply(204)
+    return HttpResponse(204)

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.operations import NEVER_SET
+from garage_lite.web.s3.protocol.operations import UNCONFIGURED
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import xml_reply
+from garage_lite.web.s3.protocol.responses import xml_response
 
 _NO_CONFIGURATION: Final = ("NoSuchConfiguration", "The specified configuration does not exist.")
 _NO_LOCK: Final = ("InvalidRequest", "Bucket is missing Object Lock Configuration")
@@ -63,19 +63,19 @@ DOCUMENTS: Final = {
     "ListBucketMetricsConfigurations": ("ListMetricsConfigurationsResult", _NO_MORE),
 }
 """Root element and content, for the operations where AWS returns a default document."""
-if {*ERRORS, *DOCUMENTS} != NEVER_SET:
+if {*ERRORS, *DOCUMENTS} != UNCONFIGURED:
     raise AssertionError("the operations that are never set are those with an answer")
 
 
-def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[Reply]]:
+def handler(name: str) -> Callable[[S3Context, S3Request], Awaitable[HttpResponse]]:
     """Return the handler for an operation in `UNCONFIGURED`."""
 
-    async def answer(context: S3Context, request: S3Request) -> Reply:
+    async def handle(context: S3Context, request: S3Request) -> HttpResponse:
         if request.key:
             version_id = request.query.get("versionId") or None
             await context.objects.head(request.bucket.id, request.key, version_id)
         if name in ERRORS:
             raise S3Error(*ERRORS[name])
-        return xml_reply(*DOCUMENTS[name])
+        return xml_response(*DOCUMENTS[name])
 
-    return answer
+    return handle

@@ -15,12 +15,12 @@ from garage_lite.core.model.website import (
     WebsiteDocument,
     check,
 )
-from garage_lite.web.http.response import Reply
+from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.config_xml import read_document
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, xml_reply
+from garage_lite.web.s3.protocol.responses import malformed_xml, xml_response
 from garage_lite.web.s3.protocol.xml import Element, escape
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ _REDIRECT: Final = {
 """Maps the text elements of Redirect to their field names in the document."""
 
 
-async def get_bucket_website(context: S3Context, request: S3Request) -> Reply:
+async def get_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
     document: WebsiteDocument | None = request.bucket.website.value
     if document is None:
         raise S3Error(
@@ -45,20 +45,20 @@ async def get_bucket_website(context: S3Context, request: S3Request) -> Reply:
             "The specified bucket does not have a website configuration",
             ("BucketName", request.bucket_name or ""),
         )
-    return xml_reply("WebsiteConfiguration", to_xml(document))
+    return xml_response("WebsiteConfiguration", to_xml(document))
 
 
-async def put_bucket_website(context: S3Context, request: S3Request) -> Reply:
+async def put_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
     root = await read_document(request, "WebsiteConfiguration", XML_BYTES_MAX)
     document = from_xml(root)
     check(document)
     await context.buckets.configure(request.bucket.id, {"website": document})
-    return Reply()
+    return HttpResponse()
 
 
-async def delete_bucket_website(context: S3Context, request: S3Request) -> Reply:
+async def delete_bucket_website(context: S3Context, request: S3Request) -> HttpResponse:
     await context.buckets.configure(request.bucket.id, {"website": None})
-    return Reply(204)
+    return HttpResponse(204)
 
 
 def to_xml(document: WebsiteDocument) -> str:

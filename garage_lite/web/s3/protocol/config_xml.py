@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import BodyTooLarge
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, word
+from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_bool
 from garage_lite.web.s3.protocol.xml import Element, escape
 
 _NUMBER_DIGITS_MAX: Final = 19
@@ -92,7 +92,7 @@ def _inner(value: Any) -> str:
 
 
 def _plain(value: Any) -> str:
-    return word(value) if isinstance(value, bool) else str(value)
+    return xml_bool(value) if isinstance(value, bool) else str(value)
 
 
 def _many(values: Any) -> list[Any]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
@@ -35,7 +35,7 @@ class S3Settings:
 class S3Context:
     """The state shared by all requests of one S3 endpoint."""
 
-    directory: Directory
+    directory: CatalogCache
     objects: Objects
     uploads: Uploads
     copies: Copies

@@ -18,8 +18,13 @@ from string import digits
 from typing import Final
 
 from garage_lite.core.limits import METADATA_BYTES_MAX
-from garage_lite.core.model.objects import MOVED, Checksum, ChecksumType, ObjectVersion
-from garage_lite.core.model.tags import of_registers
+from garage_lite.core.model.objects import (
+    REDIRECT_LOCATION_HEADER,
+    Checksum,
+    ChecksumType,
+    ObjectVersion,
+)
+from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition, etag_matches
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -36,10 +41,10 @@ STORED: Final = frozenset(
         "content-encoding",
         "content-language",
         "expires",
-        MOVED,
+        REDIRECT_LOCATION_HEADER,
     ]
 )
-USUAL: Final = STORED | {
+ORDINARY_HEADERS: Final = STORED | {
     *("accept", "accept-encoding", "amz-sdk-invocation-id", "amz-sdk-request", "authorization"),
     *("connection", "content-length", "content-md5", "expect", "host", "user-agent"),
     *("x-amz-checksum-crc32", "x-amz-checksum-crc64nvme", "x-amz-content-sha256", "x-amz-date"),
@@ -72,10 +77,10 @@ CANNED_ACLS: Final = frozenset(
         "log-delivery-write",
     ]
 )
-_BY_SERVER: Final = "x-amz-server-side-encryption"
-_BY_CUSTOMER: Final = "x-amz-server-side-encryption-customer-algorithm"
-_UNKEPT_PREFIXES: Final = ("x-amz-object-lock-", "x-amz-grant-")
-_UNKEPT: Final = frozenset(
+_SSE_HEADER: Final = "x-amz-server-side-encryption"
+_SSE_C_HEADER: Final = "x-amz-server-side-encryption-customer-algorithm"
+_UNSUPPORTED_PREFIXES: Final = ("x-amz-object-lock-", "x-amz-grant-")
+_UNSUPPORTED: Final = frozenset(
     [
         "x-amz-server-side-encryption",
         "x-amz-server-side-encryption-aws-kms-key-id",
@@ -88,7 +93,7 @@ _UNKEPT: Final = frozenset(
         "x-amz-if-match-size",
     ]
 )
-_HARMLESS: Final[Mapping[str, frozenset[str]]] = {
+_ACCEPTED_VALUES: Final[Mapping[str, frozenset[str]]] = {
     "x-amz-bucket-object-lock-enabled": frozenset(["false", "False"]),
     "x-amz-server-side-encryption-bucket-key-enabled": frozenset(["false", "False"]),
 }
@@ -100,24 +105,24 @@ _DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _MONTHS: Final = ("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec").split()  # noqa: SIM905
 
 
-def check_promises(headers: Mapping[str, str]) -> None:
+def check_supported_headers(headers: Mapping[str, str]) -> None:
     """Reject headers that request unsupported features.
 
     Raises NotImplemented, InvalidStorageClass or InvalidArgument.
     """
-    if _BY_SERVER in headers and _BY_CUSTOMER in headers:
+    if _SSE_HEADER in headers and _SSE_C_HEADER in headers:
         raise S3Error(
             "InvalidArgument",
             "Server Side Encryption with Customer provided key is incompatible with the"
             " encryption method specified",
-            ("ArgumentName", _BY_SERVER),
-            ("ArgumentValue", headers[_BY_SERVER]),
+            ("ArgumentName", _SSE_HEADER),
+            ("ArgumentValue", headers[_SSE_HEADER]),
         )
     for name, value in headers.items():
         if name[:6] != "x-amz-":
             continue
-        if name in _UNKEPT or name.startswith(_UNKEPT_PREFIXES):
-            if value in _HARMLESS.get(name, ()):
+        if name in _UNSUPPORTED or name.startswith(_UNSUPPORTED_PREFIXES):
+            if value in _ACCEPTED_VALUES.get(name, ()):
                 continue
             raise S3Error(
                 "NotImplemented",
@@ -147,7 +152,7 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
             size += len(name) - len("x-amz-meta-") + length
         elif name == "content-encoding":
             value = without_aws_chunked(value)
-        elif name == MOVED:
+        elif name == REDIRECT_LOCATION_HEADER:
             _check_redirect(value)
         if value or user:
             kept.append((name, value))
@@ -200,7 +205,7 @@ def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str,
         headers.append(("x-amz-version-id", version.version_id))
     if version.meta.encryption:
         headers += encryption_headers(version.meta.encryption.key_md5)
-    if version.registers.entries and (tags := of_registers(version.registers)):
+    if version.attributes.entries and (tags := from_attributes(version.attributes)):
         headers.append(("x-amz-tagging-count", str(len(tags))))
     if checksum and version.meta.checksum:
         headers += checksum_headers(version.meta.checksum, version.parts)
@@ -267,7 +272,7 @@ def customer_key(header: Header, prefix: str = "x-amz-") -> CustomerKey | None:
     return CustomerKey.checked(secret, md5)
 
 
-def wanted_range(header: Header, version: ObjectVersion) -> tuple[int, int] | None:
+def requested_range(header: Header, version: ObjectVersion) -> tuple[int, int] | None:
     """Return the requested byte range [start, end), or None for the whole object.
 
     With If-Range, the range applies only if the client's copy is current (RFC 9110, section
@@ -278,7 +283,7 @@ def wanted_range(header: Header, version: ObjectVersion) -> tuple[int, int] | No
         if same.startswith('"'):
             matches = etag_matches(same, version)
         else:
-            matches = seconds(same) == version.mtime_ms // 1000
+            matches = parse_http_date(same) == version.mtime_ms // 1000
         if not matches:
             return None
     return parse_range(text, version.size)
@@ -344,8 +349,8 @@ def read_condition(header: Header, prefix: str = "") -> ReadCondition | None:
     An invalid date is ignored (RFC 9110, section 13.1.3).
     """
     match, none_match = header(f"{prefix}if-match"), header(f"{prefix}if-none-match")
-    modified = seconds(header(f"{prefix}if-modified-since"))
-    unmodified = seconds(header(f"{prefix}if-unmodified-since"))
+    modified = parse_http_date(header(f"{prefix}if-modified-since"))
+    unmodified = parse_http_date(header(f"{prefix}if-unmodified-since"))
     if match is None and none_match is None and modified is None and unmodified is None:
         return None
     return ReadCondition(match, none_match, modified, unmodified)
@@ -363,7 +368,7 @@ def write_condition(header: Header) -> WriteCondition | None:
     return WriteCondition(none_match, match)
 
 
-def seconds(date: str | None) -> int | None:
+def parse_http_date(date: str | None) -> int | None:
     """Parse an HTTP date into seconds since 1970. Return None if it is absent or invalid."""
     if not date:
         return None

@@ -24,7 +24,7 @@ class Scope(StrEnum):
     OBJECT = "object"
 
 
-class Right(StrEnum):
+class RequiredPermission(StrEnum):
     """The permission that the access key needs. NONE allows any valid key."""
 
     NONE = "none"
@@ -35,10 +35,10 @@ class Right(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Operation:
+class S3Operation:
     name: str
-    right: Right
-    built: bool
+    permission: RequiredPermission
+    implemented: bool
 
 
 READ: Final = frozenset(
@@ -74,7 +74,7 @@ WRITE: Final = frozenset(
         "AbortMultipartUpload",
     ]
 )
-_BUILT_OTHERS: Final = frozenset(
+_IMPLEMENTED_OTHERS: Final = frozenset(
     [
         "CreateBucket",
         "DeleteBucket",
@@ -101,7 +101,7 @@ _BUILT_OTHERS: Final = frozenset(
         "PutObjectAcl",
     ]
 )
-NEVER_SET: Final = frozenset(
+UNCONFIGURED: Final = frozenset(
     [
         "GetBucketAccelerateConfiguration",
         "GetBucketAnalyticsConfiguration",
@@ -126,7 +126,7 @@ NEVER_SET: Final = frozenset(
 )
 """Operations on settings that cannot be configured here. They return AWS's response for a setting
 that was never configured (handlers/unconfigured.py)."""
-BUILT: Final = READ | WRITE | _BUILT_OTHERS | NEVER_SET
+IMPLEMENTED: Final = READ | WRITE | _IMPLEMENTED_OTHERS | UNCONFIGURED
 
 _ROUTES: Final = """
 service GET
@@ -260,55 +260,55 @@ object DELETE
 """Routes by scope and method, as `query&query@header  Operation`. The first match wins, and `-` has
 no condition."""
 
-_Route = tuple[str, str, str, Operation]
+_Route = tuple[str, str, str, S3Operation]
 """(query parameter, second query parameter, header, operation). Each string may be empty."""
 
 
-def _operation(name: str) -> Operation:
+def _operation(name: str) -> S3Operation:
     if name in READ:
-        right = Right.READ
+        right = RequiredPermission.READ
     elif name in WRITE:
-        right = Right.WRITE
+        right = RequiredPermission.WRITE
     elif name == "ListBuckets":
-        right = Right.NONE
+        right = RequiredPermission.NONE
     elif name == "CreateBucket":
-        right = Right.CREATE_BUCKET
+        right = RequiredPermission.CREATE_BUCKET
     else:
-        right = Right.OWNER
-    return Operation(name, right, name in BUILT)
+        right = RequiredPermission.OWNER
+    return S3Operation(name, right, name in IMPLEMENTED)
 
 
 def _read_routes() -> dict[tuple[Scope, str], list[_Route]]:
     routes: dict[tuple[Scope, str], list[_Route]] = {}
-    place: list[_Route] = []
+    group: list[_Route] = []
     for line in _ROUTES.strip().splitlines():
         if not line.startswith(" "):
             scope, method = line.split()
-            place = routes.setdefault((Scope(scope), method), [])
+            group = routes.setdefault((Scope(scope), method), [])
             continue
         condition, name = line.split()
         query, _, header = condition.partition("@")
         first, _, second = ("" if query == "-" else query).partition("&")
-        place.append((first, second, header, _operation(name)))
+        group.append((first, second, header, _operation(name)))
     return routes
 
 
 ROUTES: Final = _read_routes()
-OPERATIONS: Final[Mapping[str, Operation]] = {
-    route[3].name: route[3] for place in ROUTES.values() for route in place
+OPERATIONS: Final[Mapping[str, S3Operation]] = {
+    route[3].name: route[3] for group in ROUTES.values() for route in group
 }
 SUB_RESOURCES: Final = frozenset(
-    route[0] for place in ROUTES.values() for route in place if route[0]
+    route[0] for group in ROUTES.values() for route in group if route[0]
 ) - {"list-type"}
 """Query parameters that address a subresource instead of the bucket or object itself."""
 _WITHOUT_QUERY: Final = {
-    place: [route for route in routes if not route[0]] for place, routes in ROUTES.items()
+    group: [route for route in routes if not route[0]] for group, routes in ROUTES.items()
 }
 
 
 def find_operation(
     method: str, scope: Scope, query: Collection[str], headers: Container[str]
-) -> Operation:
+) -> S3Operation:
     """Return the operation of a request.
 
     Raises MethodNotAllowed if AWS has no such operation. That includes a subresource that does not

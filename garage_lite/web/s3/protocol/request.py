@@ -15,8 +15,8 @@ from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.operations import Operation, Scope
-from garage_lite.web.s3.protocol.signature import Verified
+from garage_lite.web.s3.protocol.operations import S3Operation, Scope
+from garage_lite.web.s3.protocol.signature import VerifiedSignature
 
 if TYPE_CHECKING:
     from garage_lite.core.model.access_keys import AccessKey
@@ -38,7 +38,7 @@ class IncomingBody(Body, Protocol):
     """A request body as the handlers use it. web/s3/body/stream.py implements it."""
 
     @property
-    def announced(self) -> AnnouncedDigests: ...
+    def declared(self) -> AnnouncedDigests: ...
     def take_whole(self) -> bytes | None: ...
     async def read_all(self, size_max: int) -> bytes: ...
     def close(self) -> None: ...
@@ -77,8 +77,8 @@ class S3Request:
     )
 
     bucket: Bucket
-    verified: Verified
-    operation: Operation
+    verified: VerifiedSignature
+    operation: S3Operation
     body: IncomingBody
     by_policy: bool
     """Whether the request is allowed by public access, not by the access key's permissions."""
@@ -93,7 +93,7 @@ class S3Request:
         self.form = None
         self.by_policy = False
         self.target = target if target[:1] == "/" else origin_form(target)
-        self.headers = joined(headers.items())
+        self.headers = join_headers(headers.items())
         """Headers by lower-case name, with repeated ones joined by commas. `hoist` adds the
         equivalent query parameters."""
         self.header: Callable[[str], str | None] = self.headers.get
@@ -102,7 +102,7 @@ class S3Request:
         self.query = parse_query(query) if query else {}
         self.host_bucket = virtual_host(self.header("host"), root_domain)
         """Bucket name from the Host header, or None for a path-style request."""
-        self.bucket_name, self.key = _name_of(path, self.host_bucket)
+        self.bucket_name, self.key = _split_path(path, self.host_bucket)
         if self.key:
             self.scope = Scope.OBJECT
         else:
@@ -115,37 +115,37 @@ class S3Request:
     @property
     def key_id(self) -> str:
         """The id of the signing key for the log, or "-" until a signature has been verified."""
-        verified: Verified | None = getattr(self, "verified", None)
+        verified: VerifiedSignature | None = getattr(self, "verified", None)
         return verified.key.id if verified is not None else "-"
 
-    def hoist(self, but: Container[str] = ()) -> None:
+    def hoist(self, exclude: Container[str] = ()) -> None:
         """Treat the x-amz-* parameters of a presigned request as headers, except those in
         `exclude`."""
         for name, value in self.query.items():
             lower = name.lower()
-            if lower.startswith("x-amz-") and lower not in but:
+            if lower.startswith("x-amz-") and lower not in exclude:
                 self.headers.setdefault(lower, value)
 
-    def number(self, name: str, default: int, least: int, most: int | None = None) -> int:
+    def number(self, name: str, default: int, minimum: int, maximum: int | None = None) -> int:
         """Return an integer query parameter, capped at `maximum`. Raises InvalidArgument."""
         text = self.query.get(name)
         if not text:
             return default
-        if not text.isascii() or not text.isdigit() or len(text) > 10 or int(text) < least:
+        if not text.isascii() or not text.isdigit() or len(text) > 10 or int(text) < minimum:
             raise S3Error(
                 "InvalidArgument",
-                f"Argument {name} must be an integer of at least {least}",
+                f"Argument {name} must be an integer of at least {minimum}",
                 ("ArgumentName", name),
                 ("ArgumentValue", text),
             )
-        return int(text) if most is None else min(int(text), most)
+        return int(text) if maximum is None else min(int(text), maximum)
 
     def name(self, parameter: str) -> bytes:
         """Return a query parameter that holds an object key or part of one."""
         return self.query.get(parameter, "").encode()
 
 
-def joined(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
+def join_headers(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
     """Return the headers by lower-case name, with repeated ones joined by commas."""
     values: dict[str, str] = {}
     for name, value in headers:
@@ -220,7 +220,7 @@ def parse_query(query: str) -> dict[str, str]:
     return parameters
 
 
-def _name_of(path: str, host_bucket: str | None) -> tuple[str | None, bytes]:
+def _split_path(path: str, host_bucket: str | None) -> tuple[str | None, bytes]:
     """Return the bucket name and the key. The key is b"" if the path has none."""
     rest = path[1:]
     is_plain = "%" not in rest and rest.isascii()

@@ -19,8 +19,8 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.web.http.request import Exchange
-from garage_lite.web.http.response import Reply, head_of
+from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.response import HttpResponse, encode_head
 from garage_lite.web.s3.protocol.context import S3Settings
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import checksum_text
@@ -35,9 +35,13 @@ from garage_lite.web.s3.protocol.xml import (
 )
 
 
-def xml_reply(root: str, content: str, *headers: tuple[str, str], status: int = 200) -> Reply:
+def xml_response(
+    root: str, content: str, *headers: tuple[str, str], status: int = 200
+) -> HttpResponse:
     """Return a response with an XML body."""
-    return Reply(status, [("Content-Type", "application/xml"), *headers], document(root, content))
+    return HttpResponse(
+        status, [("Content-Type", "application/xml"), *headers], document(root, content)
+    )
 
 
 def owner_xml(key_id: str, name: str, element: str = "Owner") -> str:
@@ -70,7 +74,7 @@ def malformed_xml() -> S3Error:
     )
 
 
-def word(truth: bool) -> str:
+def xml_bool(truth: bool) -> str:
     return "true" if truth else "false"
 
 
@@ -103,9 +107,9 @@ def object_location(settings: S3Settings, request: S3Request) -> str:
 def _scheme(settings: S3Settings, request: S3Request, host: str) -> str:
     """Return the client's URL scheme. Without X-Forwarded-Proto, a host without a port implies
     TLS."""
-    told = (request.header("x-forwarded-proto") or "").lower()
-    if told in ("http", "https"):
-        return told
+    forwarded = (request.header("x-forwarded-proto") or "").lower()
+    if forwarded in ("http", "https"):
+        return forwarded
     has_port = host.rpartition(":")[2].isdigit() and not host.endswith("]")
     return "http" if has_port and not settings.secure else "https"
 
@@ -115,13 +119,15 @@ SILENCE_SECONDS_MAX: Final = 15.0
 from the start is still reported with its proper status."""
 
 
-async def worked_out(reply: Reply, exchange: Exchange, common: str) -> Reply:
+async def await_deferred_body(
+    reply: HttpResponse, exchange: HttpExchange, common: str
+) -> HttpResponse:
     """Await `deferred_body` while sending keep-alive whitespace, and return the complete response.
 
     Errors of `deferred_body` propagate. Afterwards, `exchange.sent_prefix` shows whether the
     headers have been sent. `common` is passed to `encode_head`.
     """
-    assert reply.work is not None
+    assert reply.deferred_body is not None
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 
@@ -130,16 +136,18 @@ async def worked_out(reply: Reply, exchange: Exchange, common: str) -> Reply:
         transport = exchange.protocol.transport
         if transport is None or transport.is_closing():
             return
-        if exchange.begun:
+        if exchange.sent_prefix:
             transport.write(b" ")
         else:
-            exchange.begun = DECLARATION.encode()  # whitespace must not precede it
-            transport.write(head_of(reply, keep_alive=False, common=common) + exchange.begun)
+            exchange.sent_prefix = DECLARATION.encode()  # whitespace must not precede it
+            transport.write(
+                encode_head(reply, keep_alive=False, common=common) + exchange.sent_prefix
+            )
         timer = loop.call_later(SILENCE_SECONDS_MAX, sign_of_life)
 
     timer = loop.call_later(SILENCE_SECONDS_MAX, sign_of_life)
     try:
-        return replace(reply, body=await reply.work(), work=None)
+        return replace(reply, body=await reply.deferred_body(), deferred_body=None)
     finally:
         timer.cancel()
 
@@ -148,8 +156,8 @@ _COLLECT_BYTES_MAX: Final = 65_536
 """Content up to this size is read completely before the response starts, and sent in one write."""
 
 
-async def fill(
-    reply: Reply,
+async def attach_content(
+    reply: HttpResponse,
     objects: Objects,
     bucket: BucketId,
     version: ObjectVersion,

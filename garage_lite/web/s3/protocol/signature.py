@@ -11,7 +11,7 @@ _INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 
 
-class Verified(NamedTuple):
+class VerifiedSignature(NamedTuple):
     """The result of a successful verification. The optional fields seed the chunk signatures."""
 
     key: AccessKey

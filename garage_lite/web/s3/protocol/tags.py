@@ -32,7 +32,7 @@ def tag_trees(tags: Sequence[Tag]) -> list[Tree]:
     return [{"Key": tag.key, "Value": tag.value} for tag in tags]
 
 
-def tagging(body: bytes, most: int) -> Tags:
+def parse_tagging(body: bytes, count_max: int) -> Tags:
     """Parse a Tagging document with at most `count_max` tags. Raises MalformedXML or InvalidTag."""
     root = parse_body(body, "Tagging")
     check_children(root, ["TagSet"])
@@ -40,7 +40,7 @@ def tagging(body: bytes, most: int) -> Tags:
     if found is None:
         raise malformed_xml()
     check_children(found, ["Tag"], ["Tag"])
-    return checked(read_tags(found), most)
+    return checked(read_tags(found), count_max)
 
 
 def tagging_tree(tags: Sequence[Tag]) -> Tree:
@@ -48,7 +48,7 @@ def tagging_tree(tags: Sequence[Tag]) -> Tree:
     return {"TagSet": {"Tag": tag_trees(tags)}}
 
 
-def of_header(value: str | None) -> Tags:
+def parse_tagging_header(value: str | None) -> Tags:
     """Parse the x-amz-tagging header, which has the form of a URL query.
 
     Raises InvalidArgument or InvalidTag.
@@ -59,9 +59,9 @@ def of_header(value: str | None) -> Tags:
     try:
         tags = [Tag(_decoded(key), _decoded(text)) for key, _, text in pairs]
     except UnicodeDecodeError:
-        raise _no_header(value) from None
+        raise _invalid_header(value) from None
     if len({tag.key for tag in tags}) < len(tags):
-        raise _no_header(value)
+        raise _invalid_header(value)
     return checked(tags, OBJECT_TAGS_MAX)
 
 
@@ -69,7 +69,7 @@ def _decoded(text: str) -> str:
     return unquote_plus(text, errors="strict")
 
 
-def _no_header(value: str) -> S3Error:
+def _invalid_header(value: str) -> S3Error:
     return S3Error(
         "InvalidArgument",
         "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters"

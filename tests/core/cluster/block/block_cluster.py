@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from garage_lite.core.block.resync import Facts
+from garage_lite.core.block.resync import LocalBlockState
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model.block_lists import BlockEntry, BlockRef, encode_page
 from garage_lite.core.model.rowkeys import block_ref_row, page_row
@@ -67,7 +67,7 @@ class BlockCluster:
         block = named(plain)
         rows = rows_of(block, len(plain), number)
         return await self.cluster.nodes[by].run(
-            lambda node: node.storage.blocks.refer([block], rows)
+            lambda node: node.storage.blocks.add_references([block], rows)
         )
 
     async def forget(self, by: int, block: BlockHash, number: int) -> None:
@@ -78,7 +78,7 @@ class BlockCluster:
         """Have the resync worker of a node look at a block now."""
 
         async def work(node: Node) -> None:
-            await node.storage.blocks.store.look_again(block)
+            await node.storage.blocks.store.queue_resync(block)
             node.background.resync.notify()
 
         await self.cluster.nodes[by].run(work)
@@ -86,8 +86,8 @@ class BlockCluster:
     def has(self, number: int, block: BlockHash) -> bool:
         return self.node(number).storage.blocks.store.files.has(block)
 
-    def facts(self, number: int, block: BlockHash) -> Facts:
-        return self.node(number).storage.blocks.store.facts(block)
+    def facts(self, number: int, block: BlockHash) -> LocalBlockState:
+        return self.node(number).storage.blocks.store.local_state(block)
 
     def holders(self, block: BlockHash) -> list[int]:
         """Which of the nodes that are up have a file of it."""

@@ -9,8 +9,8 @@ import pytest
 from garage_lite.core.cluster.block.flow_control import (
     STUCK_SECONDS,
     WAITING_MAX,
-    Permits,
-    Sending,
+    BlockSend,
+    ByteSemaphore,
     Stragglers,
 )
 from garage_lite.core.cluster.throttle import Throttle
@@ -20,7 +20,7 @@ from tests.sim.harness.loop import SimClock, run
 
 def test_who_comes_first_is_served_first_and_nothing_is_lost() -> None:
     async def scenario() -> None:
-        permits = Permits(10)
+        permits = ByteSemaphore(10)
         order: list[int] = []
 
         async def user(name: int, amount: int, seconds: float) -> None:
@@ -46,7 +46,7 @@ def test_who_comes_first_is_served_first_and_nothing_is_lost() -> None:
 
 def test_who_is_called_off_while_he_is_served_gives_back() -> None:
     async def scenario() -> None:
-        permits = Permits(4)
+        permits = ByteSemaphore(4)
         rounds = [asyncio.create_task(_hold(permits)) for _ in range(3)]
         for _ in range(30):
             waiting = [asyncio.create_task(_hold(permits)) for _ in range(9)]
@@ -65,7 +65,7 @@ def test_who_is_called_off_while_he_is_served_gives_back() -> None:
 
 def test_too_many_are_refused() -> None:
     async def scenario() -> None:
-        permits = Permits(1)
+        permits = ByteSemaphore(1)
         async with permits.hold(1):
             waiting = [asyncio.create_task(_hold(permits)) for _ in range(WAITING_MAX)]
             await asyncio.sleep(0.01)
@@ -79,7 +79,7 @@ def test_too_many_are_refused() -> None:
     run(scenario())
 
 
-async def _hold(permits: Permits) -> None:
+async def _hold(permits: ByteSemaphore) -> None:
     async with permits.hold(1):
         await asyncio.sleep(0)
 
@@ -88,8 +88,8 @@ async def _endless() -> None:
     await asyncio.sleep(1e6)
 
 
-def _sending() -> Sending:
-    sending = Sending()
+def _sending() -> BlockSend:
+    sending = BlockSend()
     sending.task = asyncio.create_task(_endless())
     return sending
 
@@ -103,26 +103,26 @@ def test_stragglers_keep_to_their_bound_and_the_stuck_go_first() -> None:
         await stragglers.adopt(5, [stuck], 1)
         for _ in range(4):
             await asyncio.sleep(STUCK_SECONDS / 2)
-            moving.moves()
+            moving.record_progress()
         start = loop.time()
         third = _sending()
         await stragglers.adopt(5, [third], 1)
         assert loop.time() - start < 0.01
-        assert [one.is_over for one in (moving, stuck, third)] == [False, True, False]
+        assert [one.is_done for one in (moving, stuck, third)] == [False, True, False]
         assert stragglers.held == 10
         start = loop.time()
 
         async def move() -> None:
             while True:
-                moving.moves()
-                third.moves()
+                moving.record_progress()
+                third.record_progress()
                 await asyncio.sleep(0.1)
 
         mover = asyncio.create_task(move())
         fourth = _sending()
         await stragglers.adopt(20, [fourth], 0.3)
         assert loop.time() - start >= 0.3, "those that move are waited for"
-        assert [one.is_over for one in (moving, third, fourth)] == [True, True, False]
+        assert [one.is_done for one in (moving, third, fourth)] == [True, True, False]
         assert stragglers.held == 20
         mover.cancel()
         await stragglers.close(1)

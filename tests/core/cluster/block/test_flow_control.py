@@ -7,17 +7,17 @@ from contextlib import closing
 
 import pytest
 
-from garage_lite.core.cluster.block.flow_control import Flight
+from garage_lite.core.cluster.block.flow_control import SendWindow
 from tests.sim.harness.loop import SimLoop
 
 
 async def most_at_once(sizes: list[int], mbps: float) -> int:
     """Of the blocks of the last size, over a line of 200 ms."""
-    flight, line = Flight(), asyncio.Lock()
+    flight, line = SendWindow(), asyncio.Lock()
     flying: list[int] = []
 
     async def send(size: int) -> int:
-        async with flight.place(size):
+        async with flight.reserve(size):
             flying.append(size)
             count = flying.count(sizes[-1])
             async with line:

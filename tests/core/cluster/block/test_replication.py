@@ -12,13 +12,13 @@ import pytest
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.replica_choice import Maglev
-from garage_lite.core.cluster.block.service import PUT, Reference
+from garage_lite.core.cluster.block.service import PUT, ReferenceRow
 from garage_lite.core.errors import BlockMissing, NodeError, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_WINDOWS_IN
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
@@ -70,8 +70,8 @@ def test_a_node_without_room_is_asked_again() -> None:
             w.cluster.nodes[2].kill(power=False)
             busy = w.node(1).cluster.peers
             assert isinstance(busy, SimPeers)
-            assert busy.budget.take(0, MEMORY_WINDOWS_IN)
-            w.loop.call_later(3, busy.budget.give, 0, MEMORY_WINDOWS_IN)
+            assert busy.budget.try_acquire(0, MEMORY_WINDOWS_IN)
+            w.loop.call_later(3, busy.budget.release, 0, MEMORY_WINDOWS_IN)
             start = w.loop.time()
             block = await w.put(0, A, 1)
             assert 3 <= w.loop.time() - start < 4
@@ -118,7 +118,7 @@ def test_an_object_of_one_block_takes_two_round_trips_and_a_read_of_it_one() -> 
     async def scenario() -> None:
         async with block_cluster(delay=0.1) as w:
             bucket = Bucket(BUCKET, created_ms=0)
-            row = Update(everywhere_row(Table.BUCKET, BUCKET), bucket.encode())
+            row = Update(catalog_row(Table.BUCKET, BUCKET), bucket.encode())
             await w.cluster.nodes[0].run(lambda node: node.tables.write([row]))
             await asyncio.sleep(5)  # who has just started does not know the settings of now
             start = w.loop.time()
@@ -391,7 +391,7 @@ def test_a_reference_waits_for_the_end_of_a_deletion() -> None:
             async def work(node: Node) -> None:
                 blocks = node.storage.blocks
                 async with blocks.store.locks.hold(block):
-                    asked = asyncio.create_task(blocks.service.refer([Reference(*row)]))
+                    asked = asyncio.create_task(blocks.service.add_references([ReferenceRow(*row)]))
                     await asyncio.sleep(0.1)
                     assert not asked.done()
                     await blocks.store.files.delete(block)

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from garage_lite.core.ids import VersionId
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     CascadeKind,
-    Stamp,
+    VersionTimestamp,
     cascade_row,
     object_prefix,
     object_row,
@@ -22,10 +22,10 @@ from tests.core.cluster.block.block_cluster import BUCKET, block_cluster, data_i
 from tests.core.cluster.block.test_orphan_refs import A, put
 from tests.sim.harness.loop import run
 
-STAMP = Stamp(1, 0, VersionId(data_id(1)))
+STAMP = VersionTimestamp(1, 0, VersionId(data_id(1)))
 VERSION = object_row(object_prefix(BUCKET, b"key"), STAMP)
-LIVING = Update(VERSION, ObjectVersion(STAMP, Kind.BLOCKS, 0, len(A)).encode())
-PART = part_row(BUCKET, VersionId(bytes(16)), 1, Stamp(2, 0, VersionId(data_id(2))))
+LIVING = Update(VERSION, ObjectVersion(STAMP, VersionKind.BLOCKS, 0, len(A)).encode())
+PART = part_row(BUCKET, VersionId(bytes(16)), 1, VersionTimestamp(2, 0, VersionId(data_id(2))))
 
 
 @pytest.mark.parametrize(

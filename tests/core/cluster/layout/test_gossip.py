@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.cluster.layout.election import LayoutElection
-from garage_lite.core.cluster.layout.gossip import LayoutExchange
+from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.quorum import Consistency
 from tests.core.cluster.direct_peers import Neighbourhood
@@ -35,14 +35,14 @@ class Member:
         self.layout = ClusterLayout(
             replica, clock, self.node, Parameters(2), Consistency.CONSISTENT, election.elect
         )
-        self.exchange = LayoutExchange(self.layout, self.cluster)
+        self.exchange = LayoutGossip(self.layout, self.cluster)
         return self
 
     node = node(0)
     disk: TablesOnDisk
     cluster: Cluster
     layout: ClusterLayout
-    exchange: LayoutExchange
+    exchange: LayoutGossip
 
 
 class Street:
@@ -70,7 +70,7 @@ class Street:
                     await a.exchange.exchange_with(b)
 
     async def stage_all(self) -> None:
-        roles = {m.node: Role(f"zone{at}", 100 * GB) for at, m in enumerate(self.members)}
+        roles = {m.node: NodeRole(f"zone{at}", 100 * GB) for at, m in enumerate(self.members)}
         await self.members[0].layout.stage(roles)
         await self.exchange()
 
@@ -92,10 +92,10 @@ async def test_rounds_run_by_themselves(tmp_path: Path) -> None:
         member.exchange.start()
     arrived = asyncio.Event()
     street.members[1].layout.on_change(arrived.set)
-    await street.members[0].layout.stage({node(2): Role("b", GB)})
+    await street.members[0].layout.stage({node(2): NodeRole("b", GB)})
     async with asyncio.timeout(10):
         await arrived.wait()
-    assert street.members[1].layout.history.staged_roles() == {node(2): Role("b", GB)}
+    assert street.members[1].layout.history.staged_roles() == {node(2): NodeRole("b", GB)}
     await street.close()
 
 
@@ -103,7 +103,7 @@ async def test_two_who_apply_at_once_get_one_layout(tmp_path: Path) -> None:
     street = await Street.open(tmp_path)
     await street.stage_all()
     first, second, third = street.members
-    await second.layout.stage({third.node: Role("elsewhere", 50 * GB)})
+    await second.layout.stage({third.node: NodeRole("elsewhere", 50 * GB)})
     results = await asyncio.gather(
         first.layout.apply(1), second.layout.apply(1), return_exceptions=True
     )
@@ -128,7 +128,9 @@ async def test_two_who_remove_each_other_get_one_layout(tmp_path: Path, at_once:
     await street.exchange()
     first, second, third = street.members
     for member, other, new in ((first, second, 4), (second, first, 5)):
-        await member.layout.stage({other.node: None, third.node: None, node(new): Role("new", GB)})
+        await member.layout.stage(
+            {other.node: None, third.node: None, node(new): NodeRole("new", GB)}
+        )
     if at_once:
         applying = [member.layout.apply(2) for member in (first, second)]
         await asyncio.gather(*applying, return_exceptions=True)
@@ -148,7 +150,7 @@ async def test_the_last_node_can_go_on_alone(tmp_path: Path) -> None:
     first, second, third = street.members
     await first.layout.apply(1)
     street.hood.cut = {second.node, third.node}
-    await first.layout.stage({second.node: None, third.node: None, node(4): Role("new", GB)})
+    await first.layout.stage({second.node: None, third.node: None, node(4): NodeRole("new", GB)})
     await first.layout.apply(2)
     assert set(first.layout.history.current.roles) == {first.node, node(4)}
     await street.close()
@@ -161,7 +163,7 @@ async def test_a_minority_applies_nothing(tmp_path: Path) -> None:
     await first.layout.apply(1)
     await street.exchange()
     street.hood.cut = {second.node, third.node}
-    await first.layout.stage({first.node: Role("moved", 70 * GB)})
+    await first.layout.stage({first.node: NodeRole("moved", 70 * GB)})
     with pytest.raises(Unavailable, match="agreement of 2 of the 3 nodes"):
         await first.layout.apply(2)
     assert first.layout.history.current.number == 1
@@ -180,7 +182,7 @@ async def test_a_running_write_holds_the_acknowledgement(tmp_path: Path) -> None
     await street.exchange()
     with second.layout.writing() as lookup:
         assert lookup.versions == (1,)
-        await first.layout.stage({first.node: Role("moved", 70 * GB)})
+        await first.layout.stage({first.node: NodeRole("moved", 70 * GB)})
         await first.layout.apply(2)
         await street.exchange()
         assert second.layout.lookup.versions == (1, 2)
@@ -202,7 +204,7 @@ async def test_the_end_of_the_last_old_write_is_told_at_once(tmp_path: Path) -> 
     await street.exchange()
     told = asyncio.Event()
     with second.layout.writing(), second.layout.writing():
-        await first.layout.stage({first.node: Role("moved", 70 * GB)})
+        await first.layout.stage({first.node: NodeRole("moved", 70 * GB)})
         await first.layout.apply(2)
         await street.exchange()
         second.layout.on_release(told.set)

@@ -12,9 +12,9 @@ import pytest
 
 from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.errors import InvalidArgument, Unavailable
-from garage_lite.core.layout.roles import Role
+from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.limits import GIB
-from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table, object_prefix
 from garage_lite.core.quorum import Consistency
 from tests.core.cluster.replicas import Replicas
@@ -42,7 +42,9 @@ class Clients:
         where, key = self._random.choice(PARTITIONS), f"k{self._random.randrange(20)}"
         self.at += 1
         at = self.w[0].clock.now_us() - 1_700_000_000_000_000 + self.at
-        kind = self._random.choice([Kind.INLINE, Kind.INLINE, Kind.DELETE_MARKER])
+        kind = self._random.choice(
+            [VersionKind.INLINE, VersionKind.INLINE, VersionKind.DELETE_MARKER]
+        )
         rows = version(key, at, where=where, kind=kind)
         try:
             await self.w[self._random.choice(self.nodes)].write(rows)
@@ -173,7 +175,7 @@ def test_a_node_that_was_retired_never_pushes_what_it_had() -> None:
             await w.until(lambda: w.settled(2) and not owned(w, 1), seconds=2000)
             old = version("old", 2)
             await w.plant(1, *old)
-            w.workers[1].everything_now()
+            w.workers[1].sync_all_now()
             await w.rounds(seconds=60)
             assert old[0].key not in {**w.rows(0), **w.rows(2)}
             assert not owned(w, 1)
@@ -261,7 +263,7 @@ def test_nodes_of_two_layouts_with_one_number_refuse_each_other(
             await asyncio.gather(w.lay_out(0, 1, copies=2), w.lay_out(2, copies=1, by=2))
             await asyncio.sleep(1)
             layouts = [member.layout for member in w.members]
-            assert [len(layout.rivals) for layout in layouts] == [1, 1, 2]
+            assert [len(layout.forked_peers) for layout in layouts] == [1, 1, 2]
             assert len([line for line in caplog.messages if "Two different" in line]) == 3
             lost = version("theirs", 1)
             with pytest.raises(Unavailable, match="Two different cluster layouts"):
@@ -270,13 +272,13 @@ def test_nodes_of_two_layouts_with_one_number_refuse_each_other(
                 await w[2].versions(lost[0].key)
             assert not any(w.members[node].holds(lost[0].key) for node in (0, 1))
             await w[0].write(version("ours", 1))
-            await layouts[0].stage({w.members[2].cluster.node: Role("c", GIB)})
+            await layouts[0].stage({w.members[2].cluster.node: NodeRole("c", GIB)})
             with pytest.raises(InvalidArgument, match="Two different cluster layouts"):
                 await layouts[0].apply(3)
             await layouts[0].revert()
             await w.until(lambda: layouts[0].history.floor == 2)
             await w.lay_out(0, 1, copies=2)
-            await w.until(lambda: not any(layout.rivals for layout in layouts))
+            await w.until(lambda: not any(layout.forked_peers for layout in layouts))
             await w.until(lambda: w.settled(3))
 
     run(main())

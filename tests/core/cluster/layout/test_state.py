@@ -22,7 +22,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.layout import version
 from garage_lite.core.layout.assign import assign
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
 from tests.core.layout.build import GB, node
@@ -45,7 +45,7 @@ def load(disk: TablesOnDisk, copies: int = 1) -> ClusterLayout:
 async def test_staged_then_applied_then_still_there(disk: TablesOnDisk) -> None:
     layout = load(disk)
     assert layout.lookup.read_set(5) is None
-    await layout.stage({HERE: Role("dc1", 256 * GB, ("home",))})
+    await layout.stage({HERE: NodeRole("dc1", 256 * GB, ("home",))})
     assert list(load(disk).history.staged_roles()) == [HERE]
 
     planned, numbers = await layout.preview()
@@ -62,7 +62,7 @@ async def test_staged_then_applied_then_still_there(disk: TablesOnDisk) -> None:
 async def test_a_refused_edit_changes_nothing(disk: TablesOnDisk) -> None:
     layout = load(disk)
     with pytest.raises(InvalidArgument, match="at least 1K"):
-        await layout.stage({THERE: Role("b", GB), HERE: Role("a", 10)})
+        await layout.stage({THERE: NodeRole("b", GB), HERE: NodeRole("a", 10)})
     with pytest.raises(NotAllowedHere):
         await layout.apply(1)
     with pytest.raises(InvalidArgument, match="the next is 1"):
@@ -75,7 +75,7 @@ async def test_a_refused_edit_changes_nothing(disk: TablesOnDisk) -> None:
 
 async def test_revert_forgets_what_is_staged(disk: TablesOnDisk) -> None:
     layout = load(disk, copies=3)
-    await layout.stage({HERE: Role("a", GB)}, ZoneRedundancy(2))
+    await layout.stage({HERE: NodeRole("a", GB)}, ZoneRedundancy(2))
     assert layout.history.staging.staged_parameters.zone_redundancy == 2
     await layout.revert()
     assert load(disk, copies=3).history.staged_roles() == {}
@@ -91,7 +91,7 @@ async def test_a_changed_replication_factor_comes_with_the_next_version(
         layout = load(disk, copies=2)
     assert "has replication factor 1, the configuration 2" in caplog.text
     assert layout.history.current.copies == 1
-    await layout.stage({THERE: Role("dc2", 100 * GB)})
+    await layout.stage({THERE: NodeRole("dc2", 100 * GB)})
     assert (await layout.preview())[1].replication_factor == 2
     await layout.apply(2)
     assert layout.history.current.copies == 2
@@ -104,7 +104,7 @@ async def test_blocks_may_have_fewer_copies_than_metadata(
     def configured(factors: Parameters) -> ClusterLayout:
         return ClusterLayout(disk.replica, disk.clock, HERE, factors, Consistency.CONSISTENT)
 
-    await configured(Parameters(2)).stage({HERE: Role("a", GB), THERE: Role("b", GB)})
+    await configured(Parameters(2)).stage({HERE: NodeRole("a", GB), THERE: NodeRole("b", GB)})
     await configured(Parameters(2)).apply(1)
     with caplog.at_level(logging.WARNING):
         layout = configured(Parameters(2, 1))
@@ -120,9 +120,9 @@ async def test_the_dead_are_spoken_for(disk: TablesOnDisk) -> None:
     layout = load(disk, copies=2)
     with pytest.raises(InvalidArgument, match="only one live cluster layout version"):
         await layout.skip_dead(1, [HERE], allow_missing_data=False)
-    await layout.stage({HERE: Role("a", GB), THERE: Role("b", GB)})
+    await layout.stage({HERE: NodeRole("a", GB), THERE: NodeRole("b", GB)})
     await layout.apply(1)
-    await layout.stage({OTHER: Role("c", GB), THERE: None})
+    await layout.stage({OTHER: NodeRole("c", GB), THERE: None})
     await layout.apply(2)
     with pytest.raises(InvalidArgument, match="version numbers: 2"):
         await layout.skip_dead(3, [HERE], allow_missing_data=False)
@@ -139,7 +139,7 @@ async def test_requests_go_on_while_a_layout_is_computed(
     disk: TablesOnDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     layout = load(disk)
-    await layout.stage({HERE: Role("a", GB)})
+    await layout.stage({HERE: NodeRole("a", GB)})
     gate, solver = threading.Event(), assign
 
     def slow(*arguments: Any) -> Any:
@@ -155,7 +155,7 @@ async def test_requests_go_on_while_a_layout_is_computed(
 
 
 async def test_before_the_first_layout_the_configuration_counts(disk: TablesOnDisk) -> None:
-    await load(disk, copies=3).stage({HERE: Role("a", GB)})
+    await load(disk, copies=3).stage({HERE: NodeRole("a", GB)})
     layout = load(disk, copies=1)
     assert layout.history.current.copies == 1
     await layout.apply(1)
@@ -165,7 +165,7 @@ async def test_before_the_first_layout_the_configuration_counts(disk: TablesOnDi
 async def test_single_node_once_and_for_all(disk: TablesOnDisk) -> None:
     layout = load(disk)
     await layout.use_single_node(500 * GB)
-    assert layout.history.current.roles == {HERE: Role("dc1", 500 * GB, ("default",))}
+    assert layout.history.current.roles == {HERE: NodeRole("dc1", 500 * GB, ("default",))}
     again = load(disk)
     await again.use_single_node(900 * GB)
     assert again.history == layout.history, "a layout that is there is left alone"
@@ -175,7 +175,7 @@ async def test_single_node_refuses_a_cluster(disk: TablesOnDisk) -> None:
     with pytest.raises(ConfigError, match="replication_factor = 1"):
         await load(disk, copies=3).use_single_node(GB)
     layout = load(disk)
-    await layout.stage({HERE: Role("a", GB), THERE: Role("b", GB)})
+    await layout.stage({HERE: NodeRole("a", GB), THERE: NodeRole("b", GB)})
     await layout.apply(1)
     with pytest.raises(ConfigError, match="1 other nodes"):
         await layout.use_single_node(GB)
@@ -184,7 +184,7 @@ async def test_single_node_refuses_a_cluster(disk: TablesOnDisk) -> None:
 async def test_what_another_node_knows_joins(disk: TablesOnDisk, tmp_path: Path) -> None:
     layout = load(disk)
     await layout.use_single_node(100 * GB)
-    other = layout.history.with_role(THERE, Role("b", GB), 1_800_000_000_000_000)
+    other = layout.history.with_role(THERE, NodeRole("b", GB), 1_800_000_000_000_000)
     await layout.merge(other)
     assert list(load(disk).history.staged_roles()) == [THERE]
 
@@ -194,11 +194,11 @@ async def test_a_fork_is_refused_until_one_side_moves_on(disk: TablesOnDisk) -> 
     base = layout.history
     await layout.use_single_node(100 * GB)
     before = layout.history
-    other = base.with_role(HERE, Role("b", GB), 5).applied(1, 6)
+    other = base.with_role(HERE, NodeRole("b", GB), 5).applied(1, 6)
     with pytest.raises(LayoutFork, match="applied as version 1"):
         await layout.merge(other)
     assert layout.history == before == load(disk).history
-    later = other.with_role(HERE, Role("c", GB), 7).applied(2, 8).synced(HERE, 2)
+    later = other.with_role(HERE, NodeRole("c", GB), 7).applied(2, 8).synced(HERE, 2)
     later = later.advanced(HERE, None)
     assert [version.number for version in later.active] == [2]
     await layout.merge(later)
@@ -214,9 +214,9 @@ async def test_a_damaged_row_stops_the_start(disk: TablesOnDisk) -> None:
 async def test_copies_may_grow_with_the_nodes(disk: TablesOnDisk) -> None:
     mode = Consistency.CONSISTENT
     layout = ClusterLayout(disk.replica, disk.clock, HERE, Parameters(1), mode, grows=True)
-    await layout.stage({HERE: Role("a", GB)})
+    await layout.stage({HERE: NodeRole("a", GB)})
     await layout.apply(1)
     assert layout.history.current.copies == 1
-    await layout.stage({THERE: Role("b", GB), OTHER: Role("c", None)})
+    await layout.stage({THERE: NodeRole("b", GB), OTHER: NodeRole("c", None)})
     await layout.apply(2)
     assert layout.history.current.copies == 2, "a gateway keeps no copy"

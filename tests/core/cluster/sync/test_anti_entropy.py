@@ -11,11 +11,11 @@ import pytest
 from garage_lite.core.cluster.sync.exchange import CALL_SECONDS
 from garage_lite.core.cluster.sync.service import DIGESTS, HASHES, ROWS
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId
-from garage_lite.core.limits import ROWS_ANSWER_BYTES_MAX
+from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
+    VersionTimestamp,
     block_ref_row,
     inline_row,
     object_prefix,
@@ -36,14 +36,16 @@ def bucket(partition: int) -> BucketId:
     return BucketId(bytes([partition]) * 32)
 
 
-def version(key: str, at: int, *, where: int = 7, kind: Kind = Kind.INLINE) -> list[Update]:
+def version(
+    key: str, at: int, *, where: int = 7, kind: VersionKind = VersionKind.INLINE
+) -> list[Update]:
     """An object of that key written at a time, with its bytes; DELETE_MARKER: its deletion."""
-    stamp = Stamp(NOW_US + at, 0, ident(at))
-    size = 3 if kind is Kind.INLINE else 0
-    made = ObjectVersion(stamp, kind, 0, size=size, etag=bytes(16), floor=Floor.ALL)
+    stamp = VersionTimestamp(NOW_US + at, 0, ident(at))
+    size = 3 if kind is VersionKind.INLINE else 0
+    made = ObjectVersion(stamp, kind, 0, size=size, etag=bytes(16), supersedes=Supersedes.ALL)
     row = object_row(object_prefix(bucket(where), key.encode()), stamp)
     rows = [Update(row, made.encode())]
-    if kind is Kind.INLINE:
+    if kind is VersionKind.INLINE:
         rows.append(Update(inline_row(bucket(where), ident(at)), b"abc"))
     return rows
 
@@ -56,7 +58,7 @@ def reference(number: int, *, deleted: bool = False) -> Update:
 
 
 def deletion(key: str, at: int, *, where: int = 7) -> list[Update]:
-    return version(key, at, where=where, kind=Kind.DELETE_MARKER)
+    return version(key, at, where=where, kind=VersionKind.DELETE_MARKER)
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -115,7 +117,7 @@ def test_equal_replicas_tell_each_other_little() -> None:
             await w.rounds(seconds=30)
             before = len(w.calls)
             for worker in w.workers.values():
-                worker.everything_now()
+                worker.sync_all_now()
             await w.rounds(seconds=30)
             made = w.calls[before:]
             assert {call.endpoint for call in made if call.endpoint.startswith("sync/")} <= {
@@ -147,7 +149,7 @@ def test_i36_a_big_partition_is_synced_by_bounded_messages(
                 rows = [row for n in range(start, start + 100) for row in version(f"k{n:05}", n)]
                 await w.members[0].replica.apply(rows, 0, None, False)
             await w.until(lambda: not w.differing(), 1, seconds=2000)
-            assert max(sizes) < 2 * ROWS_ANSWER_BYTES_MAX
+            assert max(sizes) < 2 * ROWS_RESPONSE_BYTES_MAX
             assert len(sizes) > 10
             assert len(w.rows(1)) == 12_000
 

@@ -11,20 +11,20 @@ import pytest
 from garage_lite.core.cluster.sync.digests import RowDigests
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import BUCKETS, Digest, Place, Realm, bucket_of, row_hash
+from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, TableGroup, row_hash, slot_of
 from tests.core.disk.lsm.metadata_world import open_store
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
-PLACE = Place(Realm.METADATA, 7)
-OTHER = Place(Realm.METADATA, 8)
+PLACE = Shard(TableGroup.METADATA, 7)
+OTHER = Shard(TableGroup.METADATA, 8)
 
 
 def key(table: Table, number: int, partition: int = 7) -> bytes:
     return bytes((table, partition)) + number.to_bytes(4, "big")
 
 
-def rows_of(store: MetadataStore, place: Place) -> list[tuple[bytes, bytes]]:
+def rows_of(store: MetadataStore, place: Shard) -> list[tuple[bytes, bytes]]:
     return [
         row
         for start, end in place.ranges()
@@ -33,8 +33,8 @@ def rows_of(store: MetadataStore, place: Place) -> list[tuple[bytes, bytes]]:
     ]
 
 
-def plain(store: MetadataStore, place: Place = PLACE) -> bytes:
-    digest = Digest()
+def plain(store: MetadataStore, place: Shard = PLACE) -> bytes:
+    digest = ShardDigest()
     digest.add(rows_of(store, place))
     return digest.encode()
 
@@ -84,7 +84,7 @@ def test_what_nobody_asked_about_is_not_watched() -> None:
         store = await open_store(SimFiles())
         digests = RowDigests(store)
         await store.commit([(key(Table.OBJECT, 1), b"x")])
-        assert store.watcher is None
+        assert store.observer is None
         await digests.of(PLACE)
         assert digests.known(OTHER) is None
         await store.close()
@@ -97,11 +97,11 @@ def test_a_place_without_rows_takes_no_reading_and_is_watched_from_then_on() -> 
         store = await open_store(SimFiles())
         digests = RowDigests(store)
         await store.commit([(key(Table.OBJECT, n, 8), b"x") for n in range(600)])
-        assert digests.at_once(OTHER) is None
-        assert digests.at_once(PLACE) is not None
+        assert digests.without_reading(OTHER) is None
+        assert digests.without_reading(PLACE) is not None
         await churn(store, random.Random(1), 50)
         known = digests.known(PLACE)
-        assert known is not None and known.encode() == plain(store) != Digest().encode()
+        assert known is not None and known.encode() == plain(store) != ShardDigest().encode()
         reading = asyncio.create_task(digests.of(OTHER))
         await asyncio.sleep(0)
         await store.drop_partition(Table.OBJECT, 8)
@@ -136,12 +136,12 @@ def test_a_dropped_partition_is_digested_anew(seed: int) -> None:
 
 
 def hashed(rows: Iterable[tuple[bytes, bytes]], buckets: set[int]) -> dict[bytes, bytes]:
-    return {k: row_hash(k, v) for k, v in rows if bucket_of(k) in buckets}
+    return {k: row_hash(k, v) for k, v in rows if slot_of(k) in buckets}
 
 
 def test_hashes_come_in_pages_that_leave_nothing_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("garage_lite.core.cluster.sync.digests.PAGE_BYTES", 500)
-    buckets = set(range(0, BUCKETS, 3))
+    buckets = set(range(0, SLOTS, 3))
 
     async def main() -> None:
         store = await open_store(SimFiles())
@@ -156,14 +156,14 @@ def test_hashes_come_in_pages_that_leave_nothing_out(monkeypatch: pytest.MonkeyP
         while after is not None:
             page = await digests.hashes(PLACE, buckets, after, None)
             found |= page.by_key
-            after, pages = page.reach, pages + 1
+            after, pages = page.covered_to, pages + 1
         assert found == hashed(rows_of(store, PLACE), buckets)
         assert pages > 3
         some = await digests.hashes(PLACE, buckets, key(Table.OBJECT, 5), key(Table.OBJECT, 9))
         assert set(some.by_key) == {
             k for k in found if key(Table.OBJECT, 5) < k <= key(Table.OBJECT, 9)
         }
-        assert some.reach is None
+        assert some.covered_to is None
         await store.close()
 
     run(main())

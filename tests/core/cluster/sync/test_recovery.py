@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from garage_lite.core.cluster.table.service import Flags, Question
+from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.errors import DamagedRow, Fenced, Recovering
 from garage_lite.core.ids import DataId
 from garage_lite.core.model.block_lists import Pending, PendingState
-from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import object_prefix, pending_row
-from garage_lite.core.sync.digest import Place, Realm
+from garage_lite.core.sync.digest import Shard, TableGroup
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.sync.test_anti_entropy import bucket, deletion, ident, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
@@ -20,7 +20,7 @@ from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
 PREFIX = object_prefix(bucket(7), b"k")
-PLACE = Place(Realm.METADATA, 7)
+PLACE = Shard(TableGroup.METADATA, 7)
 
 
 async def settle(w: Syncing) -> None:
@@ -33,7 +33,7 @@ async def written(w: Syncing, *rows: list) -> None:  # type: ignore[type-arg]
 
 
 def recovering(w: Syncing, node: int) -> bool:
-    return w.sync[node].recovering.why is not None
+    return w.sync[node].recovering.reason is not None
 
 
 def copy(files: SimFiles) -> SimFiles:
@@ -51,17 +51,17 @@ def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all(
             await w.start(2, SimFiles())
             await w.members[2].layout.merge(w.members[0].layout.history)
             with pytest.raises(Recovering):
-                await w[2].rows.read(Question.PREFIX, PREFIX)
+                await w[2].rows.read(ReadOp.PREFIX, PREFIX)
             await asyncio.sleep(2)
             assert recovering(w, 2)
-            assert w.sync[2].recovering.any_data()
+            assert w.sync[2].recovering.may_lack_references()
             assert not w.sync[2].recovering.knows_references(reference(5).key[2:34])  # type: ignore[arg-type]
             with pytest.raises(Recovering):
-                await w[2].rows.read(Question.PREFIX, PREFIX)
+                await w[2].rows.read(ReadOp.PREFIX, PREFIX)
             assert await w[2].versions(PREFIX) == [tuple(version("k", 1)[0])]
             await w.until(lambda: not recovering(w, 2))
             assert w.rows(2) == before
-            assert (await w[2].rows.read(Question.PREFIX, PREFIX)).rows
+            assert (await w[2].rows.read(ReadOp.PREFIX, PREFIX)).rows
 
     run(main())
 
@@ -78,11 +78,11 @@ def test_an_emptied_node_that_was_alone_waits_for_the_word_of_who_comes() -> Non
             await asyncio.sleep(1)  # until what was on its way to it is gone
             await w.start(2, SimFiles())
             await asyncio.sleep(20)
-            assert (await w[2].rows.read(Question.PREFIX, PREFIX)).rows == {}
+            assert (await w[2].rows.read(ReadOp.PREFIX, PREFIX)).rows == {}
             w.heal()
             for _ in range(3):
                 with pytest.raises(Recovering):
-                    await w[2].rows.read(Question.PREFIX, PREFIX)
+                    await w[2].rows.read(ReadOp.PREFIX, PREFIX)
                 await asyncio.sleep(2)
 
     run(main())
@@ -107,7 +107,7 @@ def test_a_peer_that_hangs_keeps_nobody_from_what_another_says(
                 await w.start(2)
                 await asyncio.sleep(0.1)
             w.heal()
-            assert await w.sync[2].recovering.was_told()
+            assert await w.sync[2].recovering.wait_for_confirmation()
             w.thaw(1)
 
     run(main())
@@ -161,7 +161,7 @@ def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -
             await w.stop(2)
             await w.start(2, older)
             assert version("k", 1)[0].key in w.rows(2)
-            await w.until(lambda: not recovering(w, 2) and w.sync[2].recovering.sure)
+            await w.until(lambda: not recovering(w, 2) and w.sync[2].recovering.confirmed)
             await settle(w)
             assert w.rows(2) == w.rows(1) == w.rows(0) == before
 
@@ -195,7 +195,7 @@ def test_a_node_that_missed_the_end_of_tombstones_recovers() -> None:
             w.cut(2)
             await asyncio.sleep(20)
             for node in (0, 1):
-                await w.sync[node].peers.missed([node_id(2)])
+                await w.sync[node].peers.record_missed_gc([node_id(2)])
                 await w.members[node].store.commit([(version("k", 1)[0].key, None)])
                 await w.members[node].store.commit([(version("k", 1)[1].key, None)])
             w.heal()
@@ -204,7 +204,7 @@ def test_a_node_that_missed_the_end_of_tombstones_recovers() -> None:
             await w.until(lambda: not recovering(w, 2))
             await settle(w)
             assert w.rows(0) == w.rows(1) == w.rows(2) == {}
-            assert not any(w.sync[node].peers.seen(node_id(2)).missed for node in (0, 1))
+            assert not any(w.sync[node].peers.seen(node_id(2)).missed_gc for node in (0, 1))
 
     run(main())
 
@@ -241,8 +241,10 @@ def test_a_write_that_meets_a_recovering_node_is_not_on_time_there() -> None:
         async with Syncing(3) as w:
             await settle(w)
             await w.sync[2].recovering.begin("a test", stale=False)
-            late = await w[2].rows.write(version("k", 1, kind=Kind.DELETE_MARKER))
-            assert [one.key for one in late] == [version("k", 1, kind=Kind.DELETE_MARKER)[0].key]
+            late = await w[2].rows.write(version("k", 1, kind=VersionKind.DELETE_MARKER))
+            assert [one.key for one in late] == [
+                version("k", 1, kind=VersionKind.DELETE_MARKER)[0].key
+            ]
             assert w.members[2].holds(version("k", 1)[0].key) is not None
             await w[0].write(version("k", 2))
 
@@ -255,14 +257,14 @@ def test_a_recovering_node_does_not_say_that_a_version_was_given_up() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
             await settle(w)
-            made = version("k", 1, kind=Kind.BLOCKS)
+            made = version("k", 1, kind=VersionKind.BLOCKS)
             pending = Pending(PendingState.FENCED, 1, node_id(0), b"boot")
             await w.plant(2, Update(pending_row(bucket(7), DataId(ident(1))), pending.encode()))
             with pytest.raises(Fenced):
-                await w[2].rows.write(made, (), Flags.MERGE | Flags.REPAIR)
+                await w[2].rows.write(made, (), WriteFlags.MERGE | WriteFlags.REPAIR)
             await w.sync[2].recovering.begin("a test", stale=False)
             with pytest.raises(Recovering):
-                await w[2].rows.write(made, (), Flags.MERGE | Flags.REPAIR)
+                await w[2].rows.write(made, (), WriteFlags.MERGE | WriteFlags.REPAIR)
 
     run(main())
 

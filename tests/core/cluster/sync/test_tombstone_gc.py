@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.tombstones import DEAD_MS, RETRY_US, TURN_US
+from garage_lite.core.table.tombstones import DEAD_MS, RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from tests.core.cluster.sync.test_anti_entropy import deletion, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
 DAY_MS = 86_400_000
-LATER_MS = 3 * TURN_US // 1000
+LATER_MS = 3 * STAGGER_US // 1000
 
 
 def queued(w: Syncing, node: int) -> int:
@@ -77,7 +77,7 @@ def test_i26_an_owner_that_is_away_for_a_while_is_waited_for() -> None:
             w.pass_time(RETRY_US // 1000 + LATER_MS)
             await w.sweep()
             assert [w.rows(node) for node in range(3)] == [{}, {}, {}]
-            assert w.sync[2].recovering.why is None
+            assert w.sync[2].recovering.reason is None
 
     run(main())
 
@@ -99,11 +99,11 @@ def test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back() -> N
             await w.sweep(0, 1)
             assert w.rows(0) == w.rows(1) == {}
             assert w.rows(2)
-            assert w.sync[0].peers.seen(node_id(2)).missed
+            assert w.sync[0].peers.seen(node_id(2)).missed_gc
             w.heal()
             await asyncio.sleep(3)
-            assert w.sync[2].recovering.why is not None
-            await w.until(lambda: w.sync[2].recovering.why is None)
+            assert w.sync[2].recovering.reason is not None
+            await w.until(lambda: w.sync[2].recovering.reason is None)
             await w.rounds(seconds=30)
             assert [w.rows(node) for node in range(3)] == [{}, {}, {}]
 
@@ -118,7 +118,7 @@ def test_an_owner_dead_to_one_alone_is_waited_for() -> None:
             w.pass_time(DEAD_MS + DAY_MS)
             await asyncio.sleep(20)
             heard = w.sync[1].peers
-            await heard._heard(node_id(2), b"s" * 16, 1, aware=True)
+            await heard._update_record(node_id(2), b"s" * 16, 1, aware=True)
             await w.sweep(0, 1)
             assert len(w.rows(0)) == len(w.rows(1)) == 2
 

@@ -8,15 +8,15 @@ from collections.abc import Sequence
 import pytest
 
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT
-from garage_lite.core.cluster.table.service import Flags
+from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.errors import Fenced, PreconditionFailed, QuorumNotReached, Undecided
 from garage_lite.core.ids import DataId
 from garage_lite.core.model.block_lists import Pending, PendingState, encode_page
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Kind, ObjectVersion, survivors
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
-    STAMP_BYTES,
+    TIMESTAMP_BYTES,
     after_prefix,
     counter_row,
     page_row,
@@ -27,9 +27,9 @@ from garage_lite.core.model.rowkeys import (
     pending_row,
     upload_row,
 )
-from garage_lite.core.model.uploads import Completed, Part, Upload, UploadState
-from garage_lite.core.table.cas import conditional
-from garage_lite.core.table.preconditions import Check, Rule, parts_not_replaced
+from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
+from garage_lite.core.table.cas import conditional_write
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind, parts_not_replaced
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from tests.core.cluster.replicas import Replicas, node_id
@@ -49,8 +49,8 @@ from tests.core.cluster.rows import (
 
 def multipart(number: int, key: bytes = KEY) -> list[Update]:
     """A completion as it comes to a replica."""
-    made = version(number, kind=Kind.MULTIPART, key=key)
-    done = Completed(b"e", 1, b"d", None, 1, stamp(number))
+    made = version(number, kind=VersionKind.MULTIPART, key=key)
+    done = CompletionResult(b"e", 1, b"d", None, 1, stamp(number))
     upload = Upload(UploadState.COMPLETED, 1, "GK", completed=done)
     lists = Update(part_list_row(BUCKET, ident(number), end=1), b"list")
     return [made, Update(upload_row(BUCKET, key, ident(number)), upload.encode()), lists]
@@ -73,8 +73,8 @@ async def test_a_completion_that_one_replica_took_beside_an_abort_is_not_seen() 
             assert await w[reader].get(inline(1).key) == b"abc"
         await w[1].write([aborted(2, UploadState.REMOVED)])
         await asyncio.sleep(1)
-        alive = survivors(decoded(await w[0].versions(PREFIX)))
-        assert [one.stamp for one in alive] == [stamp(1)]
+        alive = live_versions(decoded(await w[0].versions(PREFIX)))
+        assert [one.timestamp for one in alive] == [stamp(1)]
 
 
 @simulated
@@ -85,12 +85,12 @@ async def test_a_reader_does_not_take_a_void_version_for_one_that_it_repaired() 
         for other in (1, 2):
             await w.members[other].plant(aborted(2, UploadState.REMOVED))
             await w.members[other].plant(*multipart(2))
-        met = version(2, kind=Kind.MULTIPART)
+        met = version(2, kind=VersionKind.MULTIPART)
         assert w.members[0].holds(met.key) == met.value
         for other in (1, 2):
             with pytest.raises(Fenced):
-                await w[other].rows.write([met], (), Flags.MERGE | Flags.REPAIR)
-        assert survivors(decoded(await w[0].versions(PREFIX))) == []
+                await w[other].rows.write([met], (), WriteFlags.MERGE | WriteFlags.REPAIR)
+        assert live_versions(decoded(await w[0].versions(PREFIX))) == []
 
 
 @simulated
@@ -103,7 +103,7 @@ async def test_what_can_not_be_told_is_not_answered() -> None:
         with pytest.raises(QuorumNotReached):
             await w[0].versions(PREFIX)
         w.heal()
-        assert survivors(decoded(await w[0].versions(PREFIX)))[0].stamp == stamp(2)
+        assert live_versions(decoded(await w[0].versions(PREFIX)))[0].timestamp == stamp(2)
 
 
 @pytest.mark.parametrize("by_ballot", [False, True])
@@ -127,12 +127,14 @@ async def test_one_that_knows_what_was_given_up_for_good_speaks_for_all(by_ballo
 async def test_what_a_version_with_blocks_removes_stays_until_that_is_sure() -> None:
     async with Replicas(3) as w:
         await w[0].write(small(1))
-        big = version(2, kind=Kind.BLOCKS)
+        big = version(2, kind=VersionKind.BLOCKS)
         await w[0].write([big])
         await asyncio.sleep(1)
         assert all(m.holds(version(1).key) and m.holds(inline(1).key) for m in w.members)
-        assert survivors(decoded(await w[0].versions(PREFIX)))[0].stamp == stamp(2)
-        assert [number for number in range(3) if w[number].leads(PREFIX)] == w.holders(PREFIX)[:1]
+        assert live_versions(decoded(await w[0].versions(PREFIX)))[0].timestamp == stamp(2)
+        assert [number for number in range(3) if w[number].is_first_replica(PREFIX)] == w.holders(
+            PREFIX
+        )[:1]
         worker = CascadeWorker(w[w.holders(PREFIX)[0]], BlockLeases())
         await worker.work()
         await asyncio.sleep(1)
@@ -154,53 +156,56 @@ async def test_a_void_version_takes_no_acknowledged_one_of_its_kind_away(end: Up
         for other in (1, 2):
             await w.members[other].plant(aborted(3, end))
         for reader in (0, 2):
-            alive = survivors(decoded(await w[reader].versions(PREFIX)))
-            assert [one.stamp for one in alive] == [stamp(2)]
+            alive = live_versions(decoded(await w[reader].versions(PREFIX)))
+            assert [one.timestamp for one in alive] == [stamp(2)]
 
 
 @simulated
 async def test_versions_with_blocks_on_each_other_go_once_the_newest_is_sure() -> None:
     async with Replicas(3) as w:
         for number in (1, 2, 3):
-            await w[0].write([version(number, kind=Kind.BLOCKS)])
+            await w[0].write([version(number, kind=VersionKind.BLOCKS)])
         await asyncio.sleep(1)
         for number in (1, 2):
-            assert all(m.holds(version(number, kind=Kind.BLOCKS).key) for m in w.members)
+            assert all(m.holds(version(number, kind=VersionKind.BLOCKS).key) for m in w.members)
         await CascadeWorker(w[0], BlockLeases()).work()
         await asyncio.sleep(1)
         held = [m.replica.durable.with_prefix(PREFIX) for m in w.members]
-        assert all([one.stamp for one in decoded(rows)] == [stamp(3)] for rows in held)
+        assert all([one.timestamp for one in decoded(rows)] == [stamp(3)] for rows in held)
         assert held[0] == held[1] == held[2]
 
 
 async def accepted(
-    w: Replicas, rows: list[Update], *nodes: int, conditions: Sequence[Check] = ()
+    w: Replicas, rows: list[Update], *nodes: int, conditions: Sequence[Precondition] = ()
 ) -> None:
     """As a proposer that dies after some have accepted."""
     version, *riders = rows
-    proposed = decoded([(version.key, version.value)])[0]._replace(settled=True).encode()
-    sent = [version.key[-STAMP_BYTES:], [[version.key, proposed], *map(list, riders)], []]
+    proposed = decoded([(version.key, version.value)])[0]._replace(order_final=True).encode()
+    sent = [version.key[-TIMESTAMP_BYTES:], [[version.key, proposed], *map(list, riders)], []]
     if conditions:
         sent.append([list(one) for one in conditions])
-    payload = [1, PREFIX, [w[0].stamp(), node_id(0)], sent, [], [], []]
+    payload = [1, PREFIX, [w[0].next_timestamp(), node_id(0)], sent, [], [], []]
     for node in nodes:
         assert await w.answer(0, node, ACCEPT, payload) == []
 
 
-def given_up(number: int, rule: Rule) -> tuple[Update, Check]:
+def given_up(number: int, rule: PreconditionKind) -> tuple[Update, Precondition]:
     """What says that data, an upload or a part of it is given up, unless it became a version."""
-    if rule is Rule.NOT_COMPLETED:
+    if rule is PreconditionKind.NOT_COMPLETED:
         fence = aborted(number, UploadState.FENCED)
-        return fence, Check(rule, fence.key)
+        return fence, Precondition(rule, fence.key)
     key = pending_row(BUCKET, DataId(ident(number)))
     fence = Update(key, Pending(PendingState.FENCED, 1, node_id(0), b"b").encode())
     lists = part_lists_prefix(BUCKET, ident(number))
-    return fence, Check(rule, key if rule is Rule.NOT_DONE else lists)
+    return fence, Precondition(rule, key if rule is PreconditionKind.NOT_DONE else lists)
 
 
-@pytest.mark.parametrize("rule", [Rule.NOT_COMPLETED, Rule.NOT_DONE, Rule.NOT_LISTED])
+@pytest.mark.parametrize(
+    "rule",
+    [PreconditionKind.NOT_COMPLETED, PreconditionKind.NOT_DONE, PreconditionKind.NO_PART_LISTS],
+)
 @simulated
-async def test_what_a_ballot_may_have_chosen_is_not_given_up(rule: Rule) -> None:
+async def test_what_a_ballot_may_have_chosen_is_not_given_up(rule: PreconditionKind) -> None:
     async with Replicas(3) as w:
         await accepted(w, [version(9)], 0, 1, 2)
         await accepted(w, multipart(2), 0, 1)
@@ -211,18 +216,22 @@ async def test_what_a_ballot_may_have_chosen_is_not_given_up(rule: Rule) -> None
         await w[2].write([other], checks=[check_other])
         await w[1].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        assert survivors(decoded(await w[2].versions(PREFIX)))[0].stamp == stamp(2)
+        assert live_versions(decoded(await w[2].versions(PREFIX)))[0].timestamp == stamp(2)
 
 
-@pytest.mark.parametrize("rule", [Rule.NOT_COMPLETED, Rule.NOT_DONE])
-@pytest.mark.parametrize("flags", [Flags.MERGE, Flags.MERGE | Flags.REPAIR])
+@pytest.mark.parametrize("rule", [PreconditionKind.NOT_COMPLETED, PreconditionKind.NOT_DONE])
+@pytest.mark.parametrize("flags", [WriteFlags.MERGE, WriteFlags.MERGE | WriteFlags.REPAIR])
 @simulated
 async def test_nor_because_another_replica_tells_that_it_gave_it_up(
-    rule: Rule, flags: Flags
+    rule: PreconditionKind, flags: WriteFlags
 ) -> None:
     """Else that one's fence and this one's would void together what was acknowledged."""
     async with Replicas(3) as w:
-        made = multipart(2) if rule is Rule.NOT_COMPLETED else [version(2, kind=Kind.BLOCKS)]
+        made = (
+            multipart(2)
+            if rule is PreconditionKind.NOT_COMPLETED
+            else [version(2, kind=VersionKind.BLOCKS)]
+        )
         await accepted(w, made, 0, 1)
         fence, _ = given_up(2, rule)
         await w.members[2].plant(fence)
@@ -231,7 +240,7 @@ async def test_nor_because_another_replica_tells_that_it_gave_it_up(
         assert w.members[1].holds(version(1).key) is not None
         await w[1].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        assert survivors(decoded(await w[2].versions(PREFIX)))[0].stamp == stamp(2)
+        assert live_versions(decoded(await w[2].versions(PREFIX)))[0].timestamp == stamp(2)
 
 
 @simulated
@@ -239,24 +248,24 @@ async def test_what_a_quorum_gave_up_is_not_chosen_by_whoever_finishes_it() -> N
     async with Replicas(3) as w:
         await w[0].write(small(1))
         await accepted(w, multipart(2), 0)
-        fence, check = given_up(2, Rule.NOT_COMPLETED)
+        fence, check = given_up(2, PreconditionKind.NOT_COMPLETED)
         await w[2].write([fence], checks=[check])
         for reader in range(3):
             assert await w[reader].versions(PREFIX) == [tuple(version(1))]
         later = decoded([(version(4).key, version(4).value)])[0]
-        judge = conditional(PREFIX, later, lambda alive, placed: None)
+        judge = conditional_write(PREFIX, later, lambda alive, placed: None)
         placed = await w[0].registers.decide(PREFIX, judge)
         assert isinstance(placed, ObjectVersion)
         await w[1].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        assert not any(m.tables.registers.left_behind() for m in w.members)
-        assert not any(m.holds(version(2, kind=Kind.MULTIPART).key) for m in w.members)
-        assert survivors(decoded(await w[2].versions(PREFIX)))[0].stamp == placed.stamp
+        assert not any(m.tables.registers.undecided_registers() for m in w.members)
+        assert not any(m.holds(version(2, kind=VersionKind.MULTIPART).key) for m in w.members)
+        assert live_versions(decoded(await w[2].versions(PREFIX)))[0].timestamp == placed.timestamp
 
 
 def part(number: int, at: int) -> Update:
     key = part_row(BUCKET, ident(2), number, stamp(at))
-    return Update(key, Part(DataId(ident(at)), 1, bytes(16), 1).encode())
+    return Update(key, UploadPart(DataId(ident(at)), 1, bytes(16), 1).encode())
 
 
 async def part_numbers(w: Replicas, reader: int) -> list[bytes]:
@@ -265,7 +274,7 @@ async def part_numbers(w: Replicas, reader: int) -> list[bytes]:
     found: dict[bytes, bytes] = {}
     async for keys, values in w[reader].scan(prefix, after_prefix(prefix)):
         for key, value in zip(keys, values, strict=True):
-            found.setdefault(key[:-STAMP_BYTES], Part.decode(value).data)
+            found.setdefault(key[:-TIMESTAMP_BYTES], UploadPart.decode(value).data)
     return list(found.values())
 
 
@@ -335,9 +344,9 @@ async def test_whoever_finishes_a_proposal_asks_for_its_conditions(holders: tupl
             await w.members[holder].plant(new)
         await w[1].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        alive = survivors(decoded(await w[2].versions(PREFIX)))
-        assert [one.stamp for one in alive] == ([] if {1, 2} <= {*holders} else [stamp(2)])
-        assert not any(m.tables.registers.left_behind() for m in w.members)
+        alive = live_versions(decoded(await w[2].versions(PREFIX)))
+        assert [one.timestamp for one in alive] == ([] if {1, 2} <= {*holders} else [stamp(2)])
+        assert not any(m.tables.registers.undecided_registers() for m in w.members)
 
 
 @simulated
@@ -350,7 +359,7 @@ async def test_while_it_can_not_be_told_whether_it_was_given_up_nothing_is_chose
             await w[0].registers.settle(PREFIX)
         w.heal()
         await w[0].registers.settle(PREFIX)
-        assert survivors(decoded(await w[1].versions(PREFIX)))[0].stamp == stamp(2)
+        assert live_versions(decoded(await w[1].versions(PREFIX)))[0].timestamp == stamp(2)
 
 
 @simulated
@@ -360,15 +369,15 @@ async def test_what_was_chosen_comes_to_a_replica_that_gave_it_up_alone() -> Non
         await w.members[2].plant(aborted(2, UploadState.FENCED))
         await w[0].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        assert all(m.holds(version(2, kind=Kind.MULTIPART).key) for m in w.members)
+        assert all(m.holds(version(2, kind=VersionKind.MULTIPART).key) for m in w.members)
 
 
 @simulated
 async def test_what_is_being_given_up_refuses_no_conditional_write() -> None:
     """Neither while it can still turn out void, nor where a replica has not heard that it is."""
     async with Replicas(3) as w:
-        stale = version(2, kind=Kind.BLOCKS)
-        fence, _ = given_up(2, Rule.NOT_DONE)
+        stale = version(2, kind=VersionKind.BLOCKS)
+        fence, _ = given_up(2, PreconditionKind.NOT_DONE)
         await w.members[0].plant(stale)
         for other in (1, 2):
             await w.members[other].plant(fence)
@@ -378,7 +387,7 @@ async def test_what_is_being_given_up_refuses_no_conditional_write() -> None:
             if alive:
                 raise PreconditionFailed
 
-        judge = conditional(PREFIX, later, absent)
+        judge = conditional_write(PREFIX, later, absent)
         deciding = asyncio.create_task(w[0].registers.decide(PREFIX, judge))
         await asyncio.sleep(3)
         removed = Pending(PendingState.REMOVED, 1, node_id(0), b"b").encode()
@@ -387,14 +396,14 @@ async def test_what_is_being_given_up_refuses_no_conditional_write() -> None:
         placed = await deciding
         assert isinstance(placed, ObjectVersion)
         await asyncio.sleep(1)
-        assert survivors(decoded(await w[1].versions(PREFIX)))[0].stamp == placed.stamp
+        assert live_versions(decoded(await w[1].versions(PREFIX)))[0].timestamp == placed.timestamp
 
 
 @simulated
 async def test_settling_undoes_no_fence_for_what_was_not_chosen() -> None:
     async with Replicas(3) as w:
-        stale = version(2, kind=Kind.BLOCKS)
-        fence, _ = given_up(2, Rule.NOT_DONE)
+        stale = version(2, kind=VersionKind.BLOCKS)
+        fence, _ = given_up(2, PreconditionKind.NOT_DONE)
         await w.members[0].plant(stale)
         for other in (1, 2):
             await w.members[other].plant(fence)
@@ -409,12 +418,15 @@ async def test_many_removals_take_little_longer_than_one() -> None:
     async with Replicas(3) as w:
         w.round_trips = {(0, 1): 0.2, (0, 2): 0.2, (1, 2): 0.2}
         loop = asyncio.get_running_loop()
-        leader = next(number for number in range(3) if w[number].leads(PREFIX))
+        leader = next(number for number in range(3) if w[number].is_first_replica(PREFIX))
         worker = CascadeWorker(w[leader], BlockLeases())
 
         async def eaten(*numbers: int) -> float:
             old, new = (
-                [version(number + more, kind=Kind.BLOCKS, key=b"%d" % number) for number in numbers]
+                [
+                    version(number + more, kind=VersionKind.BLOCKS, key=b"%d" % number)
+                    for number in numbers
+                ]
                 for more in (0, 1)
             )
             await w[leader].write(old)

@@ -5,20 +5,20 @@ from __future__ import annotations
 from pathlib import Path
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import CountedTables
+from garage_lite.core.cluster.table.coordinator import TimedTableCoordinator
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.metrics import NAMES, TableCounts
+from garage_lite.core.table.metrics import TABLE_NAMES, TableMetrics
 from garage_lite.core.table.schema import Removal, Update, is_local
 from garage_lite.system import SystemEntropy
 from tests.core.tables_on_disk import LONE, TablesOnDisk
 
 
 def test_every_table_that_nodes_share_has_a_name() -> None:
-    assert {table for table in Table if not is_local(bytes((table,)))} == set(NAMES)
-    assert len(set(NAMES.values())) == len(NAMES)
+    assert {table for table in Table if not is_local(bytes((table,)))} == set(TABLE_NAMES)
+    assert len(set(TABLE_NAMES.values())) == len(TABLE_NAMES)
 
 
 async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> None:
@@ -26,7 +26,7 @@ async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> 
     replica, clock = disk.replica, disk.clock
     layout = ClusterLayout(replica, clock, LONE, Parameters(1), Consistency.CONSISTENT)
     cluster = Cluster(LONE, Endpoints(), NoPeers())
-    tables = CountedTables(replica, layout, cluster, clock, SystemEntropy())
+    tables = TimedTableCoordinator(replica, layout, cluster, clock, SystemEntropy())
     inline = bytes((Table.INLINE, 0)) + bytes(48)
     await tables.write([Update(inline, b"content")])
     assert await tables.get(inline) == b"content"
@@ -44,9 +44,9 @@ async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> 
 
 
 def test_rows_that_travel_count_by_table_and_node() -> None:
-    counts = TableCounts()
+    counts = TableMetrics()
     rows = [(bytes((Table.OBJECT, 0)), b"", b"inline"), (bytes((Table.PAGE, 0)), b"")]
-    counts.travelled(counts.sent, LONE, rows)
-    counts.travelled(counts.sent, LONE, rows[:1])
+    counts.record_transfer(counts.sent, LONE, rows)
+    counts.record_transfer(counts.sent, LONE, rows[:1])
     assert counts.sent[("object", "0" * 16)] == 2 and counts.sent[("version", "0" * 16)] == 1
     assert counts.received.total == 0

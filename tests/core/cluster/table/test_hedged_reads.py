@@ -51,9 +51,9 @@ def test_who_gets_its_rows_back_costs_a_round_trip_only_now_and_then() -> None:
                 await w[0].versions(PREFIX)
                 return round(time() - began, 1)
 
-            w[1].rows.may_answer = lambda key: False
+            w[1].rows.can_serve = lambda key: False
             assert [await read_after_write(n) for n in (1, 2, 3)] == [0.3, 0.2, 0.2]
-            w[1].rows.may_answer = lambda key: True
+            w[1].rows.can_serve = lambda key: True
             await asyncio.sleep(10)
             assert await read_after_write(4) == 0.1
 

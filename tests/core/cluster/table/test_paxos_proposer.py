@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from garage_lite.core.cluster.table.paxos_acceptor import PREPARE
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas, node_id
 from tests.core.cluster.table.test_paxos_registers import PREFIX, current, leave_undecided, run_on
 
@@ -18,7 +18,7 @@ def slow_to_promise(w: Replicas, number: int) -> None:
     handlers = w.members[number].endpoints.handlers
     prepare = handlers[PREPARE]
 
-    async def slowly(request: Request) -> Any:
+    async def slowly(request: RpcRequest) -> Any:
         await asyncio.sleep(5 * ROUND_TRIP)
         return await prepare(request)
 
@@ -50,7 +50,7 @@ def test_a_replica_settles_what_it_alone_has_accepted_however_slow_it_is(
         monkeypatch.setattr(service, "prepare", slowly)
         await w[2].registers.settle(PREFIX)
         await asyncio.sleep(1)
-        assert w[2].registers.left_behind() == set()
+        assert w[2].registers.undecided_registers() == set()
         assert await current(w, 0) == 7
 
     run_on(test)

@@ -11,7 +11,7 @@ import pytest
 
 from garage_lite.core.cluster.table import service as table_service
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
-from garage_lite.core.cluster.table.service import Flags, Question
+from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.errors import (
     CallerError,
     InvalidArgument,
@@ -21,16 +21,16 @@ from garage_lite.core.errors import (
     QuorumNotReached,
 )
 from garage_lite.core.ids import BucketId, VersionId
-from garage_lite.core.layout.roles import Role
+from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     KEY_END,
-    Stamp,
     Table,
+    VersionTimestamp,
     ballot_row,
-    everywhere_row,
+    catalog_row,
     in_bucket,
     inline_row,
     object_prefix,
@@ -40,11 +40,11 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.paxos import NOTHING, Acceptor, Ballot, Proposal, Rows
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.cas import conditional, finishing_blind, name_of
-from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.table.cas import conditional_write, name_of, resolve_late_write
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.runtime.runner import IDLE
-from garage_lite.core.workers.table.paxos_recovery import FORGET_AFTER_US, BallotWorker
+from garage_lite.core.workers.table.paxos_recovery import GC_AFTER_US, PaxosRecoveryWorker
 from tests.core.cluster.replicas import Replicas, node_id
 from tests.sim.harness.loop import run
 
@@ -67,7 +67,13 @@ def ident(number: int) -> VersionId:
 
 
 def made(number: int, clock: int = 0) -> ObjectVersion:
-    return ObjectVersion(Stamp(clock, 0, ident(number)), Kind.INLINE, 0, 3, floor=Floor.ALL)
+    return ObjectVersion(
+        VersionTimestamp(clock, 0, ident(number)),
+        VersionKind.INLINE,
+        0,
+        3,
+        supersedes=Supersedes.ALL,
+    )
 
 
 def inline(number: int) -> Update:
@@ -76,7 +82,7 @@ def inline(number: int) -> Update:
 
 def blind(number: int, clock: int) -> list[Update]:
     version = made(number, clock)
-    return [Update(object_row(PREFIX, version.stamp), version.encode()), inline(number)]
+    return [Update(object_row(PREFIX, version.timestamp), version.encode()), inline(number)]
 
 
 def inline_of(number: int) -> Rows:
@@ -89,9 +95,9 @@ def absent(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
 
 
 async def put_if_absent(
-    w: Replicas, node: int, number: int, checks: Sequence[Check] = ()
+    w: Replicas, node: int, number: int, checks: Sequence[Precondition] = ()
 ) -> ObjectVersion | CallerError:
-    judge = conditional(PREFIX, made(number), absent, lambda placed: inline_of(number))
+    judge = conditional_write(PREFIX, made(number), absent, lambda placed: inline_of(number))
     return await w[node].registers.decide(PREFIX, judge, checks)
 
 
@@ -102,7 +108,7 @@ async def current(w: Replicas, node: int) -> int | None:
 
 def test_a_conditional_write_takes_two_round_trips_and_a_refusal_one() -> None:
     async def test(w: Replicas) -> None:
-        await w[0].sure_stamp()
+        await w[0].durable_timestamp()
         with w.taken() as cost:
             won = await put_if_absent(w, 0, 1)
         assert isinstance(won, ObjectVersion)
@@ -135,7 +141,7 @@ def test_of_fifty_racers_one_wins() -> None:
 def test_racers_beside_blind_writes() -> None:
     async def test(w: Replicas) -> None:
         async def write(number: int) -> bool:
-            await w[number % 3].write(blind(number, w[number % 3].stamp()))
+            await w[number % 3].write(blind(number, w[number % 3].next_timestamp()))
             return True
 
         tasks = [put_if_absent(w, number % 3, number) for number in range(1, 21)]
@@ -153,7 +159,7 @@ def test_racers_beside_blind_writes() -> None:
 @pytest.mark.parametrize("lost", ["frozen", "cut"])
 def test_one_silent_replica_delays_nothing(lost: str) -> None:
     async def test(w: Replicas) -> None:
-        await w[0].sure_stamp()
+        await w[0].durable_timestamp()
         w.freeze(2) if lost == "frozen" else w.cut(2)
         with w.taken() as cost:
             assert isinstance(await put_if_absent(w, 0, 1), ObjectVersion)
@@ -178,9 +184,9 @@ def test_without_a_quorum_it_says_so_in_time() -> None:
 
 
 def accepted_at(w: Replicas, number: int) -> tuple[Ballot, Proposal]:
-    ballot = Ballot(w[0].stamp(), node_id(0))
-    stamp = Stamp(0, 1, ident(number))
-    version = made(number)._replace(stamp=stamp, settled=True, ballot=ballot)
+    ballot = Ballot(w[0].next_timestamp(), node_id(0))
+    stamp = VersionTimestamp(0, 1, ident(number))
+    version = made(number)._replace(timestamp=stamp, order_final=True, ballot=ballot)
     row = object_row(PREFIX, stamp)
     rows = ((row, version.encode()), *inline_of(number))
     return ballot, Proposal(name_of(row), rows)
@@ -219,12 +225,14 @@ def test_a_range_misses_nothing_that_is_learnt_while_it_is_read(
         await leave_undecided(w, 7, 0, 1, 2)
         row = accepted_at(w, 7)[1].rows[0][0]
         start = in_bucket(Table.OBJECT, BUCKET)
-        many = [object_row(object_prefix(BUCKET, b"z%03d" % n), made(n).stamp) for n in range(600)]
+        many = [
+            object_row(object_prefix(BUCKET, b"z%03d" % n), made(n).timestamp) for n in range(600)
+        ]
         value = made(1).encode()
         await w.members[0].plant(*(Update(key, value) for key in many))
         monkeypatch.setattr(table_service, "asyncio", SimpleNamespace(sleep=lambda _: turn(1.0)))
         reading = asyncio.create_task(
-            w[0].rows.read(Question.RANGE, start, start + b"\xff", len(many) * 2)
+            w[0].rows.read(ReadOp.RANGE, start, start + b"\xff", len(many) * 2)
         )
         await turn(0.1)
         assert not reading.done()
@@ -240,11 +248,11 @@ def test_a_range_misses_nothing_that_is_learnt_while_it_is_read(
 def test_what_is_left_behind_is_settled_for_all() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
-        assert w[1].registers.left_behind() == {PREFIX}
+        assert w[1].registers.undecided_registers() == {PREFIX}
         await w[1].registers.settle(PREFIX)
         await asyncio.sleep(1)
         for member in w.members:
-            assert member.tables.registers.left_behind() == set()
+            assert member.tables.registers.undecided_registers() == set()
             stored = member.holds(ballot_row(PREFIX))
             assert stored is not None
             assert Acceptor.decode(stored).proposal == NOTHING
@@ -256,7 +264,7 @@ def test_what_is_left_behind_is_settled_for_all() -> None:
 def test_who_was_outbid_and_then_helps_another_is_not_outbid_by_itself() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 0, 1, 2)
-        higher = [w[2].stamp() + 1_000, node_id(2)]
+        higher = [w[2].next_timestamp() + 1_000, node_id(2)]
         for node in (1, 2):
             await w.answer(2, node, PREPARE, [1, PREFIX, higher, None, b"", []])
         assert isinstance(await put_if_absent(w, 0, 8), PreconditionFailed)
@@ -270,9 +278,12 @@ def test_a_late_blind_write_is_replaced_by_one_that_names_it() -> None:
         await w[0].write(blind(1, 1_000_000))
         late = made(2, 900_000)
         await w.members[2].plant(*blind(2, 900_000))
-        judge = finishing_blind(PREFIX, late, ident(3), inline_of(3))
+        judge = resolve_late_write(PREFIX, late, ident(3), inline_of(3))
         end = await w[1].registers.decide(PREFIX, judge)
-        assert (end.stamp, end.replaces) == (Stamp(1_000_000, 1, ident(3)), late.stamp)
+        assert (end.timestamp, end.replaces) == (
+            VersionTimestamp(1_000_000, 1, ident(3)),
+            late.timestamp,
+        )
         await asyncio.sleep(1)
         assert [await current(w, node) for node in range(3)] == [3, 3, 3]
         assert await w[0].get(inline(3).key) == b"003"
@@ -283,9 +294,9 @@ def test_a_late_blind_write_is_replaced_by_one_that_names_it() -> None:
 def test_what_a_replica_accepted_makes_a_blind_write_late() -> None:
     async def test(w: Replicas) -> None:
         version = made(7, 2_000_000)
-        row = object_row(PREFIX, version.stamp)
+        row = object_row(PREFIX, version.timestamp)
         proposal = [name_of(row), [[row, version.encode()]], []]
-        payload = [1, PREFIX, [w[0].stamp(), node_id(0)], proposal, [], [], []]
+        payload = [1, PREFIX, [w[0].next_timestamp(), node_id(0)], proposal, [], [], []]
         await w.answer(0, 1, ACCEPT, payload)
         notes = await w[1].rows.write(blind(1, 1_000_000))
         assert [late.newest for late in notes] == [row]
@@ -295,14 +306,12 @@ def test_what_a_replica_accepted_makes_a_blind_write_late() -> None:
 
 def test_a_check_that_fails_refuses_before_anything_is_proposed() -> None:
     async def test(w: Replicas) -> None:
-        from garage_lite.core.model.rowkeys import everywhere_row
+        from garage_lite.core.model.rowkeys import catalog_row
 
-        gone = Update(
-            everywhere_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 0, deleted=True).encode()
-        )
+        gone = Update(catalog_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 0, deleted=True).encode())
         await w[0].write([gone])
         with pytest.raises(NoSuchBucket):
-            await put_if_absent(w, 0, 1, [Check(Rule.BUCKET_EXISTS, gone.key)])
+            await put_if_absent(w, 0, 1, [Precondition(PreconditionKind.BUCKET_EXISTS, gone.key)])
         assert await current(w, 1) is None
 
     run_on(test)
@@ -318,7 +327,7 @@ def test_outside_the_consistent_mode_nothing_is_decided() -> None:
 
 def test_a_node_that_restarts_keeps_its_promise() -> None:
     async def test(w: Replicas) -> None:
-        high = [w[0].stamp(), node_id(0)]
+        high = [w[0].next_timestamp(), node_id(0)]
         await w.answer(0, 1, PREPARE, [1, PREFIX, high, None, b"", []])
         await w.members[1].close()
         w.members[1].endpoints = Endpoints()
@@ -333,7 +342,7 @@ def test_a_node_that_restarts_keeps_its_promise() -> None:
 def test_garbage_is_refused(endpoint: str) -> None:
     async def test(w: Replicas) -> None:
         ballot = [5, b"n"]
-        row = object_row(PREFIX, Stamp(1, 0, ident(1)))
+        row = object_row(PREFIX, VersionTimestamp(1, 0, ident(1)))
         local = bytes((Table.NODE, 0)) + b"x"
         good = {
             PREPARE: [1, PREFIX, ballot, None, b"", []],
@@ -362,8 +371,8 @@ def test_a_chosen_row_that_comes_by_repair_ends_what_was_accepted() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
         row, value = accepted_at(w, 7)[1].rows[0]
-        await w[1].rows.write([Update(row, value), inline(7)], (), Flags.MERGE)
-        assert w[1].registers.left_behind() == set()
+        await w[1].rows.write([Update(row, value), inline(7)], (), WriteFlags.MERGE)
+        assert w[1].registers.undecided_registers() == set()
         stored = w.members[1].holds(ballot_row(PREFIX))
         assert stored is not None
         assert not Acceptor.decode(stored).undecided
@@ -376,7 +385,7 @@ def test_old_ballots_are_forgotten_once_all_owners_can_and_their_promise_stays()
         await put_if_absent(w, 0, 1)
         await asyncio.sleep(1)
         registers = w[0].registers
-        later = w[0].stamp() + 1
+        later = w[0].next_timestamp() + 1
         assert not await registers.forget(PREFIX, 1)
         w.cut(2)
         assert not await registers.forget(PREFIX, later)
@@ -400,11 +409,11 @@ def test_new_owners_get_to_know_what_was_chosen_before_the_old_ones_go() -> None
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 0)
         history = w.members[0].layout.history
-        for number, role in ((0, None), (3, Role("zone3", GIB))):
+        for number, role in ((0, None), (3, NodeRole("zone3", GIB))):
             history = history.with_role(node_id(number), role, 30)
         await w.know(history.applied(2, 40))
-        assert not w[3].alone
-        await w[0].registers.settle_left_behind()
+        assert not w[3].single_node
+        await w[0].registers.settle_all_undecided()
         await asyncio.sleep(1)
         row = accepted_at(w, 7)[1].rows[0][0]
         assert [member.holds(row) is not None for member in w.members[1:]] == [True] * 3
@@ -420,11 +429,11 @@ def test_new_owners_get_to_know_what_was_chosen_before_the_old_ones_go() -> None
 def test_a_replica_without_memory_recalls_before_it_votes() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
-        await w[2].registers.recall(node_id(1), BUCKET[0])
+        await w[2].registers.recover_from(node_id(1), BUCKET[0])
         assert await current(w, 0) == 7
         await asyncio.sleep(1)
-        assert w[1].registers.left_behind() == set()
-        low = [w[2].stamp() - 10_000_000, node_id(0)]
+        assert w[1].registers.undecided_registers() == set()
+        low = [w[2].next_timestamp() - 10_000_000, node_id(0)]
         other = object_prefix(BUCKET, b"other")
         refused = await w.answer(0, 2, PREPARE, [1, other, low, None, b"", []])
         assert refused > low
@@ -442,15 +451,15 @@ def test_of_two_replicas_the_one_without_memory_takes_over_what_the_other_knows(
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, *acceptors)
         await w.members[1].plant(Update(ballot_row(PREFIX), b""))  # it has forgotten
-        w[1].rows.may_answer = lambda key: False
+        w[1].rows.can_serve = lambda key: False
         with pytest.raises(QuorumNotReached):
             await w[0].registers.settle(PREFIX)
-        await w[1].registers.recall(node_id(0), BUCKET[0])
-        assert w[1].registers.left_behind() == {PREFIX}
-        w[1].rows.may_answer = lambda key: True
+        await w[1].registers.recover_from(node_id(0), BUCKET[0])
+        assert w[1].registers.undecided_registers() == {PREFIX}
+        w[1].rows.can_serve = lambda key: True
         assert await current(w, 1) == 7
         await asyncio.sleep(1)
-        assert not any(member.tables.registers.left_behind() for member in w.members)
+        assert not any(member.tables.registers.undecided_registers() for member in w.members)
         assert isinstance(await put_if_absent(w, 1, 8), PreconditionFailed)
 
     run_on(test, count=2)
@@ -459,8 +468,8 @@ def test_of_two_replicas_the_one_without_memory_takes_over_what_the_other_knows(
 def test_what_is_undecided_is_not_forgotten() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
-        assert not await w[0].registers.forget(PREFIX, w[0].stamp() + 1)
-        assert w[1].registers.left_behind() == {PREFIX}
+        assert not await w[0].registers.forget(PREFIX, w[0].next_timestamp() + 1)
+        assert w[1].registers.undecided_registers() == {PREFIX}
 
     run_on(test)
 
@@ -468,17 +477,17 @@ def test_what_is_undecided_is_not_forgotten() -> None:
 def test_the_worker_settles_what_it_meets_twice_and_forgets_what_is_old() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
-        worker = BallotWorker(w[1])
+        worker = PaxosRecoveryWorker(w[1])
         await worker.work()
-        assert w[1].registers.left_behind() == {PREFIX}
+        assert w[1].registers.undecided_registers() == {PREFIX}
         while await worker.work() is not IDLE:
             pass
         await asyncio.sleep(1)
-        assert w[1].registers.left_behind() == set()
+        assert w[1].registers.undecided_registers() == set()
         assert await current(w, 0) == 7
-        await asyncio.sleep(FORGET_AFTER_US / 1_000_000 + 60)
+        await asyncio.sleep(GC_AFTER_US / 1_000_000 + 60)
         for member in w.members:
-            forgetting = BallotWorker(member.tables)
+            forgetting = PaxosRecoveryWorker(member.tables)
             while await forgetting.work() is not IDLE:
                 pass
         assert not any(member.holds(ballot_row(PREFIX)) for member in w.members)
@@ -489,6 +498,6 @@ def test_the_worker_settles_what_it_meets_twice_and_forgets_what_is_old() -> Non
 
 def test_a_register_is_found_by_its_ballot_row() -> None:
     low = object_prefix(BucketId(bytes(32)), b"a")
-    for register in (PREFIX, low, everywhere_row(Table.ALIAS, b"name")):
+    for register in (PREFIX, low, catalog_row(Table.ALIAS, b"name")):
         assert register_of(ballot_row(register)) == register
     assert register_of(ballot_row(PREFIX)[:2]) is None

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from garage_lite.core.cluster.table.prefetch import Along, Carried, rows_along
+from garage_lite.core.cluster.table.prefetch import Prefetch, PrefetchCache, rows_to_prefetch
 from garage_lite.core.ids import BlockHash, DataId
 from garage_lite.core.model.block_lists import BlockEntry, PartEntry, encode_page, encode_part_list
-from garage_lite.core.model.objects import Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     inline_row,
     page_row,
@@ -20,7 +20,7 @@ DATA = DataId(ident(1))
 PART = DataId(ident(7))
 
 
-def version(kind: Kind) -> ObjectVersion:
+def version(kind: VersionKind) -> ObjectVersion:
     return ObjectVersion(stamp(1), kind, 0)
 
 
@@ -39,16 +39,21 @@ def holding(*rows: tuple[bytes, bytes]) -> DictView:
 def test_small_objects_come_with_their_bytes() -> None:
     row = inline_row(BUCKET, ident(1)), b"abc"
     view = holding(row, page(1))
-    for along in (Along.INLINE, Along.WAY):
-        assert rows_along(view, BUCKET, version(Kind.INLINE), along) == (row,)
-    assert rows_along(holding(), BUCKET, version(Kind.INLINE), Along.WAY) == ()
+    for along in (Prefetch.INLINE, Prefetch.BLOCK_LIST):
+        assert rows_to_prefetch(view, BUCKET, version(VersionKind.INLINE), along) == (row,)
+    assert (
+        rows_to_prefetch(holding(), BUCKET, version(VersionKind.INLINE), Prefetch.BLOCK_LIST) == ()
+    )
 
 
 def test_others_come_with_the_first_pages_of_their_blocks_where_that_is_asked_for() -> None:
     pages = [page(number) for number in range(1, 100)]
     view = holding(*pages)
-    assert rows_along(view, BUCKET, version(Kind.BLOCKS), Along.INLINE) == ()
-    assert list(rows_along(view, BUCKET, version(Kind.BLOCKS), Along.WAY)) == pages[:16]
+    assert rows_to_prefetch(view, BUCKET, version(VersionKind.BLOCKS), Prefetch.INLINE) == ()
+    assert (
+        list(rows_to_prefetch(view, BUCKET, version(VersionKind.BLOCKS), Prefetch.BLOCK_LIST))
+        == pages[:16]
+    )
 
 
 def test_those_of_parts_come_with_the_first_list_and_the_pages_of_its_first_part() -> None:
@@ -58,27 +63,32 @@ def test_those_of_parts_come_with_the_first_list_and_the_pages_of_its_first_part
         row = part_list_row(BUCKET, ident(1), end=10 * number)
         lists.append((row, encode_part_list([part])))
     view = holding(*lists, page(1, PART), page(2))
-    found = rows_along(view, BUCKET, version(Kind.MULTIPART), Along.WAY)
+    found = rows_to_prefetch(view, BUCKET, version(VersionKind.MULTIPART), Prefetch.BLOCK_LIST)
     assert found == (lists[0], page(1, PART))
 
 
 def test_what_was_removed_does_not_come() -> None:
     view = holding((page(1)[0], b""), page(2))
-    assert rows_along(view, BUCKET, version(Kind.BLOCKS), Along.WAY) == (page(2),)
-    assert rows_along(holding(), BUCKET, version(Kind.MULTIPART), Along.WAY) == ()
+    assert rows_to_prefetch(view, BUCKET, version(VersionKind.BLOCKS), Prefetch.BLOCK_LIST) == (
+        page(2),
+    )
+    assert (
+        rows_to_prefetch(holding(), BUCKET, version(VersionKind.MULTIPART), Prefetch.BLOCK_LIST)
+        == ()
+    )
 
 
 def test_it_is_found_again_and_forgotten_when_there_is_much_else() -> None:
-    carried = Carried()
+    carried = PrefetchCache()
     row = inline_row(BUCKET, ident(1)), b"abc"
     lists = part_list_row(BUCKET, ident(1), end=9), b"list"
-    carried.take([page(2), row, lists, page(1)])
+    carried.add([page(2), row, lists, page(1)])
     assert carried.get(row[0]) == b"abc"
-    assert carried.run(pages_prefix(BUCKET, DATA)) == [page(1), page(2)]
-    assert carried.run(part_lists_prefix(BUCKET, ident(1))) == [lists]
+    assert carried.first_rows(pages_prefix(BUCKET, DATA)) == [page(1), page(2)]
+    assert carried.first_rows(part_lists_prefix(BUCKET, ident(1))) == [lists]
     assert carried.get(inline_row(BUCKET, ident(2))) is None
-    assert carried.run(pages_prefix(BUCKET, PART)) == []
+    assert carried.first_rows(pages_prefix(BUCKET, PART)) == []
     for number in range(2, 30):
-        carried.take([(inline_row(BUCKET, ident(number)), bytes(50_000))])
+        carried.add([(inline_row(BUCKET, ident(number)), bytes(50_000))])
     assert carried.get(row[0]) is None
-    assert carried.run(pages_prefix(BUCKET, DATA)) == []
+    assert carried.first_rows(pages_prefix(BUCKET, DATA)) == []

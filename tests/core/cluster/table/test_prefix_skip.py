@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from garage_lite.core.cluster.table.messages import read_gaps
-from garage_lite.core.cluster.table.service import Question
+from garage_lite.core.cluster.table.service import ReadOp
 from garage_lite.core.errors import InvalidArgument, StorageFailed
-from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table, in_bucket, upload_row
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.listing import list_uploads
-from garage_lite.core.table.read_merge import Gap
+from garage_lite.core.table.read_merge import SkippedRange
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.replicas import Replicas
 from tests.core.cluster.rows import BUCKET, ident, simulated, version
@@ -33,7 +33,7 @@ async def folders(w: Replicas, reader: int, delimiter: bytes = b"/") -> list[byt
 async def test_many_folders_are_one_question_to_one_other_node() -> None:
     async with Replicas(3) as w:
         rows = [
-            version(1, kind=Kind.BLOCKS, key=b"%03d/%d" % (folder, number))
+            version(1, kind=VersionKind.BLOCKS, key=b"%03d/%d" % (folder, number))
             for folder in range(300)
             for number in range(5)
         ]
@@ -50,8 +50,10 @@ async def test_a_deletion_that_one_replica_knows_of_counts_and_is_at_a_quorum_th
     async with Replicas(3) as w:
         keys = [b"a/1", b"a/2", b"b/1", b"c/1", b"c/2"]
         for member in w.members:
-            await member.plant(*[version(1, kind=Kind.BLOCKS, key=key) for key in keys])
-        gone = [version(2, kind=Kind.DELETE_MARKER, key=key) for key in (b"a/1", b"b/1", b"c/2")]
+            await member.plant(*[version(1, kind=VersionKind.BLOCKS, key=key) for key in keys])
+        gone = [
+            version(2, kind=VersionKind.DELETE_MARKER, key=key) for key in (b"a/1", b"b/1", b"c/2")
+        ]
         await w.members[1].plant(*gone)
         w.cut(2)
         assert await folders(w, 0) == [b"a/", b"c/"]
@@ -69,10 +71,10 @@ async def test_what_is_undecided_is_settled_where_it_may_be_what_lists_a_folder(
 async def test_what_is_undecided_in_a_folder_that_is_listed_anyway_stays_so() -> None:
     async with Replicas(3) as w:
         for member in w.members:
-            await member.plant(version(1, kind=Kind.BLOCKS, key=b"loa"))
+            await member.plant(version(1, kind=VersionKind.BLOCKS, key=b"loa"))
         await leave_undecided(w, 7, 0, 1, 2)
         assert await folders(w, 2, b"o") == [b"lo"]
-        assert w[1].registers.left_behind() == {PREFIX}
+        assert w[1].registers.undecided_registers() == {PREFIX}
 
 
 @simulated
@@ -81,15 +83,15 @@ async def test_what_is_no_fold_is_refused() -> None:
     async with Replicas(1) as w:
         for fold in ([0, b"", True], [0, b"/"], b"/", [b"", b"/", True]):
             with pytest.raises(InvalidArgument):
-                await w[0].rows.read(Question.FOLD, start, start + b"\xff", fold, 10)
+                await w[0].rows.read(ReadOp.FOLD, start, start + b"\xff", fold, 10)
         parts = in_bucket(Table.PART, BUCKET)
         with pytest.raises(InvalidArgument):
-            await w[0].rows.read(Question.FOLD, parts, parts + b"\xff", [0, b"/", True], 10)
+            await w[0].rows.read(ReadOp.FOLD, parts, parts + b"\xff", [0, b"/", True], 10)
 
 
 @pytest.mark.parametrize("sent", [[1], [[1]], [[2, 5]], [[-1, 5]], [[0, 0]], [["0", 5]]])
 def test_gaps_of_no_row_are_no_answer(sent: list[Any]) -> None:
-    assert read_gaps([[1, 3]], [b"one", b"two"]) == (Gap(b"two", 3),)
+    assert read_gaps([[1, 3]], [b"one", b"two"]) == (SkippedRange(b"two", 3),)
     with pytest.raises(StorageFailed):
         read_gaps(sent, [b"one", b"two"])
 
@@ -140,7 +142,7 @@ async def test_folders_that_differ_cost_a_few_round_trips_together(gone: int) ->
     async with Replicas(3) as w:
         folders_, keys = 50, 20
         rows = [
-            version(1, kind=Kind.BLOCKS, key=b"%03d/%03d" % (folder, number))
+            version(1, kind=VersionKind.BLOCKS, key=b"%03d/%03d" % (folder, number))
             for folder in range(folders_)
             for number in range(keys)
         ]
@@ -148,7 +150,7 @@ async def test_folders_that_differ_cost_a_few_round_trips_together(gone: int) ->
             for at in range(0, len(rows), 500):
                 await member.plant(*rows[at : at + 500])
         removed = [
-            version(2, kind=Kind.DELETE_MARKER, key=b"%03d/%03d" % (folder, number))
+            version(2, kind=VersionKind.DELETE_MARKER, key=b"%03d/%03d" % (folder, number))
             for folder in range(1, folders_, 2)
             for number in range(gone)
         ]

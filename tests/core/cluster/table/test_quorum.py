@@ -8,22 +8,22 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import WrittenLate
-from garage_lite.core.cluster.table.service import Flags
+from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.errors import DiskFull, NoSuchUpload, QuorumNotReached
 from garage_lite.core.ids import BlockHash, DataId
 from garage_lite.core.limits import LINGERING_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion, survivors
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
-    Stamp,
     Table,
+    VersionTimestamp,
     after_prefix,
     block_ref_row,
+    catalog_row,
     counter_row,
-    everywhere_row,
     in_bucket,
     object_row,
     page_row,
@@ -32,7 +32,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.preconditions import Check, Rule
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas
 from tests.core.cluster.rows import (
@@ -52,7 +52,7 @@ from tests.core.cluster.rows import (
 from tests.sim.harness.loop import run
 
 
-async def listed(tables: Tables, table: Table = Table.OBJECT) -> dict[bytes, bytes]:
+async def listed(tables: TableCoordinator, table: Table = Table.OBJECT) -> dict[bytes, bytes]:
     start = in_bucket(table, BUCKET)
     rows: dict[bytes, bytes] = {}
     async for keys, values in tables.scan(start, after_prefix(start)):
@@ -101,7 +101,7 @@ async def test_a_node_alone_sends_nothing() -> None:
 async def test_rows_of_several_partitions_are_written_at_once() -> None:
     async with Replicas(3) as w:
         ref = Update(block_ref_row(BlockHash(b"r" * 32), DataId(ident(1))), REF)
-        bucket = Update(everywhere_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1).encode())
+        bucket = Update(catalog_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1).encode())
         with w.taken() as cost:
             await w[0].write([*small(1), ref, bucket])
         assert cost.round_trips == 1.0
@@ -235,7 +235,7 @@ async def test_a_removal_known_to_one_replica_of_the_quorum_counts() -> None:
     async with Replicas(3) as w:
         await w[0].write(small(1))
         await asyncio.sleep(1)
-        marker = version(2, kind=Kind.DELETE_MARKER)
+        marker = version(2, kind=VersionKind.DELETE_MARKER)
         await w.members[1].plant(marker)
         for reader in (0, 1):
             w.heal()
@@ -250,24 +250,24 @@ async def test_a_removal_known_to_one_replica_of_the_quorum_counts() -> None:
 async def test_versions_that_lie_deeper_at_one_replica_are_not_missed() -> None:
     """The newest version is removed, which one replica alone knows; below it are some that only
     the other has."""
-    keep = Floor.NONE
-    rows = [version(number, floor=keep, kind=Kind.BLOCKS) for number in range(30)]
+    keep = Supersedes.NONE
+    rows = [version(number, floor=keep, kind=VersionKind.BLOCKS) for number in range(30)]
     gone = [removed(row) for row in rows[20:]]
     async with Replicas(3) as w:
         await w.members[0].plant(*rows[:10], *rows[15:])
         await w.members[1].plant(*rows[:15], *gone)
         w.cut(2)
-        alive = survivors(decoded(await w[0].versions(PREFIX)))
-        assert alive[0].stamp == stamp(19)
+        alive = live_versions(decoded(await w[0].versions(PREFIX)))
+        assert alive[0].timestamp == stamp(19)
         await w.members[1].plant(*[removed(row) for row in rows[15:20]])
-        alive = survivors(decoded(await w[0].versions(PREFIX)))
-        assert alive[0].stamp == stamp(14)
+        alive = live_versions(decoded(await w[0].versions(PREFIX)))
+        assert alive[0].timestamp == stamp(14)
 
 
 @simulated
 async def test_part_lists_come_with_the_version_that_a_read_repairs() -> None:
     async with Replicas(3) as w:
-        big = version(1, kind=Kind.MULTIPART)
+        big = version(1, kind=VersionKind.MULTIPART)
         lists = [Update(part_list_row(BUCKET, ident(1), end=n), b"x" * 100) for n in (1, 2, 3)]
         await w.members[1].plant(big, *lists)
         w.cut(2)
@@ -329,7 +329,7 @@ def test_ranges_are_what_the_replicas_hold_together(
 @simulated
 async def test_a_thousand_rows_are_one_page() -> None:
     async with Replicas(3) as w:
-        rows = [version(1, kind=Kind.BLOCKS, key=b"k%04d" % n) for n in range(1001)]
+        rows = [version(1, kind=VersionKind.BLOCKS, key=b"k%04d" % n) for n in range(1001)]
         for at in range(0, len(rows), 100):
             await w[0].write(rows[at : at + 100])
         await asyncio.sleep(2)
@@ -347,7 +347,7 @@ async def test_a_check_that_a_quorum_refuses_fails_the_write() -> None:
         row = upload_row(BUCKET, KEY, ident(5))
         await w[0].write([Update(row, Upload(UploadState.OPEN, 1, "GK").encode())])
         await asyncio.sleep(1)
-        check = Check(Rule.UPLOAD_OPEN, row)
+        check = Precondition(PreconditionKind.UPLOAD_OPEN, row)
         await w[0].write(small(1), checks=[check])
         fenced = Update(row, Upload(UploadState.FENCED, 1, "GK").encode())
         await w.members[1].plant(fenced)
@@ -368,7 +368,7 @@ async def test_a_write_that_is_late_at_too_many_replicas_says_so() -> None:
         with pytest.raises(WrittenLate) as late:
             await w[0].write(small(6))
         assert late.value.clock == stamp(9).clock
-        assert w[0].stamp() > 0
+        assert w[0].next_timestamp() > 0
 
 
 @simulated
@@ -398,7 +398,7 @@ async def test_a_write_that_a_reader_brought_in_time_stands_however_slow_it_was(
         writing = asyncio.create_task(w[0].write(small(5)))
         await asyncio.sleep(0.1)
         for number in (5, 9):
-            await w[1].rows.write(small(number), (), Flags.MERGE | Flags.REPAIR)
+            await w[1].rows.write(small(number), (), WriteFlags.MERGE | WriteFlags.REPAIR)
         await writing
         with pytest.raises(WrittenLate):
             await w[0].write(small(6))
@@ -407,11 +407,11 @@ async def test_a_write_that_a_reader_brought_in_time_stands_however_slow_it_was(
 @simulated
 async def test_a_stamp_that_was_met_is_passed() -> None:
     async with Replicas(3) as w:
-        ahead = Stamp(w[0].stamp() + 60_000_000, 0, ident(1))
-        row = ObjectVersion(ahead, Kind.DELETE_MARKER, 0).encode()
+        ahead = VersionTimestamp(w[0].next_timestamp() + 60_000_000, 0, ident(1))
+        row = ObjectVersion(ahead, VersionKind.DELETE_MARKER, 0).encode()
         await w[0].write([Update(object_row(PREFIX, ahead), row)])
         await asyncio.sleep(1)
-        assert w[2].stamp() > ahead.clock
+        assert w[2].next_timestamp() > ahead.clock
 
 
 # --- counters

@@ -9,18 +9,18 @@ from typing import Any
 import pytest
 
 from garage_lite.core.cluster.table import settings_lease
-from garage_lite.core.cluster.table.quorum_io import Stale
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.cluster.table.service import RowService
 from garage_lite.core.cluster.table.settings_lease import APPLIED, IDLE_US, RENEW
 from garage_lite.core.errors import NoSuchBucket, QuorumNotReached, StaleLayout
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.lease import GRANT_US, HOLD_US
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
-from garage_lite.core.model.rowkeys import Table, everywhere_row, object_prefix
+from garage_lite.core.model.rowkeys import Table, catalog_row, object_prefix
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.access_keys import Keys
+from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas
@@ -33,18 +33,18 @@ GRANT_SECONDS = GRANT_US / 1_000_000
 class Office:
     """The verbs at one node."""
 
-    def __init__(self, w: Replicas, number: int, directory: Directory) -> None:
+    def __init__(self, w: Replicas, number: int, directory: CatalogCache) -> None:
         tables = w[number]
         self.settings = tables.settings
         self.directory = directory
         self.buckets = Buckets(tables)
-        self.keys = Keys(tables, directory)
+        self.keys = AccessKeys(tables, directory)
 
     def is_fresh(self) -> bool:
         return self.directory.is_fresh
 
     async def may_read(self, bucket: BucketId, key: str) -> bool:
-        await self.directory.fresh()
+        await self.directory.ensure_fresh()
         found = self.directory.bucket_by_id(bucket)
         return Permission.READ in found.permissions_of(key) and self.directory.key(key) is not None
 
@@ -64,7 +64,7 @@ def play(
 
     async def main() -> None:
         async with Replicas(nodes, holding, mode, holding) as w:
-            offices = [Office(w, n, await Directory.load(w[n])) for n in range(nodes)]
+            offices = [Office(w, n, await CatalogCache.load(w[n])) for n in range(nodes)]
             if keep:
                 for office in offices:
                     office.settings.start()
@@ -204,7 +204,7 @@ def test_a_node_that_nobody_asks_is_silent_until_it_is_asked() -> None:
         assert not cost.calls
         assert not offices[0].is_fresh()
         with w.taken() as cost:
-            await offices[0].directory.fresh()
+            await offices[0].directory.ensure_fresh()
         assert cost.round_trips == 1
         assert offices[0].is_fresh()
         await asyncio.sleep(HOLD_SECONDS * 3)
@@ -222,7 +222,7 @@ def test_who_may_read_alone_asks_nobody(nodes: int, mode: Consistency) -> None:
         with w.taken() as cost:
             await asyncio.sleep(60)
             assert offices[0].directory.is_fresh
-            await offices[0].directory.fresh()
+            await offices[0].directory.ensure_fresh()
         assert not cost.calls
 
     play(scene, nodes, mode=mode)
@@ -262,7 +262,7 @@ def test_a_lease_counts_in_the_layout_as_it_is_now() -> None:
         assert await offices[4].may_read(bucket, key)
         await offices[4].buckets.deny(bucket, key, Permission.READ)
         assert not await offices[0].may_read(bucket, key)
-        await asyncio.gather(*(office.directory.look() for office in offices))
+        await asyncio.gather(*(office.directory.fetch_latest() for office in offices))
         await w.finish_moving()
         assert not await offices[3].may_read(bucket, key)
 
@@ -274,10 +274,10 @@ def test_who_was_away_in_a_change_of_layout_learns_of_it() -> None:
         bucket, key = await opened(offices[0])
         before = w.members[2].layout.history
         await w.move_to(0, 1, 2, 3)
-        await asyncio.gather(*(office.directory.look() for office in offices))
+        await asyncio.gather(*(office.directory.fetch_latest() for office in offices))
         await w.finish_moving()
         await w.forget_layout(2, before)
-        await offices[2].directory.look()
+        await offices[2].directory.fetch_latest()
         assert w.members[2].layout.history.current.number == 2
         assert await offices[2].may_read(bucket, key)
 
@@ -291,11 +291,9 @@ def test_a_node_that_has_missed_much_reads_it_all(monkeypatch: pytest.MonkeyPatc
         w.page_rows = 40
         w.cut(2)
         rows = [Bucket(BucketId(n.to_bytes(32, "big")), 0) for n in range(100)]
-        await w[0].write(
-            [Update(everywhere_row(Table.BUCKET, row.id), row.encode()) for row in rows]
-        )
+        await w[0].write([Update(catalog_row(Table.BUCKET, row.id), row.encode()) for row in rows])
         w.heal()
-        await offices[2].directory.look()
+        await offices[2].directory.fetch_latest()
         assert offices[2].directory.buckets() == rows
 
     play(scene)
@@ -304,7 +302,7 @@ def test_a_node_that_has_missed_much_reads_it_all(monkeypatch: pytest.MonkeyPatc
 def test_the_same_row_twice_at_once_is_durable_for_both() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         bucket = Bucket(BucketId(bytes(32)), 0)
-        row = Update(everywhere_row(Table.BUCKET, bucket.id), bucket.encode())
+        row = Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
 
         async def write() -> None:
             await w[0].rows.write([row])
@@ -318,7 +316,7 @@ def test_the_same_row_twice_at_once_is_durable_for_both() -> None:
 def test_who_may_have_lost_settings_counts_for_nobody() -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         bucket, key = await opened(offices[0])
-        w[2].rows.may_answer = lambda key: False
+        w[2].rows.can_serve = lambda key: False
         await asyncio.sleep(HOLD_SECONDS + 1)
         assert await offices[2].may_read(bucket, key), "two others know"
         w.cut(1)
@@ -326,7 +324,7 @@ def test_who_may_have_lost_settings_counts_for_nobody() -> None:
         for office in offices[::2]:
             assert not office.is_fresh()
             with pytest.raises(QuorumNotReached):
-                await office.directory.fresh()
+                await office.directory.ensure_fresh()
 
     play(scene)
 
@@ -335,18 +333,18 @@ def test_a_layout_that_moves_on_while_all_settings_are_fetched_is_caught_up_with
     """The lease was granted by the layout before, and the rows are refused by the one after."""
 
     async def scene(w: Replicas, offices: list[Office]) -> None:
-        ask = w[0].settings._quorum.ask
+        ask = w[0].settings._quorum.read_responses
         refused: list[NodeId] = []
 
         async def moved_on(lookup: Any, only: Any, *question: Any) -> Any:
             if len(refused) < 2:
                 refused.append(only.nodes[0])
-                raise Stale(only.nodes[0])
+                raise LayoutOutdated(only.nodes[0])
             return await ask(lookup, only, *question)
 
-        w[0].settings._quorum.ask = moved_on  # type: ignore[assignment]
+        w[0].settings._quorum.read_responses = moved_on  # type: ignore[assignment]
         w[0].settings._known.clear()
-        await w[0].settings.look()
+        await w[0].settings.refresh()
         assert len(refused) == 2
 
     play(scene, keep=False)
@@ -383,15 +381,13 @@ def test_what_is_no_question_is_refused() -> None:
 def test_what_changes_while_a_question_waits_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene(w: Replicas, offices: list[Office]) -> None:
         run, number, _ = await w.answer(0, 1, RENEW, [1, None])
-        row = Update(
-            everywhere_row(Table.BUCKET, bytes(32)), Bucket(BucketId(bytes(32)), 1).encode()
-        )
+        row = Update(catalog_row(Table.BUCKET, bytes(32)), Bucket(BucketId(bytes(32)), 1).encode())
 
         async def at_last(rows: Any, key: bytes) -> bool:
             await w.members[1].plant(row)
             return True
 
-        monkeypatch.setattr(RowService, "may_answer_soon", at_last)
+        monkeypatch.setattr(RowService, "can_serve_soon", at_last)
         answer = await w.answer(0, 1, RENEW, [1, [run, number]])
         assert answer == [run, number + 1, list(row)]
 
@@ -411,7 +407,7 @@ def test_what_is_no_lease_is_not_held() -> None:
         w.members[1].endpoints.handlers[RENEW] = wrong
         for _ in answers:
             with pytest.raises(QuorumNotReached, match="a peer"):
-                await offices[0].directory.fresh()
+                await offices[0].directory.ensure_fresh()
             assert not offices[0].is_fresh()
         assert next(told, None) is None
 

@@ -9,46 +9,48 @@ import pytest
 
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.limits import MIB
-from garage_lite.core.store.admin_tokens import TokenChange, Tokens
-from garage_lite.core.store.catalog.cache import Directory
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.store.admin_tokens import AdminTokens, TokenChange
+from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.password_hash import PasswordHasher
 from tests.core.cluster.replicas import Replicas
 from tests.sim.harness.loop import run
 
 T = TypeVar("T")
 
 
-class AtOnce(SlowHash):
+class AtOnce(PasswordHasher):
     """Hashes without a thread, which virtual time would not wait for."""
 
-    async def _in_turn(self, work: Callable[[], T]) -> T:
+    async def _run_queued(self, work: Callable[[], T]) -> T:
         return work()
 
 
-async def opens(tokens: Tokens, text: str) -> bool:
+async def opens(tokens: AdminTokens, text: str) -> bool:
     """As the door asks."""
-    await tokens.fresh()
-    await tokens.look(text)
-    return await tokens.verified(text) is not None
+    await tokens.ensure_fresh()
+    await tokens.fetch_if_unknown(text)
+    return await tokens.verify(text) is not None
 
 
-def play(scene: Callable[[Replicas, list[Tokens]], Awaitable[None]]) -> None:
+def play(scene: Callable[[Replicas, list[AdminTokens]], Awaitable[None]]) -> None:
     async def main() -> None:
         async with Replicas(3) as w:
-            slow = AtOnce(Budget(24 * MIB))
-            await scene(w, [Tokens(w[n], await Directory.load(w[n]), slow) for n in range(3)])
+            slow = AtOnce(MemoryBudget(24 * MIB))
+            await scene(
+                w, [AdminTokens(w[n], await CatalogCache.load(w[n]), slow) for n in range(3)]
+            )
 
     run(main())
 
 
 def test_what_one_node_makes_all_know_and_what_one_deletes_none_takes() -> None:
-    async def scene(w: Replicas, nodes: list[Tokens]) -> None:
+    async def scene(w: Replicas, nodes: list[AdminTokens]) -> None:
         token, text = await nodes[0].create(TokenChange(name="ui", scope=["ListKeys"]))
         assert [await opens(each, text) for each in nodes] == [True] * 3
         await nodes[1].update(token.id, TokenChange(scope=["ListBuckets"]))
-        await nodes[2].fresh()
-        known = nodes[2].remembered(text)
+        await nodes[2].ensure_fresh()
+        known = nodes[2].verify_cached(text)
         assert known is not None and known.scope.value == ["ListBuckets"]
         await nodes[2].delete(token.id)
         assert [await opens(each, text) for each in nodes] == [False] * 3
@@ -57,7 +59,7 @@ def test_what_one_node_makes_all_know_and_what_one_deletes_none_takes() -> None:
 
 
 def test_a_node_cut_off_opens_nothing_that_may_be_deleted() -> None:
-    async def scene(w: Replicas, nodes: list[Tokens]) -> None:
+    async def scene(w: Replicas, nodes: list[AdminTokens]) -> None:
         token, text = await nodes[0].create(TokenChange())
         assert await opens(nodes[2], text)
         w.cut(2)

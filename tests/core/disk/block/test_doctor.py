@@ -38,7 +38,7 @@ def test_a_power_cut_at_any_moment_leaves_sound_blocks(seed: int) -> None:
             values, last = heard(crash.marks)
             acknowledged = {block for block, word in last.items() if word == "acked"}
             check, findings, look_again = checked(crash.files, values, acknowledged)
-            assert findings.sound, (crash.kind, findings.told)
+            assert findings.sound, (crash.kind, findings.reported)
             assert all(map(check.has, acknowledged)), crash.kind
             assert not acknowledged & set(look_again), crash.kind
             assert not crash.files.journal, "it only reads"
@@ -66,15 +66,15 @@ def test_rot_of_any_byte_of_a_block_is_found_and_set_aside() -> None:
         check, findings, look_again = checked(files, values, used)
         files.rot(path, byte, byte % 8)
         if not findings.sound:
-            assert [each.where for each in findings.told] == [path]
+            assert [each.where for each in findings.reported] == [path]
             assert look_again == [block] and check.is_corrupt(block) and not check.has(block)
     files.rot(path, 0)
     check, findings, _ = checked(files, values, used)
-    assert not findings.sound and len(check.set_aside()) == 1
+    assert not findings.sound and len(check.quarantine()) == 1
     assert path not in files.paths() and path + ".corrupted" in files.paths()
     check, findings, look_again = checked(files, values, used)
     assert findings.sound and look_again == [block] and check.is_corrupt(block)
-    assert check.set_aside() == []
+    assert check.quarantine() == []
 
 
 def test_blocks_without_a_use_and_strange_files_are_noted() -> None:
@@ -84,7 +84,7 @@ def test_blocks_without_a_use_and_strange_files_are_noted() -> None:
     files.do("create", f"{leaf}/holiday.jpg")
     check, findings, look_again = checked(files, values, {named(p) for p in CONTENTS[1:]})
     assert findings.sound and look_again == [block]
-    assert {each.where.rpartition("/")[2] for each in findings.told} >= {"holiday.jpg"}
+    assert {each.where.rpartition("/")[2] for each in findings.reported} >= {"holiday.jpg"}
     assert check.counted == len(CONTENTS)
 
 
@@ -94,14 +94,14 @@ def test_a_block_in_a_wrong_folder_is_told() -> None:
     files.make_directory("/one/00/00")
     files.rename(path, f"/one/00/00/{path.rpartition('/')[2]}")
     _, findings, _ = checked(files, values, {named(plain) for plain in CONTENTS})
-    assert [each.text for each in findings.told] == ["in a wrong folder"]
+    assert [each.text for each in findings.reported] == ["in a wrong folder"]
 
 
 def test_a_disk_that_is_not_mounted_is_told_in_plain_words() -> None:
     files, values = run(stored())
     files.remove(f"/one/{MARKER_NAME}")
     _, findings, _ = checked(files, values, set())
-    assert any("mounted" in finding.text for finding in findings.told)
+    assert any("mounted" in finding.text for finding in findings.reported)
     assert not findings.sound
 
 
@@ -113,4 +113,4 @@ def test_a_read_only_directory_stays_as_it_is() -> None:
     check = BlockCheck(files, [DataDirectory(directory, read_only=True)], Findings())
     check.walk(lambda block: True, True, lambda count: None)
     assert list(check.corrupt) == [path]
-    assert check.set_aside() == [] and path in files.paths()
+    assert check.quarantine() == [] and path in files.paths()

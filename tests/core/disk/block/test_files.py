@@ -10,8 +10,8 @@ import zstandard
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
-from garage_lite.core.disk.block.blocking_io import CACHED_FILES_MAX, Copy
-from garage_lite.core.disk.block.files import BlockFiles, BlockOptions, Checked
+from garage_lite.core.disk.block.blocking_io import CACHED_FILES_MAX, BlockCopy
+from garage_lite.core.disk.block.files import BlockFiles, BlockOptions, FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -38,7 +38,7 @@ async def put(blocks: BlockFiles, content: bytes, compress: bool = True) -> Bloc
     return block
 
 
-async def copies(blocks: BlockFiles) -> list[Copy]:
+async def copies(blocks: BlockFiles) -> list[BlockCopy]:
     found = []
     for directory in blocks.directories:
         leaf = 0
@@ -235,7 +235,7 @@ async def test_new_capacities_leave_old_blocks_readable(tmp_path: Path) -> None:
     assert len(files_of(tmp_path)) == 40
     assert all([await blocks.move_home(copy) for copy in await copies(blocks)])
     assert 20 < blocks.counts.moved < 40
-    await blocks.rebalanced()
+    await blocks.finish_rebalance()
     assert all(blocks.home(c.name.block) is c.directory for c in await copies(blocks))
     again = await open_blocks(tmp_path, state, directories={"d": 1, "e": 3})
     for seed, block in enumerate(names):
@@ -274,21 +274,21 @@ async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     block = await put(blocks, A)
     (copy,) = await copies(blocks)
-    assert await blocks.check(copy) is Checked.GOOD
+    assert await blocks.check(copy) is FileCheckResult.GOOD
     path = find(tmp_path, block.hex())
     path.write_bytes(b"rot")
-    assert await blocks.check(copy) is Checked.CORRUPT
-    assert await blocks.check(copy) is Checked.GONE
+    assert await blocks.check(copy) is FileCheckResult.CORRUPT
+    assert await blocks.check(copy) is FileCheckResult.GONE
     (aside,) = await copies(blocks)
     assert aside.name.corrupted
-    assert await blocks.check(aside) is Checked.ASIDE
+    assert await blocks.check(aside) is FileCheckResult.QUARANTINED
     # The bytes were good all along (the memory or the cable was not): taken back.
     path.with_name(path.name + ".corrupted").write_bytes(A)
-    assert await blocks.check(aside) is Checked.HEALED
+    assert await blocks.check(aside) is FileCheckResult.HEALED
     assert await blocks.get(block) == A
     # Healed by a new copy: what was set aside is needless.
     path.with_name(path.name + ".corrupted").write_bytes(b"rot")
-    assert await blocks.check(aside) is Checked.HEALED
+    assert await blocks.check(aside) is FileCheckResult.HEALED
     assert files_of(tmp_path) == {block.hex(): A}
 
 

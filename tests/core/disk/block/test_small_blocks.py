@@ -6,7 +6,7 @@ from blake3 import blake3
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.disk.block.files import BLOCK_BYTES_MAX, SmallBlocks
+from garage_lite.core.disk.block.files import SMALL_BLOCK_BYTES_MAX, SmallBlockCache
 from garage_lite.core.ids import BlockHash
 
 
@@ -16,7 +16,7 @@ def name(number: int) -> BlockHash:
 
 @given(st.lists(st.tuples(st.sampled_from(["put", "get", "drop"]), st.integers(0, 9))))
 def test_it_holds_what_was_used_last(steps: list[tuple[str, int]]) -> None:
-    blocks, order = SmallBlocks(100), list[int]()
+    blocks, order = SmallBlockCache(100), list[int]()
     for step, number in steps:
         if step == "get":
             assert blocks.get(name(number)) == (bytes(number * 5) if number in order else None)
@@ -32,6 +32,6 @@ def test_it_holds_what_was_used_last(steps: list[tuple[str, int]]) -> None:
 
 
 def test_big_ones_are_left_to_the_system() -> None:
-    blocks = SmallBlocks(10 * BLOCK_BYTES_MAX)
-    blocks.put(name(1), bytes(BLOCK_BYTES_MAX + 1))
+    blocks = SmallBlockCache(10 * SMALL_BLOCK_BYTES_MAX)
+    blocks.put(name(1), bytes(SMALL_BLOCK_BYTES_MAX + 1))
     assert blocks.get(name(1)) is None

@@ -15,9 +15,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.disk.lsm.doctor import Examined, examine
+from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.recovery import MANIFEST
-from garage_lite.core.disk.lsm.repair import SET_ASIDE, repair
+from garage_lite.core.disk.lsm.repair import QUARANTINE_DIRECTORY, repair
 from garage_lite.core.errors import DamagedRow, DataDirError, StorageFailed
 from garage_lite.core.findings import Findings
 from tests.core.disk.lsm.metadata_world import (
@@ -41,12 +41,12 @@ KEYS = [
 ]
 
 
-def look(files: SimFiles, directory: str = DIRECTORY) -> tuple[Examined, Findings]:
+def look(files: SimFiles, directory: str = DIRECTORY) -> tuple[ExaminedStore, Findings]:
     findings = Findings()
     return examine(files, directory, SMALL.suffix_bytes, NEW_ID, findings), findings
 
 
-def rows_of(found: Examined) -> Model:
+def rows_of(found: ExaminedStore) -> Model:
     rows: Model = {}
     for keys, values in found.scan(b"", None):
         assert keys == sorted(keys)
@@ -65,7 +65,7 @@ def test_a_power_cut_at_any_moment_leaves_nothing_to_repair(seed: int) -> None:
         if not crash.files.exists(DIRECTORY):
             continue
         found, findings = look(crash.files)
-        assert findings.sound, (crash.kind, findings.told)
+        assert findings.sound, (crash.kind, findings.reported)
         least = max([mark for mark in crash.marks if isinstance(mark, int)], default=0)
         assert rows_of(found) in states[least:], crash.kind
         assert repair(found) == [] and not crash.files.journal, crash.kind
@@ -127,11 +127,11 @@ def check_repair(files: SimFiles) -> tuple[list[str], Findings]:
     found, findings = look(files)
     told = repair(found)
     found.close()
-    assert bool(told) != findings.sound, findings.told
+    assert bool(told) != findings.sound, findings.reported
     left = {bytes(files.disk.file(path).content) for path in files.paths()}
     assert all(content in left for content in contents), "nothing is deleted nor written over"
     again, second = look(files)
-    assert second.sound and repair(again) == [], second.told
+    assert second.sound and repair(again) == [], second.reported
     rows = rows_of(again)
     again.close()
     after = answers(files)
@@ -196,7 +196,9 @@ def test_every_flip_of_a_bit_of_the_manifest_is_undone() -> None:
         repair(found)
         found.close()
         assert answers(files) == before
-        kept = [bytes(files.disk.file(p).content) for p in files.paths() if SET_ASIDE in p]
+        kept = [
+            bytes(files.disk.file(p).content) for p in files.paths() if QUARANTINE_DIRECTORY in p
+        ]
         assert kept and not look(files)[0].manifest.damage, "nothing was lost"
 
 
@@ -205,7 +207,7 @@ def test_a_lost_manifest_is_made_again_from_segments_and_log() -> None:
     before = answers(copied(files))
     files.remove(f"{DIRECTORY}/{MANIFEST}")
     found, findings = look(files)
-    assert [finding.check for finding in findings.told] == ["manifest"]
+    assert [finding.check for finding in findings.reported] == ["manifest"]
     repair(found)
     found.close()
     after = answers(files)
@@ -221,7 +223,7 @@ def test_a_repair_that_lost_rows_is_told_to_the_node() -> None:
     path = next(path for path in FILES if SEGMENT in path)
     files.rot(path, 40)
     told, findings = check_repair(files)
-    assert any("rows are lost" in finding.text for finding in findings.told)
+    assert any("rows are lost" in finding.text for finding in findings.reported)
 
     async def damage() -> tuple[str, ...]:
         store = await open_store(files)
@@ -230,7 +232,7 @@ def test_a_repair_that_lost_rows_is_told_to_the_node() -> None:
         return lines
 
     assert any("rows are lost" in line for line in run(damage()))
-    assert any(SET_ASIDE in line for line in told)
+    assert any(QUARANTINE_DIRECTORY in line for line in told)
 
 
 def test_a_repair_cut_at_any_point_can_be_begun_again() -> None:

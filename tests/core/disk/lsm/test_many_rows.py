@@ -23,7 +23,7 @@ OPTIONS = replace(
     SMALL,
     memtable_bytes=60_000,
     log_file_bytes=1 << 20,
-    segment_rows_max=4000,
+    sstable_rows_max=4000,
     fan_in=4,
     block_cache_bytes=0,
 )

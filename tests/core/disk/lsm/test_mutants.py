@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.disk.lsm import live_files, recovery, wal_writer
 from garage_lite.core.errors import NodeError
 from garage_lite.core.lsm import wal
-from garage_lite.core.lsm.manifest import Manifest
+from garage_lite.core.lsm.manifest import LsmManifest
 from garage_lite.core.ports import Buffer
 from tests.core.disk.lsm.test_crash import crash_states
 from tests.sim.harness.files import SimFile, SimFiles
@@ -28,12 +28,12 @@ def sync_nothing_of(prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def mutate_journal(monkeypatch: pytest.MonkeyPatch) -> None:
     """Records are written but not synced."""
-    whole = wal_writer.LogFiles.__init__
+    whole = wal_writer.WalWriter.__init__
 
-    def careless(self: wal_writer.LogFiles, *args: Any, **options: Any) -> None:
+    def careless(self: wal_writer.WalWriter, *args: Any, **options: Any) -> None:
         whole(self, *args, **{**options, "durable": False})
 
-    monkeypatch.setattr(wal_writer.LogFiles, "__init__", careless)
+    monkeypatch.setattr(wal_writer.WalWriter, "__init__", careless)
 
 
 def mutate_segments(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,18 +54,18 @@ def mutate_directories(monkeypatch: pytest.MonkeyPatch) -> None:
 def mutate_recycling(monkeypatch: pytest.MonkeyPatch) -> None:
     """Log files are recycled before the manifest is durable."""
 
-    def write(self: live_files.Tiers, manifest: Manifest, then: Callable[[], None]) -> None:
+    def write(self: live_files.LiveFiles, manifest: LsmManifest, then: Callable[[], None]) -> None:
         then()
         recovery.write_manifest(self.files, self.directory, manifest)
 
-    monkeypatch.setattr(live_files.Tiers, "_write", write)
+    monkeypatch.setattr(live_files.LiveFiles, "_write", write)
 
 
 def mutate_use(monkeypatch: pytest.MonkeyPatch) -> None:
     """What an earlier use of a file left is taken for its own."""
     whole = wal.read_record
 
-    def read_any(data: Buffer, offset: int, use: int) -> wal.Record | None:
+    def read_any(data: Buffer, offset: int, use: int) -> wal.WalRecord | None:
         if offset + wal.HEADER_BYTES > len(data):
             return None
         return whole(

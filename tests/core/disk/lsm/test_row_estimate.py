@@ -28,7 +28,7 @@ async def test_rows_are_estimated_by_table_wherever_they_are(tmp_path: Path) -> 
     for table, count in wanted.items():
         assert abs(found.rows_by_table[table] - count) <= 32, "but for a block's rows"
     assert found.rows == sum(wanted.values())
-    assert found.compacted_bytes == before + found.segment_bytes
+    assert found.compacted_bytes == before + found.sstable_bytes
     await store.commit([(b"\xff\xff", b"")])
     assert store.status().rows_by_table[0xFF] == 1
     assert store.commits.records == store.commits.times.count() == 6
@@ -37,8 +37,8 @@ async def test_rows_are_estimated_by_table_wherever_they_are(tmp_path: Path) -> 
 
 def test_commit_times_tell_of_all_writes_and_of_the_last() -> None:
     commits = CommitTimes()
-    assert (commits.percentile_us(50), commits.records_a_write) == (0, 0)
+    assert (commits.percentile_us(50), commits.records_per_write) == (0, 0)
     for number in range(1000):
         commits.written(number, 2)
     assert commits.records == 2000 and commits.times.count() == 1000
-    assert commits.percentile_us(50) == 488 + 256 and commits.records_a_write == 2
+    assert commits.percentile_us(50) == 488 + 256 and commits.records_per_write == 2

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from garage_lite.core.disk.lsm.compactor import DELAY_SECONDS_MAX, Shortage
+from garage_lite.core.disk.lsm.compactor import DELAY_SECONDS_MAX, DiskFullBackoff
 from garage_lite.core.limits import MIB
 
 FREE = 100 * MIB
 
 
 def test_a_job_waits_for_clearly_more_room() -> None:
-    shortage = Shortage()
+    shortage = DiskFullBackoff()
     assert "merge" not in shortage and shortage.may_try("merge", 0, 0)
     shortage.failed("merge", FREE, 0)
     assert "merge" in shortage and "flush" not in shortage
@@ -21,7 +21,7 @@ def test_a_job_waits_for_clearly_more_room() -> None:
 
 
 def test_without_more_room_attempts_become_rare() -> None:
-    shortage, now, attempts = Shortage(), 0.0, 0
+    shortage, now, attempts = DiskFullBackoff(), 0.0, 0
     while now < 24 * 3600:
         if shortage.may_try("flush", 0, now):
             shortage.failed("flush", 0, now)

@@ -17,7 +17,7 @@ import pytest
 from garage_lite.core.disk.fs.files import JournalFile, LocalFiles
 from garage_lite.core.disk.lsm import sstable_files
 from garage_lite.core.disk.lsm.snapshot import restore_snapshot
-from garage_lite.core.disk.lsm.sstable_files import SEGMENT_PREFIX
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore, Row
 from garage_lite.core.errors import DamagedRow, DataDirError, DiskFull, StorageFailed, Unavailable
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX
@@ -57,7 +57,7 @@ async def open_real(path: Path, options: MetadataOptions = DEFAULT) -> MetadataS
 async def test_real_files_hold_what_was_written_through_flush_merge_and_reopening(
     tmp_path: Path, fsync: bool
 ) -> None:
-    options = replace(DEFAULT, memtable_bytes=40_000, segment_rows_max=700, fsync=fsync)
+    options = replace(DEFAULT, memtable_bytes=40_000, sstable_rows_max=700, fsync=fsync)
     store = await open_real(tmp_path / "deep" / "meta", options)
     model: Model = {}
     for number in range(150):
@@ -82,7 +82,7 @@ async def test_real_files_hold_what_was_written_through_flush_merge_and_reopenin
     dropped = {k: v for k, v in model.items() if not k.startswith(b"\x10\x00name-01")}
     await store.drop_range(b"\x10\x00name-01", b"\x10\x00name-02")
     check_reads(store, dropped, absent=model)
-    assert store.status().segments > 0 and store.status().failed == ""
+    assert store.status().sstables > 0 and store.status().failed == ""
     await store.close()
     store = await open_real(tmp_path / "deep" / "meta", options)
     check_reads(store, dropped, absent=model)
@@ -96,7 +96,7 @@ async def test_real_files_hold_what_was_written_through_flush_merge_and_reopenin
 
 
 def segments(directory: str) -> list[Path]:
-    return sorted(Path(directory).glob(f"{SEGMENT_PREFIX}*"))
+    return sorted(Path(directory).glob(f"{SSTABLE_PREFIX}*"))
 
 
 async def test_a_full_disk_that_wants_room_even_for_what_is_there(
@@ -328,7 +328,7 @@ async def test_a_journal_leaves_direct_writes_where_they_are_refused(tmp_path: P
     path = str(tmp_path / "j")
     LocalFiles().open(path, OpenMode.CREATE).close()
     file = JournalFile(os.open(path, os.O_RDWR | os.O_DSYNC), direct=True)
-    file._leave_direct()
+    file._disable_direct()
     file.write_at(0, [b"x" * 4096])
     assert file.read_at(1, 3) == b"xxx"
     file.close()

@@ -4,31 +4,31 @@ from __future__ import annotations
 
 import asyncio
 
-from garage_lite.core.net.lan.mdns import GROUP, Surroundings
+from garage_lite.core.net.lan.mdns import GROUP, MdnsResponder
 from garage_lite.core.net.rpc.sockets import multicast_socket
-from garage_lite.core.wire.discovery.dns import Message, address_record, encode
-from garage_lite.core.wire.discovery.mdns import Offer
+from garage_lite.core.wire.discovery.dns import DnsMessage, address_record, encode
+from garage_lite.core.wire.discovery.mdns import ServiceInfo
 from garage_lite.system import SystemClock
 from tests.core.net.mesh.mesh_world import until
 from tests.process import free_ports
 
 
-def node(name: str, host: str, port: int) -> Surroundings:
-    offer = Offer(name, 80, {"st": "new"}, (host,))
-    return Surroundings("garage", lambda: offer, SystemClock(), port)
+def node(name: str, host: str, port: int) -> MdnsResponder:
+    offer = ServiceInfo(name, 80, {"st": "new"}, (host,))
+    return MdnsResponder("garage", lambda: offer, SystemClock(), port)
 
 
 async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
     (port,) = free_ports(1)
     one, other = node("one", "127.0.0.2", port), node("other", "127.0.0.3", port)
     await one.start()
-    await until(lambda: len(one.around()) == 1)
+    await until(lambda: len(one.neighbours()) == 1)
     await other.start()
-    await until(lambda: {each.instance for each in one.around()} == {"one", "other"}, 30)
-    await until(lambda: {each.name for each in other.around()} == {"garage", "garage-2"}, 30)
+    await until(lambda: {each.instance for each in one.neighbours()} == {"one", "other"}, 30)
+    await until(lambda: {each.name for each in other.neighbours()} == {"garage", "garage-2"}, 30)
     assert {one.host, other.host} == {"garage.local", "garage-2.local"}
     await other.stop()
-    await until(lambda: [each.instance for each in one.around()] == ["one"], 30)
+    await until(lambda: [each.instance for each in one.neighbours()] == ["one"], 30)
     await one.stop()
 
 
@@ -37,7 +37,7 @@ async def test_what_another_program_here_says_takes_no_name() -> None:
     (port,) = free_ports(1)
     one = node("one", "127.0.0.2", port)
     claim = address_record(("garage", "local"), "fe80::1", 120)
-    said = encode(Message(answers=(claim,), is_answer=True))
+    said = encode(DnsMessage(answers=(claim,), is_response=True))
     names = []
     await one.start()
     for place in ("127.0.0.1", "127.0.0.2", "127.0.0.3"):
@@ -57,7 +57,9 @@ async def test_a_new_address_of_the_machine_takes_no_name() -> None:
     """A router gave another one, or Wi-Fi came up beside the cable: avahi tells it at once."""
     (port,) = free_ports(1)
     hosts = ["127.0.0.2"]
-    one = Surroundings("garage", lambda: Offer("one", 80, {}, tuple(hosts)), SystemClock(), port)
+    one = MdnsResponder(
+        "garage", lambda: ServiceInfo("one", 80, {}, tuple(hosts)), SystemClock(), port
+    )
     await one.start()
     await until(lambda: one.host is not None)
     hosts.append("127.0.0.3")
@@ -65,7 +67,7 @@ async def test_a_new_address_of_the_machine_takes_no_name() -> None:
     speaker.join(["127.0.0.3"])
     claim = address_record(("garage", "local"), "127.0.0.3", 120)
     for _ in range(20):
-        speaker.send(encode(Message(answers=(claim,), is_answer=True)))
+        speaker.send(encode(DnsMessage(answers=(claim,), is_response=True)))
         await asyncio.sleep(0.1)
     speaker.socket.close()
     assert one.host == "garage.local"

@@ -12,7 +12,7 @@ from typing import cast
 import pytest
 
 from garage_lite.core.net.lan import port_mapping as router_module
-from garage_lite.core.net.lan.port_mapping import NoRouter, PortKeeper, Router
+from garage_lite.core.net.lan.port_mapping import NoRouter, PortMapper, Router
 from garage_lite.core.wire.discovery.port_mapping import RouterRefused, gateway_of
 from garage_lite.system import SystemEntropy
 from tests.core.net.mesh.mesh_world import until
@@ -86,7 +86,7 @@ async def router_of(gateway: Gateway) -> AsyncIterator[Router]:
 async def test_a_port_is_opened_and_closed(pcp: bool, outer: int) -> None:
     gateway = Gateway(pcp)
     async with router_of(gateway) as router:
-        keeper = PortKeeper(lambda: router, lambda: 3901)
+        keeper = PortMapper(lambda: router, lambda: 3901)
         gateway.deaf = 1
         mapping = await keeper.open()
         assert (mapping.host, mapping.port, mapping.seconds) == (OUTSIDE, outer, 7200)
@@ -107,10 +107,10 @@ async def test_a_router_that_refuses_says_why(pcp: bool) -> None:
 async def test_it_is_asked_again_for_as_long_as_somebody_wants_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(router_module, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(router_module, "CHECK_SECONDS", 0.01)
     gateway, wanted = Gateway(True), [False]
     async with router_of(gateway) as router:
-        keeper = PortKeeper(lambda: router, lambda: 3901)
+        keeper = PortMapper(lambda: router, lambda: 3901)
         keeper.start(lambda: wanted[0])
         await asyncio.sleep(0.05)
         assert gateway.open == {}
@@ -132,7 +132,7 @@ async def test_one_that_is_silent_is_no_router(monkeypatch: pytest.MonkeyPatch) 
     assert gateway.deaf == 99 - router_module.TRIES
     nobody: Callable[[], None] = lambda: None  # noqa: E731
     with pytest.raises(NoRouter):
-        await PortKeeper(nobody, lambda: 3901).open()
+        await PortMapper(nobody, lambda: 3901).open()
 
 
 def test_the_gateway_is_read_where_linux_shows_it() -> None:

@@ -12,7 +12,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.net.rpc.session import JSON_API, Request
+from garage_lite.core.net.rpc.session import JSON_API, RpcRequest
 from garage_lite.core.tracing import Span, Tracer
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.system import SystemClock, SystemEntropy
@@ -69,8 +69,8 @@ class MeshNode:
         self.mesh = mesh.serve(self.key, endpoints)
         endpoints.serve("echo", self._echo)
         endpoints.serve(JSON_API, self._echo)
-        endpoints.trace_by(Tracer(SystemClock(), SystemEntropy(), self.spans.append))
-        self.mesh.tell("hostname", lambda: f"host{self.id.hex()[:4]}")
+        endpoints.enable_tracing(Tracer(SystemClock(), SystemEntropy(), self.spans.append))
+        self.mesh.publish_fact("hostname", lambda: f"host{self.id.hex()[:4]}")
         await self.mesh.start(self.kept)
         return self.mesh
 
@@ -79,7 +79,7 @@ class MeshNode:
             mesh, self.mesh = self.mesh, None
             await mesh.stop()
 
-    async def _echo(self, request: Request) -> Any:
+    async def _echo(self, request: RpcRequest) -> Any:
         self.calls.append(request.payload)
         return request.payload
 

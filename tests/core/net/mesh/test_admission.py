@@ -23,7 +23,7 @@ from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.members import Mode
+from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, decode, encode, network_key
 from garage_lite.system import SystemEntropy
@@ -47,7 +47,7 @@ class SetClock:
 
 
 async def admission(
-    kept: Kept, mode: Mode = Mode.SECRET, clock: SetClock | None = None
+    kept: Kept, mode: AdmissionMode = AdmissionMode.SECRET, clock: SetClock | None = None
 ) -> Admission:
     made = Admission(ME.node, mode, (), clock or SetClock(), SystemEntropy())
     await made.load(kept)
@@ -79,12 +79,12 @@ async def test_a_node_can_not_remove_itself() -> None:
 
 async def test_an_invitation_is_good_for_one_node_until_it_expires() -> None:
     kept, clock = Kept(), SetClock()
-    first = await admission(kept, Mode.EXPLICIT, clock)
+    first = await admission(kept, AdmissionMode.EXPLICIT, clock)
     invitation = await first.invite([HERE], 60)
     assert invitation.secret not in kept.rows["invitations"], "the secret itself is not kept"
     assert invitation.expires_s == clock.us // 1_000_000 + 60
     key = network_key(invitation.secret)
-    again = await admission(kept, Mode.EXPLICIT, clock)
+    again = await admission(kept, AdmissionMode.EXPLICIT, clock)
     assert again.network_keys() == [key]
     assert not again.admits(JOINER.node)
     await again.redeem(key, JOINER.node)
@@ -132,7 +132,7 @@ async def test_invitations_are_bounded() -> None:
 
 async def test_an_invitation_is_listed_and_taken_back() -> None:
     kept, clock = Kept(), SetClock()
-    here = await admission(kept, Mode.EXPLICIT, clock)
+    here = await admission(kept, AdmissionMode.EXPLICIT, clock)
     used, kept_open = [await here.invite([HERE], seconds) for seconds in (60, 90)]
     await here.redeem(network_key(used.secret), JOINER.node)
     first, second = here.invitations()
@@ -143,7 +143,7 @@ async def test_an_invitation_is_listed_and_taken_back() -> None:
         with pytest.raises(InvalidArgument, match="no open invitation"):
             await here.revoke(wrong)
     assert await here.revoke(by_joiner[JOINER.node].id[:6]) == by_joiner[JOINER.node]
-    again = await admission(kept, Mode.EXPLICIT, clock)
+    again = await admission(kept, AdmissionMode.EXPLICIT, clock)
     assert again.network_keys() == [network_key(each.secret) for each in (used, kept_open)]
     assert [each.joined for each in again.invitations()] == [None]
     assert again.admits(JOINER.node), "who has joined stays"
@@ -165,7 +165,7 @@ async def joining(invitation: Invitation, key: NodeKey) -> AsyncIterator[RpcClie
 
 
 async def test_join_with_nothing_but_the_string() -> None:
-    async with nodes(2, mode=Mode.EXPLICIT) as (a, b):
+    async with nodes(2, mode=AdmissionMode.EXPLICIT) as (a, b):
         text = encode(await a.running.invite(60))
         async with joining(decode(text), b.key) as client:
             answer = await client.call(JOIN, None)
@@ -191,7 +191,7 @@ async def test_a_wrong_or_old_invitation_opens_nothing() -> None:
 
 
 async def test_explicit_admits_by_name_alone(caplog: pytest.LogCaptureFixture) -> None:
-    async with nodes(3, mode=Mode.EXPLICIT) as (a, b, c):
+    async with nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, c):
         with pytest.raises(PeerFailed, match="not admitted"):
             await a.running.connect_to(b.peer)
         assert not b.running.connected()
@@ -210,7 +210,7 @@ async def test_explicit_admits_by_name_alone(caplog: pytest.LogCaptureFixture) -
 
 
 async def test_a_node_is_restored_by_a_kit_from_before_the_others() -> None:
-    async with nodes(3, mode=Mode.EXPLICIT) as (a, b, c):
+    async with nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, c):
         for each in (b, c):
             await each.running.admission.admit(a.id)
             await a.running.connect_to(each.peer)
@@ -218,10 +218,10 @@ async def test_a_node_is_restored_by_a_kit_from_before_the_others() -> None:
         place = a.running.bound
         await a.stop()
         a.kept.rows.clear()
-        await a.start(mode=Mode.RESTORED, bound=place)
+        await a.start(mode=AdmissionMode.RESTORED, bound=place)
         await full_mesh([a, b, c])
         stranger = MeshNode(9, a.settings)
-        await stranger.start(mode=Mode.SECRET, bound=ANYWHERE)
+        await stranger.start(mode=AdmissionMode.SECRET, bound=ANYWHERE)
         try:
             with pytest.raises(PeerFailed, match="not admitted"):
                 await stranger.running.connect_to(a.peer)

@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 
 from garage_lite.config import from_table
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ClockInsane
 from garage_lite.core.limits import MIB
-from garage_lite.core.net.mesh.clock_monitor import Clocks
+from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
 from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.wire.clock_skew import GRACE_US, ClockState
-from garage_lite.node import World, running_node
+from garage_lite.node import Platform, running_node
 from garage_lite.server.main import _trusted_clock
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import SECRET, MeshNode, full_mesh, nodes, until
@@ -66,17 +66,17 @@ async def test_one_wrong_clock_among_three(
     async with nodes(3) as (a, b, c):
         await restart_with(c, clock, monkeypatch)
         await join_all([a, b, c])
-        wrong, right = Clocks(c.running, clock, 0), Clocks(a.running, SystemClock(), 0)
-        assert wrong.judgement().state is ClockState.INSANE
+        wrong, right = ClockMonitor(c.running, clock, 0), ClockMonitor(a.running, SystemClock(), 0)
+        assert wrong.assess().state is ClockState.INSANE
         assert not wrong.is_sane()
-        assert "24 hours ahead" in c.running.complaints.alarms["clock"]
+        assert "24 hours ahead" in c.running.warnings.alarms["clock"]
         assert right.is_sane()
         assert f"The clock of node {c.id.hex()[:16]} is more than 10 seconds ahead" in caplog.text
         clock.off_us = 0
-        await until(lambda: wrong.judgement().state is ClockState.GOOD)
-        wrong.look()
+        await until(lambda: wrong.assess().state is ClockState.GOOD)
+        wrong.check()
         assert wrong.is_sane()
-        assert "clock" not in c.running.complaints.alarms
+        assert "clock" not in c.running.warnings.alarms
         assert "agrees with its peers' again" in caplog.text
 
 
@@ -85,24 +85,24 @@ async def test_a_clock_that_was_never_set_waits_for_a_peer(monkeypatch: pytest.M
         clock = WrongClock(-20_000 * DAY)
         await restart_with(b, clock, monkeypatch)
         floor_us = SystemClock().now_us() - DAY
-        unset = Clocks(b.running, clock, floor_us)
-        assert unset.judgement().state is ClockState.WAITING
+        unset = ClockMonitor(b.running, clock, floor_us)
+        assert unset.assess().state is ClockState.WAITING
         await join_all([a, b])
-        unset.look()
-        assert unset.judgement().state is ClockState.INSANE
-        assert Clocks(a.running, SystemClock(), floor_us).is_sane(), "who doubts has no vote"
+        unset.check()
+        assert unset.assess().state is ClockState.INSANE
+        assert ClockMonitor(a.running, SystemClock(), floor_us).is_sane(), "who doubts has no vote"
         clock.off_us = 0
-        await until(lambda: unset.judgement().state is ClockState.GOOD)
+        await until(lambda: unset.assess().state is ClockState.GOOD)
 
 
 async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("garage_lite.core.net.mesh.clock_monitor.LOOK_SECONDS", 0.05)
+    monkeypatch.setattr("garage_lite.core.net.mesh.clock_monitor.CHECK_SECONDS", 0.05)
     clock, entropy = WrongClock(-20_000 * DAY), SystemEntropy()
-    config = from_table(settings(tmp_path), None, Flags())
+    config = from_table(settings(tmp_path), None, GlobalFlags())
     mesh = Mesh(MeshSettings(SECRET, None), clock, entropy)
-    world = World(LocalFiles(), clock, entropy, peers=mesh.serve)
+    world = Platform(LocalFiles(), clock, entropy, peers=mesh.serve)
     world.files.make_directory(config.metadata_dir)
     key = load_or_create_node_key(world.files, config.metadata_dir, entropy)
     async with (
@@ -113,20 +113,20 @@ async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
         with pytest.raises(ClockInsane):
             await node.buckets.create(global_alias="photos")
         await mesh.connect_to(peer.peer)
-        await until(lambda: "behind its peers" in mesh.complaints.alarms["clock"])
+        await until(lambda: "behind its peers" in mesh.warnings.alarms["clock"])
         with pytest.raises(ClockInsane):
             await node.buckets.create(global_alias="photos")
         clock.off_us = 0
-        await until(lambda: "clock" not in mesh.complaints.alarms)
+        await until(lambda: "clock" not in mesh.warnings.alarms)
         await node.buckets.create(global_alias="photos")
 
 
 async def test_a_lone_node_takes_its_clock_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
     async with nodes(1) as (a,):
         clock = WrongClock(-20_000 * DAY)
-        alone = Clocks(a.running, clock, SystemClock().now_us())
+        alone = ClockMonitor(a.running, clock, SystemClock().now_us())
         assert not alone.is_sane()
         clock.later_us = GRACE_US
-        alone.look()
+        alone.check()
         assert alone.is_sane()
-        assert "no peer shows another" in a.running.complaints.alarms["clock"]
+        assert "no peer shows another" in a.running.warnings.alarms["clock"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from garage_lite.core.errors import TooBusy
-from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DIALS_MAX, DialBack, ask_peers
+from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DIALS_MAX, DialBack, request_dial_backs
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
-from garage_lite.core.net.rpc.session import Request
+from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from tests.core.net.mesh.mesh_world import MeshNode, address_of, full_mesh, nodes
@@ -15,7 +15,7 @@ from tests.core.net.mesh.mesh_world import MeshNode, address_of, full_mesh, node
 
 def helped_by(node: MeshNode) -> DialBack:
     helper = DialBack(node.running)
-    node.running._endpoints.serve(DIAL_BACK, helper.answer)
+    node.running._endpoints.serve(DIAL_BACK, helper.handle)
     return helper
 
 
@@ -29,7 +29,7 @@ async def test_peers_tell_which_addresses_lead_here() -> None:
         assert isinstance(own, TcpAddress) and isinstance(others, TcpAddress)
         closed = TcpAddress("127.0.0.1", 1)
         cluster = Cluster(a.id, Endpoints(), a.running)
-        (answer,) = await ask_peers(cluster, [own, closed, others], a.running.round_trip)
+        (answer,) = await request_dial_backs(cluster, [own, closed, others], a.running.round_trip)
         assert answer.peer == b.id.hex() and answer.seen == "127.0.0.1"
         assert [tried.reached for tried in answer.tried] == [True, False, False]
         assert "refused" in answer.tried[1].why_not, "nobody is there"
@@ -42,7 +42,7 @@ async def test_nobody_is_made_to_knock_at_doors_all_day() -> None:
         helper = helped_by(b)
         for nonsense in (None, "x", [5], ["x"], ["127.0.0.1:1"] * 99):
             with pytest.raises(WireDamaged):
-                await helper.answer(Request(a.id, nonsense))
-        helper._helped = DIALS_MAX
+                await helper.handle(RpcRequest(a.id, nonsense))
+        helper._in_flight = DIALS_MAX
         with pytest.raises(TooBusy):
-            await helper.answer(Request(a.id, []))
+            await helper.handle(RpcRequest(a.id, []))

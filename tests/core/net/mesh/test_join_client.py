@@ -6,7 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.net.mesh.join_client import JoinFailed, JoinFault, enrol, look
+from garage_lite.core.net.mesh.join_client import (
+    JoinFailed,
+    JoinFault,
+    preview_cluster,
+    redeem_invitation,
+)
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
@@ -20,9 +25,9 @@ SKEW_US_MAX = 60_000_000
 
 async def fault_of(invitation: Invitation, key: object = JOINER) -> JoinFault:
     with pytest.raises(JoinFailed) as caught:
-        await enrol(invitation, key, ENTROPY)  # type: ignore[arg-type]
+        await redeem_invitation(invitation, key, ENTROPY)  # type: ignore[arg-type]
     with pytest.raises(JoinFailed) as looked:
-        await look(invitation, key, CLOCK, ENTROPY)  # type: ignore[arg-type]
+        await preview_cluster(invitation, key, CLOCK, ENTROPY)  # type: ignore[arg-type]
     assert looked.value.fault is caught.value.fault, "looking tells beforehand"
     return caught.value.fault
 
@@ -30,16 +35,18 @@ async def fault_of(invitation: Invitation, key: object = JOINER) -> JoinFault:
 async def test_looking_uses_nothing_up() -> None:
     async with nodes(1) as (a,):
         told = {"hostname": "nantes-1", "garageVersion": "9.9"}
-        a.running.tell("status", lambda: told)
+        a.running.publish_fact("status", lambda: told)
         invitation = await a.running.invite(60)
         for key in (OTHER, JOINER):
-            sight = await look(invitation, key, CLOCK, ENTROPY)
+            sight = await preview_cluster(invitation, key, CLOCK, ENTROPY)
             assert (sight.hostname, sight.version, sight.nodes) == ("nantes-1", "9.9", 1)
             assert abs(sight.skew_us) < SKEW_US_MAX
-        enrolled = await enrol(invitation, JOINER, ENTROPY)
+        enrolled = await redeem_invitation(invitation, JOINER, ENTROPY)
         assert enrolled.rpc_secret == SECRET.hex() and enrolled.peers == [str(a.peer)]
         assert SECRET.hex() not in repr(enrolled)
-        assert await enrol(invitation, JOINER, ENTROPY) == enrolled, "the answer may get lost"
+        assert await redeem_invitation(invitation, JOINER, ENTROPY) == enrolled, (
+            "the answer may get lost"
+        )
         assert await fault_of(invitation, OTHER) is JoinFault.USED
 
 
@@ -48,7 +55,7 @@ async def test_a_dead_address_beside_a_good_one_does_not_matter() -> None:
         invitation = await a.running.invite(60)
         dead = TcpAddress("127.0.0.1", 1)
         both = replace(invitation, addresses=(dead, *invitation.addresses))
-        assert (await enrol(both, JOINER, ENTROPY)).peers == [str(a.peer)]
+        assert (await redeem_invitation(both, JOINER, ENTROPY)).peers == [str(a.peer)]
         nowhere = replace(invitation, addresses=(dead,))
         assert await fault_of(nowhere) is JoinFault.UNREACHABLE
 

@@ -14,7 +14,7 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.net.mesh import mesh, relay
-from garage_lite.core.net.mesh.link import OPENED
+from garage_lite.core.net.mesh.link import WIDE_CIPHERS_FACT
 from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
@@ -24,7 +24,7 @@ from garage_lite.core.tracing import Span, Tracer, current, step
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.cipher import SALSA
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, FrameSender
-from garage_lite.core.wire.handshake import Handshake, Step
+from garage_lite.core.wire.handshake import Handshake, HandshakeStep
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import (
@@ -56,14 +56,14 @@ async def test_one_link_carries_calls_both_ways() -> None:
         assert await a.can_call(b)
         assert await b.can_call(a)
         assert b.calls == [a.id]
-        assert len(a.running._links.of(b.id)) == len(b.running._links.of(a.id)) == 1
+        assert len(a.running._links.links_to(b.id)) == len(b.running._links.links_to(a.id)) == 1
 
 
 async def test_wide_frames_go_to_whom_they_suit() -> None:
     """The second is of a version that knew none, the third has no instructions for AES."""
     async with nodes(3) as (a, old, slow):
-        del old.running._facts[OPENED]
-        slow.running.tell(OPENED, lambda: [SALSA.name])
+        del old.running._facts[WIDE_CIPHERS_FACT]
+        slow.running.publish_fact(WIDE_CIPHERS_FACT, lambda: [SALSA.name])
         for other in (old, slow):
             await a.running.connect_to(other.peer)
         content = random.Random(1).randbytes(1_000_000)
@@ -109,12 +109,12 @@ async def test_a_limit_holds_for_all_links_of_a_node() -> None:
         a, b, c = among
         for other in (b, c):
             await a.running.connect_to(other.peer)
-        a.running.limit(lambda: 1)
+        a.running.set_rate_limit(lambda: 1)
         with contextlib.suppress(CallTimedOut):
             await a.running.call(b.id, "echo", None, timeout=0.5)
         with pytest.raises(CallTimedOut):
             await a.running.call(c.id, "echo", None, timeout=0.1)
-        a.running.limit(lambda: 0)
+        a.running.set_rate_limit(lambda: 0)
         assert await a.can_call(c)
 
 
@@ -417,10 +417,10 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
         try:
             with pytest.raises(PeerFailed, match="Two nodes have the one identity"):
                 await copy.running.connect_to(a.peer)
-            await until(lambda: b.running.complaints.alarms)
+            await until(lambda: b.running.warnings.alarms)
             assert not copy.running.connected()
             assert await a.can_call(b)
-            assert not b.running.complaints.is_twin(), "it was there first"
+            assert not b.running.warnings.has_duplicate_id(), "it was there first"
         finally:
             await copy.stop()
         lines = [line for line in caplog.text.splitlines() if "Two nodes have the one" in line]
@@ -438,16 +438,18 @@ async def test_a_refused_twin_is_one_until_it_is_accepted(
         copy = MeshNode(2, MeshSettings(SECRET, ANYWHERE, bootstrap=(a.peer,)))
         await copy.start()
         try:
-            await until(copy.running.complaints.is_twin)
+            await until(copy.running.warnings.has_duplicate_id)
             with pytest.raises(PeerFailed, match="Two nodes have the one identity"):
                 await a.running._dial_at(b.id, [address_of(copy)])
-            assert copy.running.complaints.is_twin(), "who calls and hangs up accepts nothing"
+            assert copy.running.warnings.has_duplicate_id(), (
+                "who calls and hangs up accepts nothing"
+            )
             await b.stop()
             if who_calls == "the twin":
                 await copy.running.connect_to(a.peer)
             else:
                 await a.running.connect_to(copy.peer)
-            await until(lambda: not copy.running.complaints.is_twin())
+            await until(lambda: not copy.running.warnings.has_duplicate_id())
             assert await a.can_call(copy)
         finally:
             await copy.stop()
@@ -461,7 +463,7 @@ async def test_another_protocol_version_is_refused(caplog: pytest.LogCaptureFixt
         reader, writer = await asyncio.open_connection(place.host, place.port)
         handshake = Handshake(SECRET, key.secret, b"e" * 32, a.id)
         writer.write(handshake.opening)
-        while handshake.step is not Step.DONE:
+        while handshake.step is not HandshakeStep.DONE:
             message = await reader.readexactly(handshake.expected)
             writer.write(handshake.receive(message))
         assert handshake.keys is not None
@@ -483,7 +485,7 @@ async def test_garbage_and_half_handshakes_harm_nobody(caplog: pytest.LogCapture
             writer.close()
         await b.running.connect_to(a.peer)
         assert await b.can_call(a)
-        await until(lambda: a.running.complaints.refused_links == 4)
+        await until(lambda: a.running.warnings.refused_links == 4)
         assert [line for line in caplog.messages if "Refused" in line] == [
             "Refused a connection from 127.0.0.1: it does not hold this cluster's rpc_secret, or is"
             " no node at all"

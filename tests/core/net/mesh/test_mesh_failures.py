@@ -12,13 +12,13 @@ import pytest
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN, MIB
 from garage_lite.core.net.mesh.authorization import HELLO
-from garage_lite.core.net.mesh.link import PING, opened
+from garage_lite.core.net.mesh.link import PING, wide_cipher_names
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.net.rpc.session import CallTimedOut, Request, RpcClient
+from garage_lite.core.net.rpc.session import CallTimedOut, RpcClient, RpcRequest
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.hello import BOOT_BYTES, FACTS_BYTES_MAX, Greeting
-from garage_lite.core.wire.members import Mode
+from garage_lite.core.wire.hello import BOOT_BYTES, FACTS_BYTES_MAX, Hello
+from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import PEERS_MAX
 from garage_lite.system import SystemEntropy
@@ -80,7 +80,7 @@ class Proxy:
 async def freeze(node: MeshNode) -> None:
     """The node answers no ping any more, as a stopped process."""
 
-    async def silent(request: Request) -> Any:
+    async def silent(request: RpcRequest) -> Any:
         await asyncio.Event().wait()
 
     node.running._endpoints.handlers[PING] = silent
@@ -100,13 +100,13 @@ async def test_a_busy_node_is_not_lost() -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
         await a.running.connect_to(b.peer)
 
-        async def busy(request: Request) -> Any:
+        async def busy(request: RpcRequest) -> Any:
             raise PeerFailed("Busy", "this node has too much to do", 503)
 
         b.running._endpoints.handlers[PING] = busy
         await asyncio.sleep(1)
         assert await a.can_call(b)
-        assert len(a.running._links.of(b.id)) == 1
+        assert len(a.running._links.links_to(b.id)) == 1
 
 
 async def test_a_half_open_link_is_noticed_and_replaced() -> None:
@@ -173,7 +173,7 @@ async def test_nonsense_is_refused_and_harms_nobody(endpoint: str, payload: Any)
 @pytest.mark.parametrize("fact", [b"x" * FACTS_BYTES_MAX, [["deep"] * 2000]])
 async def test_who_tells_too_much_is_no_peer(fact: Any) -> None:
     async with nodes(2, ping_seconds=0.3) as (a, b):
-        b.running.tell("much", lambda: fact)
+        b.running.publish_fact("much", lambda: fact)
         with pytest.raises(PeerFailed):
             await b.running.connect_to(a.peer)
         assert not a.running.connected()
@@ -187,10 +187,10 @@ async def test_a_flood_of_links_from_one_peer_leaves_one(
         await b.running.connect_to(a.peer)
         for _ in range(20):
             link = await b.running._open(a.id, address_of(a))
-            await b.running._greet(a.id, link, address_of(a))
+            await b.running._send_hello(a.id, link, address_of(a))
         assert await a.can_call(b)
-        await until(lambda: len(a.running._links.of(b.id)) == 1)
-        await until(lambda: len(b.running._links.of(a.id)) == 1)
+        await until(lambda: len(a.running._links.links_to(b.id)) == 1)
+        await until(lambda: len(b.running._links.links_to(a.id)) == 1)
         assert await a.can_call(b)
         assert await b.can_call(a)
 
@@ -213,10 +213,10 @@ async def test_garbage_after_the_handshake_is_told_in_one_line(
         for _ in range(3):
             async with RpcClient(a.peer, SECRET, SystemEntropy(), key) as bad:
                 if greets:
-                    await bad.call(HELLO, Greeting(bytes(BOOT_BYTES), 1, (), 0).told())
+                    await bad.call(HELLO, Hello(bytes(BOOT_BYTES), 1, (), 0).to_wire())
                 link = bad.session._link
                 if "announced" in why:  # to a receiver of wide frames
-                    link.widen(opened())
+                    link.enable_wide_frames(wide_cipher_names())
                     link.send(b"\0")
                 assert link._transport is not None
                 link._transport.write(sent)
@@ -233,7 +233,10 @@ async def test_who_holds_the_secret_and_is_no_node_keeps_none_out(
 ) -> None:
     """As a node that was removed: it can't greet, but it can open links and leave them open."""
     monkeypatch.setattr("garage_lite.core.net.rpc.listener.LINKS_MAX", 20)
-    async with nodes(3, mode=Mode.EXPLICIT) as (a, b, c), contextlib.AsyncExitStack() as stop:
+    async with (
+        nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, c),
+        contextlib.AsyncExitStack() as stop,
+    ):
         await a.running.admission.admit(b.id)
         await b.running.connect_to(a.peer)
         for _ in range(30):
@@ -253,7 +256,7 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
     async with nodes(2, ping_seconds=0.5) as (a, good):
         await good.running.connect_to(a.peer)
         async with RpcClient(a.peer, SECRET, SystemEntropy(), key) as deaf:
-            await deaf.call(HELLO, Greeting(bytes(BOOT_BYTES), 1, (), 0).told())
+            await deaf.call(HELLO, Hello(bytes(BOOT_BYTES), 1, (), 0).to_wire())
             await until(lambda: key.node in a.running.connected())
             link = deaf.session._link
             assert link._transport is not None
@@ -268,8 +271,8 @@ async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
             (line,) = (each for each in caplog.messages if "Lost node" in each)
             assert f"{key.node.hex()[:16]} at 127.0.0.1: the node does not answer" in line
             budget = a.running._server.budget
-            await until(lambda: budget.take(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN))
-            budget.give(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
+            await until(lambda: budget.try_acquire(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN))
+            budget.release(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
             assert await good.can_call(a)
             link.abort(Unreachable("the test is over"))
             for result in await asyncio.gather(*calls, return_exceptions=True):
@@ -298,7 +301,7 @@ async def test_false_alarms_do_not_fill_the_log(caplog: pytest.LogCaptureFixture
             await b.running.call(a.id, "mesh/alarm", "the sky is falling " * 1000)
         assert len(caplog.records) == 1
         assert len(caplog.records[0].getMessage()) <= 500
-        assert list(a.running.complaints.alarms) == ["identity"]
+        assert list(a.running.warnings.alarms) == ["identity"]
 
 
 async def test_ipv6_and_outgoing_address() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import CallCounts, Cluster, Endpoints, NoPeers, NotConnected
-from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, Reply, Request
+from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, RpcReply, RpcRequest
 from garage_lite.core.wire.mux import PeerFailed
 
 HERE, THERE = NodeId(bytes(32)), NodeId(b"\x5a" * 32)
@@ -31,15 +31,15 @@ async def test_calls_are_counted_by_their_end() -> None:
             await counts.counted("rows/read", THERE, ending(error))
     assert counts.durations.count(LABELS) == 6
     assert list(counts.timeouts.series()) == [(LABELS, 1)]
-    assert list(counts.refused.series()) == [(LABELS, 1)]
-    assert list(counts.unreached.series()) == [(LABELS, 2)]
+    assert list(counts.peer_errors.series()) == [(LABELS, 1)]
+    assert list(counts.network_errors.series()) == [(LABELS, 2)]
 
 
 async def test_only_calls_to_others_are_counted() -> None:
     endpoints = Endpoints()
 
-    async def here(request: Request) -> Reply:
-        return Reply(request.payload)
+    async def here(request: RpcRequest) -> RpcReply:
+        return RpcReply(request.payload)
 
     endpoints.serve("rows/read", here)
     cluster = Cluster(HERE, endpoints, NoPeers())
@@ -47,4 +47,4 @@ async def test_only_calls_to_others_are_counted() -> None:
     with pytest.raises(NotConnected):
         await cluster.call(THERE, "rows/read", 1)
     assert cluster.counts.durations.count(LABELS) == cluster.counts.durations.total == 1
-    assert cluster.counts.unreached[LABELS] == 1
+    assert cluster.counts.network_errors[LABELS] == 1

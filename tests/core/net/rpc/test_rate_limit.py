@@ -10,11 +10,11 @@ from typing import Any, cast
 import pytest
 
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, Uplink
+from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.wire.frames import WIDE_BODY_BYTES_MAX
-from garage_lite.core.wire.mux import Budget
+from garage_lite.core.wire.mux import ReceiveBudget
 from garage_lite.core.wire.send_queue import BULK, NORMAL, URGENT
 from garage_lite.core.workers.runtime.variables import PEER_BANDWIDTH_MIN
 from tests.core.blocks_on_disk import noise
@@ -26,12 +26,12 @@ from tests.sim.harness.network import SimPeers
 class Line:
     """A link that writes down what it takes, and when; its session, with the node's uplink."""
 
-    def __init__(self, uplink: Uplink | None = None, *, writable: bool = True) -> None:
+    def __init__(self, uplink: UplinkLimiter | None = None, *, writable: bool = True) -> None:
         self.writable = writable
         self.body_bytes_max = WIDE_BODY_BYTES_MAX
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.sent: list[tuple[float, bytes]] = []
-        self.session = Session(cast(Link, self), True, {}, Budget(MIB, 64 * MIB))
+        self.session = Session(cast(Link, self), True, {}, ReceiveBudget(MIB, 64 * MIB))
         self.session.uplink = uplink or self.session.uplink
         self.calls: list[asyncio.Task[Any]] = []
 
@@ -60,7 +60,7 @@ async def blocks(taken: Counter[int], number: int) -> AsyncIterator[bytes]:
 
 def test_all_links_together_keep_to_the_rate() -> None:
     async def scenario() -> None:
-        uplink = Uplink()
+        uplink = UplinkLimiter()
         uplink.rate = lambda: 100_000
         lines = [Line(uplink) for _ in range(3)]
         for line in lines:
@@ -79,7 +79,7 @@ def test_all_links_together_keep_to_the_rate() -> None:
 
 def test_priorities_hold_under_a_limit_and_what_is_urgent_never_waits() -> None:
     async def scenario() -> None:
-        uplink = Uplink()
+        uplink = UplinkLimiter()
         uplink.rate = lambda: 20_000
         busy, other = Line(uplink), Line(uplink)
         for _ in range(3):
@@ -108,7 +108,7 @@ def test_blocks_get_through_at_the_least_rate_that_may_be_set(count: int, times:
 
     async def scenario() -> None:
         async with block_cluster() as world:
-            uplink = Uplink()
+            uplink = UplinkLimiter()
             uplink.rate = lambda: times * PEER_BANDWIDTH_MIN
             peers = world.node(0).cluster.peers
             assert isinstance(peers, SimPeers)
@@ -138,7 +138,7 @@ async def test_blocks_that_wait_for_a_slow_line_take_turns() -> None:
         line.call("block", BULK, stream=blocks(taken, number))
     for _ in range(200):
         await asyncio.sleep(0)
-    while line.session._outbox.waiting:
+    while line.session._outbox.queued_bytes:
         line.session._outbox.next_body(64 * KIB)
         line.session._room.set()
         for _ in range(5):
@@ -153,7 +153,7 @@ async def test_a_small_message_does_not_wait_until_blocks_have_made_room() -> No
         line.call("block", BULK, stream=blocks(Counter(), number))
     for _ in range(200):
         await asyncio.sleep(0)
-    assert line.session._outbox.waiting >= STREAMED_BYTES_MAX
+    assert line.session._outbox.queued_bytes >= STREAMED_BYTES_MAX
     line.call("a row", NORMAL)
     for _ in range(5):
         await asyncio.sleep(0)

@@ -18,9 +18,9 @@ from garage_lite.core.net.rpc.session import (
     JSON_API,
     CallTimedOut,
     LinkLost,
-    Reply,
-    Request,
     RpcClient,
+    RpcReply,
+    RpcRequest,
     RpcServer,
     Session,
     operations_handler,
@@ -44,10 +44,10 @@ class Server:
         for name in ("echo", "fail", "hang", "hold", "count", "give", "break_off"):
             self.rpc.serve(name, getattr(self, name))
 
-    async def echo(self, request: Request) -> Any:
+    async def echo(self, request: RpcRequest) -> Any:
         return request.payload
 
-    async def fail(self, request: Request) -> Any:
+    async def fail(self, request: RpcRequest) -> Any:
         raise {
             "caller": NoSuchBucket("no bucket x"),
             "node": QuorumNotReached("1 of 2"),
@@ -55,35 +55,35 @@ class Server:
             "coded": PeerFailed("Teapot", "short and stout", 418),
         }[request.payload]
 
-    async def hang(self, request: Request) -> Any:
+    async def hang(self, request: RpcRequest) -> Any:
         try:
             await asyncio.Event().wait()
         finally:
             self.cancelled += 1
 
-    async def hold(self, request: Request) -> Any:
+    async def hold(self, request: RpcRequest) -> Any:
         await self.release.wait()
         return request.payload
 
-    async def count(self, request: Request) -> Any:
+    async def count(self, request: RpcRequest) -> Any:
         assert request.stream is not None
         return sum([len(piece) async for piece in request.stream])
 
-    async def give(self, request: Request) -> Any:
+    async def give(self, request: RpcRequest) -> Any:
         async def pieces() -> AsyncIterator[bytes]:
             for n in range(request.payload):
                 self.given = n + 1
                 yield bytes([n % 256]) * 50_000
 
-        return Reply("here", pieces())
+        return RpcReply("here", pieces())
 
-    async def break_off(self, request: Request) -> Any:
+    async def break_off(self, request: RpcRequest) -> Any:
         async def pieces() -> AsyncIterator[bytes]:
             yield b"one"
             await asyncio.sleep(0.05)  # what fails at once says so instead of the answer
             raise NoSuchBucket("gone meanwhile")
 
-        return Reply("here", pieces())
+        return RpcReply("here", pieces())
 
     def client(self) -> RpcClient:
         return RpcClient(self.peer, SECRET, SystemEntropy())
@@ -104,7 +104,7 @@ def session(client: RpcClient) -> Session:
 
 def nothing_left(client: RpcClient) -> bool:
     box = session(client)._outbox
-    return not session(client)._calls and not box._lanes and box.waiting == 0
+    return not session(client)._calls and not box._call_queues and box.queued_bytes == 0
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -142,7 +142,7 @@ async def test_errors_come_back(kind: str, code: str, status: int, message: str)
 
 
 async def test_unknown_endpoint_and_unpackable_answer() -> None:
-    async def odd(request: Request) -> Any:
+    async def odd(request: RpcRequest) -> Any:
         return object()
 
     async with serving() as server, server.client() as client:
@@ -298,7 +298,7 @@ async def test_windows_of_streams_are_within_the_budget_too() -> None:
         server.release.set()
         results = await asyncio.gather(*calls, return_exceptions=True)
         assert sum(isinstance(r, PeerFailed) and r.code == "Busy" for r in results) >= 3
-        assert sum(isinstance(r, Reply) for r in results) >= fit - 1
+        assert sum(isinstance(r, RpcReply) for r in results) >= fit - 1
         assert await client.call("echo", bytes(3 * MIB)) == bytes(3 * MIB)
         assert nothing_left(client)
 
@@ -337,7 +337,7 @@ async def test_only_big_frames_leave_the_event_loop(monkeypatch: pytest.MonkeyPa
         return sealing(sender, body)
 
     def open_ready(receiver: FrameReceiver) -> list[bytearray]:
-        big = receiver.held >= OFF_LOOP_BYTES
+        big = receiver.buffered_bytes >= OFF_LOOP_BYTES
         work.add(("opened", big, threading.current_thread().name.partition("_")[0]))
         return opening(receiver)
 
@@ -379,7 +379,7 @@ async def test_a_peer_that_sends_nonsense_loses_its_link_and_nobody_else_does() 
 async def test_the_server_calls_back_on_the_same_link() -> None:
     async with serving() as server, server.client() as client:
 
-        async def ask(request: Request) -> Any:
+        async def ask(request: RpcRequest) -> Any:
             return f"{request.payload} from {request.peer.hex()[:8]}"
 
         session(client)._handlers = {"ask": ask}

@@ -14,12 +14,12 @@ import pytest
 
 from garage_lite.core.errors import StartupError
 from garage_lite.core.limits import KIB
-from garage_lite.core.net.mesh.link import opened
+from garage_lite.core.net.mesh.link import wide_cipher_names
 from garage_lite.core.net.rpc import listener, transport
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.listener import Listener
 from garage_lite.core.net.rpc.sockets import listening_socket
-from garage_lite.core.net.rpc.transport import SUITABLE_BYTES_MIN, Link, Unreachable, connect
+from garage_lite.core.net.rpc.transport import ADAPTIVE_FRAME_BYTES_MIN, Link, Unreachable, connect
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.address import Address, Peer, TcpAddress, UnixAddress
 from garage_lite.core.wire.frames import WIDE_BODY_BYTES_MAX, WireDamaged
@@ -185,11 +185,11 @@ async def test_a_silent_server_is_not_waited_for(monkeypatch: pytest.MonkeyPatch
 
 async def test_a_flood_of_strangers_keeps_no_friend_out() -> None:
     async with serving() as server:
-        size = listener.STRANGERS_MAX + 40
+        size = listener.HANDSHAKES_MAX + 40
         crowd = await asyncio.to_thread(lambda: [server.raw() for _ in range(size)])
         try:
             await server.refused(40)
-            assert len(server.listener._strangers) <= listener.STRANGERS_MAX
+            assert len(server.listener._handshaking) <= listener.HANDSHAKES_MAX
             assert (await server.dial()).link.is_up
         finally:
             for sock in crowd:
@@ -202,7 +202,7 @@ async def test_links_have_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
     async with serving() as server:
         links = [(await server.dial()).link for _ in range(3)]
         for user in server.users:
-            user.link.is_greeted = True
+            user.link.is_mesh_peer = True
         with pytest.raises(Unreachable):
             await server.dial()
         assert all(link.is_up for link in links)
@@ -217,7 +217,7 @@ async def test_a_slow_line_gets_small_frames_and_a_fast_one_wide_ones(
 ) -> None:
     async with serving() as server:
         link = (await server.dial()).link
-        link.widen(opened())
+        link.enable_wide_frames(wide_cipher_names())
         loop = asyncio.get_running_loop()
 
         def held_up_for(seconds: float) -> int:
@@ -232,7 +232,7 @@ async def test_a_slow_line_gets_small_frames_and_a_fast_one_wide_ones(
         assert [held_up_for(0.001) for _ in range(4)][-1] == WIDE_BODY_BYTES_MAX
         assert held_up_for(0.1) == WIDE_BODY_BYTES_MAX
         assert held_up_for(2) == WIDE_BODY_BYTES_MAX // 2
-        assert [held_up_for(2) for _ in range(9)][-1] == SUITABLE_BYTES_MIN
+        assert [held_up_for(2) for _ in range(9)][-1] == ADAPTIVE_FRAME_BYTES_MIN
         link.close()
 
 

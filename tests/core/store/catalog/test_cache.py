@@ -13,8 +13,8 @@ from garage_lite.core.errors import InvalidArgument, NoSuchBucket, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Alias, Bucket, Permission
-from garage_lite.core.model.rowkeys import Table, everywhere_row
-from garage_lite.core.store.catalog.cache import Directory
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from tests.core.tables_on_disk import TablesOnDisk
 
@@ -22,16 +22,16 @@ RED, BLUE = BucketId(b"\x01" * 32), BucketId(b"\x01\x02" * 16)
 
 
 def bucket_row(bucket: Bucket) -> Update:
-    return Update(everywhere_row(Table.BUCKET, bucket.id), bucket.encode())
+    return Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
 
 
 def alias_row(name: str, target: BucketId | None, stamp: int = 1) -> Update:
-    key = everywhere_row(Table.ALIAS, name.encode())
+    key = catalog_row(Table.ALIAS, name.encode())
     return Update(key, Alias(Lww(stamp, target)).encode())
 
 
 def key_row(key: AccessKey) -> Update:
-    return Update(everywhere_row(Table.KEY, key.id.encode()), key.encode())
+    return Update(catalog_row(Table.KEY, key.id.encode()), key.encode())
 
 
 def local(name: str, target: BucketId) -> LwwMap[str]:
@@ -50,8 +50,8 @@ ROWS = [
 ]
 
 
-def told(*rows: Update) -> Directory:
-    directory = Directory()
+def told(*rows: Update) -> CatalogCache:
+    directory = CatalogCache()
     for row in rows:
         directory.refresh(*row)
     return directory
@@ -135,12 +135,12 @@ def test_rows_that_are_dropped_are_forgotten() -> None:
 
 
 def test_other_tables_are_passed_over_and_damage_is_an_error() -> None:
-    directory = told(Update(everywhere_row(Table.OBJECT, b"x"), b"garbage"))
+    directory = told(Update(catalog_row(Table.OBJECT, b"x"), b"garbage"))
     assert directory.buckets() == []
     with pytest.raises(StorageFailed):
-        directory.refresh(everywhere_row(Table.BUCKET, RED), b"garbage")
+        directory.refresh(catalog_row(Table.BUCKET, RED), b"garbage")
     with pytest.raises(StorageFailed):
-        directory.refresh(everywhere_row(Table.KEY, b"\xff"), key_row(ROWS_KEY).value)
+        directory.refresh(catalog_row(Table.KEY, b"\xff"), key_row(ROWS_KEY).value)
 
 
 ROWS_KEY = AccessKey("GKone", "s", 7)
@@ -149,7 +149,7 @@ ROWS_KEY = AccessKey("GKone", "s", 7)
 async def test_it_loads_what_is_stored_and_follows_what_is_written(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
     await disk.tables.write(ROWS[:3])
-    directory = await Directory.load(disk.tables)
+    directory = await CatalogCache.load(disk.tables)
     assert directory.resolve("red").id == RED
     await disk.tables.write(ROWS[3:])
     assert directory.resolve("blue").id == BLUE

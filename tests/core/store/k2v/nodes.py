@@ -11,15 +11,15 @@ from __future__ import annotations
 
 from typing import Self
 
-from garage_lite.core.cluster.sync.recovery import Recovering
+from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.k2v import Context, Counts, Item
-from garage_lite.core.model.rowkeys import Table, everywhere_row, k2v_prefix
+from garage_lite.core.model.rowkeys import Table, catalog_row, k2v_prefix
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.store.k2v.ranges import Range, Room
-from garage_lite.core.store.k2v.service import Insert, K2v, Kind
+from garage_lite.core.store.k2v.ranges import K2vRange, ResponseReservation
+from garage_lite.core.store.k2v.service import Insert, ItemFilter, K2v
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.replicas import Replicas
 from tests.sim.harness.files import SimFiles
@@ -32,14 +32,14 @@ class K2vNodes(Replicas):
     """`w.k2v[n]` is the K2V of node n."""
 
     k2v: list[K2v]
-    recovering: list[Recovering]
+    recovering: list[RecoveryTracker]
 
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         self.k2v, self.recovering = [], []
         for number in range(self.count):
             self._begin(number)
-        bucket = Update(everywhere_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1).encode())
+        bucket = Update(catalog_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1).encode())
         await self[0].write([bucket])
         return self
 
@@ -50,8 +50,8 @@ class K2vNodes(Replicas):
 
     def _begin(self, number: int) -> None:
         member = self.members[number]
-        recovering = Recovering(member.store, NodeState(member.tables), member.layout)
-        recovering.became_sure()
+        recovering = RecoveryTracker(member.store, NodeState(member.tables), member.layout)
+        recovering.confirm()
         made = K2v(member.replica, member.tables, member.layout, member.cluster, recovering)
         self.k2v[number:] = [made, *self.k2v[number + 1 :]]
         self.recovering[number:] = [recovering, *self.recovering[number + 1 :]]
@@ -88,14 +88,14 @@ class K2vNodes(Replicas):
         return sorted((await self.get(node, name, pk)).values(), key=repr)
 
     async def names(
-        self, node: int, wanted: Range | None = None, kind: Kind | None = None
+        self, node: int, wanted: K2vRange | None = None, kind: ItemFilter | None = None
     ) -> list[bytes]:
-        wanted, kind = wanted or Range(), kind or Kind()
-        page = await self.k2v[node].items(BUCKET, PK, wanted, kind, Room())
+        wanted, kind = wanted or K2vRange(), kind or ItemFilter()
+        page = await self.k2v[node].items(BUCKET, PK, wanted, kind, ResponseReservation())
         return [name for name, _ in page.entries]
 
-    async def index(self, node: int, wanted: Range | None = None) -> dict[bytes, Counts]:
-        page = await self.k2v[node].index(BUCKET, wanted or Range(), Room())
+    async def index(self, node: int, wanted: K2vRange | None = None) -> dict[bytes, Counts]:
+        page = await self.k2v[node].index(BUCKET, wanted or K2vRange(), ResponseReservation())
         return dict(page.entries)
 
     def held(self, node: int, name: bytes, pk: bytes = PK) -> Item:

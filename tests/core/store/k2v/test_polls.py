@@ -10,10 +10,10 @@ import pytest
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.limits import K2V_CHANGES_MAX, K2V_POLLS_MAX
-from garage_lite.core.model.k2v import Marker
+from garage_lite.core.model.k2v import SeenMarker
 from garage_lite.core.store.k2v import subscriptions
-from garage_lite.core.store.k2v.polls import NEWS, Seen
-from garage_lite.core.store.k2v.ranges import Range
+from garage_lite.core.store.k2v.polls import NEWS, RangePollResult
+from garage_lite.core.store.k2v.ranges import K2vRange
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.k2v.subscriptions import CHANGES
 from tests.core.cluster.rows import simulated
@@ -31,11 +31,11 @@ async def within(seconds: float, work: Awaitable[T]) -> T:
 async def poll_range(
     w: K2vNodes,
     node: int,
-    marker: Marker | None,
+    marker: SeenMarker | None,
     seconds: float = 300,
-    wanted: Range | None = None,
-) -> Seen | None:
-    return await w.k2v[node].poll_range(BUCKET, PK, wanted or Range(), marker, seconds)
+    wanted: K2vRange | None = None,
+) -> RangePollResult | None:
+    return await w.k2v[node].poll_range(BUCKET, PK, wanted or K2vRange(), marker, seconds)
 
 
 @NODES
@@ -88,7 +88,7 @@ async def test_a_node_that_holds_nothing_is_woken_too() -> None:
         await w.put(0, b"a", b"one")
         seen = (await w.get(3, b"a")).context
         poll = asyncio.ensure_future(w.k2v[3].poll(BUCKET, PK, b"a", seen, 300))
-        ranged = asyncio.ensure_future(poll_range(w, 3, Marker(items={b"a": seen})))
+        ranged = asyncio.ensure_future(poll_range(w, 3, SeenMarker(items={b"a": seen})))
         await asyncio.sleep(100)
         await w.put(1, b"a", b"two", seen)
         item, found = await within(1, asyncio.gather(poll, ranged))
@@ -188,7 +188,7 @@ async def test_only_the_range_counts(nodes: int) -> None:
     async with K2vNodes(nodes) as w:
         whole = await poll_range(w, 0, None)
         assert whole is not None
-        part = Range(prefix=b"b", start=b"b2", end=b"b4")
+        part = K2vRange(prefix=b"b", start=b"b2", end=b"b4")
         poll = asyncio.ensure_future(poll_range(w, 0, whole.marker, wanted=part))
         for name in (b"a", b"b", b"b1", b"b4", b"c"):
             await w.put(0, name, b"v")

@@ -24,10 +24,10 @@ from garage_lite.core.limits import (
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.k2v import Counts
-from garage_lite.core.model.rowkeys import Table, everywhere_row
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.buckets import Buckets
-from garage_lite.core.store.k2v.ranges import Range, Room, Rooms
-from garage_lite.core.store.k2v.service import Insert, Kind
+from garage_lite.core.store.k2v.ranges import K2vRange, ResponseBudget, ResponseReservation
+from garage_lite.core.store.k2v.service import Insert, ItemFilter
 from garage_lite.core.table.schema import Update
 from tests.core.cluster.rows import simulated
 from tests.core.store.k2v.nodes import BUCKET, PK, K2vNodes
@@ -94,7 +94,7 @@ async def test_limits(nodes: int) -> None:
         await w.put(0, longest, b"v", pk=longest)
         assert await w.values(-1, longest, longest) == [b"v"]
         with pytest.raises(InvalidArgument, match="limit"):
-            await w.k2v[0].items(BUCKET, PK, Range(), Kind(), Room(10_000))
+            await w.k2v[0].items(BUCKET, PK, K2vRange(), ItemFilter(), ResponseReservation(10_000))
 
 
 @simulated
@@ -102,7 +102,7 @@ async def test_nothing_is_written_to_a_bucket_that_is_gone() -> None:
     for nodes in (1, 3):
         async with K2vNodes(nodes) as w:
             row = Update(
-                everywhere_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1, deleted=True).encode()
+                catalog_row(Table.BUCKET, BUCKET), Bucket(BUCKET, 1, deleted=True).encode()
             )
             await w[0].write([row])
             for node in range(nodes):
@@ -121,22 +121,22 @@ async def test_a_bucket_with_items_is_not_empty(nodes: int) -> None:
         assert not await w.k2v[-1].holds_any(BucketId(bytes(32)))
         with pytest.raises(Exception, match="K2V items"):
             await buckets.delete(BUCKET)
-        assert await w.k2v[0].delete(BUCKET, PK, Range()) == 1
+        assert await w.k2v[0].delete(BUCKET, PK, K2vRange()) == 1
         assert not await w.k2v[0].holds_any(BUCKET)
 
 
 def test_big_answers_share_their_room() -> None:
-    rooms = Rooms(10)
-    with rooms.room() as one, rooms.room() as other:
+    rooms = ResponseBudget(10)
+    with rooms.reserve() as one, rooms.reserve() as other:
         one.take(6)
         with pytest.raises(Unavailable):
             other.take(5)
         one.take(-2)
         other.take(5)
-    with rooms.room() as later:
+    with rooms.reserve() as later:
         later.take(10)
     with pytest.raises(InvalidArgument):
-        Room(3).take(4)
+        ResponseReservation(3).take(4)
 
 
 # --- who stamps, and what he may never do again
@@ -220,20 +220,26 @@ async def test_pages_forwards_and_backwards(nodes: int) -> None:
         names = [b"a", b"b1", b"b2", b"b\xc3\xa9", b"c"]
         await w.k2v[0].insert(BUCKET, [Insert(PK, name, b"v") for name in names])
         assert await w.names(-1) == names
-        assert await w.names(-1, Range(reverse=True)) == names[::-1]
-        assert await w.names(-1, Range(prefix=b"b")) == names[1:4]
-        assert await w.names(-1, Range(prefix=b"b", reverse=True)) == names[3:0:-1]
-        assert await w.names(-1, Range(start=b"b2", end=b"c")) == names[2:4]
-        assert await w.names(-1, Range(start=b"b2", end=b"a", reverse=True)) == [b"b2", b"b1"]
-        assert await w.names(-1, Range(start=b"c", end=b"a")) == []
-        page = await w.k2v[0].items(BUCKET, PK, Range(limit=2), Kind(), Room())
+        assert await w.names(-1, K2vRange(reverse=True)) == names[::-1]
+        assert await w.names(-1, K2vRange(prefix=b"b")) == names[1:4]
+        assert await w.names(-1, K2vRange(prefix=b"b", reverse=True)) == names[3:0:-1]
+        assert await w.names(-1, K2vRange(start=b"b2", end=b"c")) == names[2:4]
+        assert await w.names(-1, K2vRange(start=b"b2", end=b"a", reverse=True)) == [b"b2", b"b1"]
+        assert await w.names(-1, K2vRange(start=b"c", end=b"a")) == []
+        page = await w.k2v[0].items(
+            BUCKET, PK, K2vRange(limit=2), ItemFilter(), ResponseReservation()
+        )
         assert [name for name, _ in page.entries] == names[:2] and page.next_start == b"b2"
-        page = await w.k2v[0].items(BUCKET, PK, Range(limit=4, reverse=True), Kind(), Room())
+        page = await w.k2v[0].items(
+            BUCKET, PK, K2vRange(limit=4, reverse=True), ItemFilter(), ResponseReservation()
+        )
         assert [name for name, _ in page.entries] == names[:0:-1] and page.next_start == b"a"
-        page = await w.k2v[0].items(BUCKET, PK, Range(limit=5), Kind(), Room())
+        page = await w.k2v[0].items(
+            BUCKET, PK, K2vRange(limit=5), ItemFilter(), ResponseReservation()
+        )
         assert page.next_start is None
         with pytest.raises(InvalidArgument):
-            await w.names(0, Range(prefix=b"b", start=b"c"))
+            await w.names(0, K2vRange(prefix=b"b", start=b"c"))
 
 
 @NODES
@@ -246,12 +252,12 @@ async def test_kinds_of_items(nodes: int) -> None:
         await w.put(0, b"gone", b"v")
         await w.put(0, b"gone", None, (await w.get(0, b"gone")).context)
         assert await w.names(-1) == [b"plain", b"torn"]
-        assert await w.names(-1, kind=Kind(conflicts_only=True)) == [b"torn"]
-        assert await w.names(-1, kind=Kind(tombstones=True)) == [b"gone", b"plain", b"torn"]
+        assert await w.names(-1, kind=ItemFilter(conflicts_only=True)) == [b"torn"]
+        assert await w.names(-1, kind=ItemFilter(tombstones=True)) == [b"gone", b"plain", b"torn"]
         assert await w.index(0) == {PK: Counts(entries=2, conflicts=1, values=3, total_bytes=5)}
-        assert await w.k2v[0].delete(BUCKET, PK, Range(prefix=b"t")) == 1
-        assert await w.k2v[0].delete(BUCKET, PK, Range()) == 1
-        assert await w.names(-1, kind=Kind(tombstones=True)) == [b"gone", b"plain", b"torn"]
+        assert await w.k2v[0].delete(BUCKET, PK, K2vRange(prefix=b"t")) == 1
+        assert await w.k2v[0].delete(BUCKET, PK, K2vRange()) == 1
+        assert await w.names(-1, kind=ItemFilter(tombstones=True)) == [b"gone", b"plain", b"torn"]
         assert await w.index(0) == {}
 
 
@@ -262,13 +268,13 @@ async def test_the_index_has_pages_too(nodes: int) -> None:
         names = sorted([b"", b"\x00", b"\x00\x01", b"a", b"a\x00", b"a\x00b", b"ab", b"b"])
         await w.k2v[0].insert(BUCKET, [Insert(name, b"sk", b"v") for name in names])
         assert list(await w.index(-1)) == names
-        assert list(await w.index(-1, Range(reverse=True))) == names[::-1]
-        assert list(await w.index(-1, Range(prefix=b"a"))) == names[3:7]
-        assert list(await w.index(-1, Range(prefix=b"a", reverse=True))) == names[6:2:-1]
-        assert list(await w.index(-1, Range(start=b"a\x00", end=b"b"))) == names[4:7]
-        backwards = Range(start=b"a\x00", end=b"\x00", reverse=True)
+        assert list(await w.index(-1, K2vRange(reverse=True))) == names[::-1]
+        assert list(await w.index(-1, K2vRange(prefix=b"a"))) == names[3:7]
+        assert list(await w.index(-1, K2vRange(prefix=b"a", reverse=True))) == names[6:2:-1]
+        assert list(await w.index(-1, K2vRange(start=b"a\x00", end=b"b"))) == names[4:7]
+        backwards = K2vRange(start=b"a\x00", end=b"\x00", reverse=True)
         assert list(await w.index(-1, backwards)) == [b"a\x00", b"a", b"\x00\x01"]
-        page = await w.k2v[0].index(BUCKET, Range(limit=3), Room())
+        page = await w.k2v[0].index(BUCKET, K2vRange(limit=3), ResponseReservation())
         assert len(page.entries) == 3 and page.next_start == names[3]
 
 
@@ -296,7 +302,7 @@ def test_ranges_are_what_a_sorted_list_says(
 
     if start is not None:
         start = (prefix or "") + start
-    wanted = Range(raw(prefix), raw(start), raw(end), limit, reverse)
+    wanted = K2vRange(raw(prefix), raw(start), raw(end), limit, reverse)
 
     def inside(name: bytes) -> bool:
         first, last = raw(start), raw(end)
@@ -313,12 +319,12 @@ def test_ranges_are_what_a_sorted_list_says(
         async with K2vNodes(1) as w:
             await w.k2v[0].insert(BUCKET, [Insert(PK, name, b"v") for name in names])
             await w.k2v[0].insert(BUCKET, [Insert(name, b"sk", b"v") for name in names])
-            page = await w.k2v[0].items(BUCKET, PK, wanted, Kind(), Room())
+            page = await w.k2v[0].items(BUCKET, PK, wanted, ItemFilter(), ResponseReservation())
             found = [name for name, _ in page.entries]
             assert found == (expected if limit is None else expected[:limit])
             left = [] if limit is None else expected[limit:]
             assert page.next_start == (left[0] if left else None)
-            index = await w.index(0, Range(raw(prefix), raw(start), raw(end), None, reverse))
+            index = await w.index(0, K2vRange(raw(prefix), raw(start), raw(end), None, reverse))
             index.pop(PK, None)
             assert list(index) == expected
 

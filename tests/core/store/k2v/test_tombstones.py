@@ -7,16 +7,16 @@ import asyncio
 from garage_lite.core.model.k2v import Counts, Item
 from garage_lite.core.model.rowkeys import k2v_counter_row, k2v_prefix
 from garage_lite.core.table.schema import Update
-from garage_lite.core.table.tombstones import TURN_US
+from garage_lite.core.table.tombstones import STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from tests.core.cluster.rows import simulated
 from tests.core.cluster.syncing import Syncing
 from tests.core.store.k2v.nodes import BUCKET, PK
 
 PREFIX = k2v_prefix(BUCKET, PK)
-LATER_MS = 3 * TURN_US // 1000
-FIRST = Item().written(1, 5, b"value", {})
-DELETED = FIRST.written(2, 6, None, FIRST.context)
+LATER_MS = 3 * STAGGER_US // 1000
+FIRST = Item().with_write(1, 5, b"value", {})
+DELETED = FIRST.with_write(2, 6, None, FIRST.context)
 
 
 def counted(w: Syncing, node: int) -> Counts | None:
@@ -32,7 +32,7 @@ async def plant(w: Syncing, node: int, name: bytes, item: Item) -> None:
 async def test_replicas_tell_each_other_what_they_have_missed() -> None:
     async with Syncing(3) as w:
         await asyncio.sleep(1)
-        beside = Item().written(2, 7, b"beside", {})
+        beside = Item().with_write(2, 7, b"beside", {})
         await plant(w, 0, b"a", FIRST)
         await plant(w, 1, b"a", beside)
         await w.rounds()
@@ -69,7 +69,7 @@ async def test_who_writes_to_a_deleted_item_keeps_it() -> None:
         await asyncio.sleep(1)
         for node in range(3):
             await plant(w, node, b"a", DELETED)
-        await plant(w, 1, b"a", Item().written(1, 9, b"new", {}))
+        await plant(w, 1, b"a", Item().with_write(1, 9, b"new", {}))
         w.pass_time(TOMBSTONE_DELAY_MS + LATER_MS)
         await w.sweep()
         w.pass_time(LATER_MS)

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import stamp_of
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import timestamp_of
 from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.table.prefix_skip import Fold, FoldedRows, Run, runs_of
-from garage_lite.core.table.read_merge import Answer, join
+from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun, runs_of
+from garage_lite.core.table.read_merge import ReadResponse, merge_responses
 from tests.core.store.listing.test_service import (
     BUCKET,
     DELIMITERS,
@@ -39,13 +39,13 @@ class Replicated:
     among: tuple[int, ...] = (0, 1, 2)
     asked: int = 0
     sent: int = 0
-    alone: bool = field(default=False, init=False)
+    single_node: bool = field(default=False, init=False)
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         self.asked += 1
         names = self.random.sample(self.among, 2)
         answers = {name: self._answer(name, start, end, fold, most) for name in names}
-        joined = join(answers, start)
+        joined = merge_responses(answers, start)
         for name, rows in joined.lacking.items():
             self.replicas[name].update(rows)
         runs = runs_of(joined, start, end)
@@ -57,14 +57,16 @@ class Replicated:
             assert following is None or run.past <= following.first
         return runs
 
-    def _answer(self, name: int, start: bytes, end: bytes, fold: Fold, most: int) -> Answer:
+    def _answer(
+        self, name: int, start: bytes, end: bytes, fold: Delimiter, most: int
+    ) -> ReadResponse:
         rows = sorted(row for row in self.replicas[name].items() if start <= row[0] < end)
-        folded = FoldedRows(fold, start, min(most, self.most))
+        folded = PrefixSkipper(fold, start, min(most, self.most))
         for at in range(0, len(rows), self.batch):
             if not folded.done:
                 some = rows[at : at + self.batch]
                 folded.feed([key for key, _ in some], [value for _, value in some])
-        answer = folded.answer(())
+        answer = folded.response(())
         self.sent += len(answer.rows)
         return answer
 
@@ -89,7 +91,7 @@ def spread(model: Model, random: Random, batch: int, most: int) -> Replicated:
     replicas: list[dict[bytes, bytes]] = [{}, {}, {}]
     for bucket in (BUCKET, *NEIGHBOURS):
         for key, value in (model if bucket == BUCKET else foreign).rows(bucket):
-            known = ObjectVersion.decode(stamp_of(key), value)
+            known = ObjectVersion.decode(timestamp_of(key), value)
             before = known._replace(removed=False).encode()
             one, two, three = random.sample(replicas, 3)
             one[key] = two[key] = value
@@ -168,7 +170,7 @@ async def test_pages_of_versions_are_those_of_all_rows(
 
 def folders(count: int, each: int) -> Model:
     names = [b"%04d/%02d" % (folder, n) for folder in range(count) for n in range(each)]
-    return Model({name: [version(1, floor=Floor.ALL)] for name in names})
+    return Model({name: [version(1, floor=Supersedes.ALL)] for name in names})
 
 
 def alike(model: Model) -> Replicated:
@@ -191,7 +193,7 @@ async def test_what_is_deleted_at_one_replica_alone_costs_a_question_where_it_st
     model = folders(3, 2)
     rows = alike(model)
     for name in (b"0000/00", b"0001/00", b"0001/01"):
-        model.versions[name].insert(0, version(2, Kind.DELETE_MARKER, floor=Floor.ALL))
+        model.versions[name].insert(0, version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL))
     rows.replicas[0] = dict(model.rows())
     rows.replicas[2] = dict(model.rows())
     rows.among = (0, 1)
@@ -206,8 +208,11 @@ async def test_what_is_deleted_at_one_replica_alone_costs_a_question_where_it_st
 
 async def test_a_page_that_begins_below_what_replaces_a_floor_lists_what_is_under_it() -> None:
     """Read alone, the replaced version would remove the one below it."""
-    first, floor = version(1, null=False), version(2, Kind.DELETE_MARKER, floor=Floor.ALL)
-    rows = alike(Model({b"key": [version(3, null=False, replaces=floor.stamp), floor, first]}))
+    first, floor = (
+        version(1, null=False),
+        version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL),
+    )
+    rows = alike(Model({b"key": [version(3, null=False, replaces=floor.timestamp), floor, first]}))
     page = await Listing(rows).versions(BUCKET, delimiter=b"/", limit=1)
     assert page.next is not None
     key_marker, version_marker = page.next
@@ -222,7 +227,7 @@ async def test_replicas_that_each_take_another_removed_key_for_alive_list_nothin
     replicas = []
     for removed in (b"0000/01", b"0000/00"):
         known = Model(dict(model.versions))
-        gone = version(2, Kind.DELETE_MARKER, floor=Floor.ALL)
+        gone = version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
         known.versions[removed] = [gone, *model.versions[removed]]
         replicas.append(dict(known.rows()))
     for versions in (False, True):

@@ -13,16 +13,16 @@ from hypothesis import strategies as st
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import (
-    Floor,
-    Kind,
     ObjectMeta,
     ObjectVersion,
-    survivors,
+    Supersedes,
+    VersionKind,
+    live_versions,
 )
-from garage_lite.core.model.rowkeys import Stamp, object_prefix, object_row
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.table.prefix_skip import Fold, Run
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 
 BUCKET = BucketId(b"\xff" * 32)
 NEIGHBOURS = (BucketId(b"\xff" * 31 + b"\xfe"), BucketId(b"\x00" * 32))
@@ -36,7 +36,7 @@ class SortedRows:
     batch: int = 32
     scans: int = 0
     rows_read: int = 0
-    alone: bool = field(default=True, init=False)
+    single_node: bool = field(default=True, init=False)
 
     def __post_init__(self) -> None:
         self.rows.sort()
@@ -56,7 +56,7 @@ class SortedRows:
                 yield [], []
             yield [key for key, _ in rows], [value for _, value in rows]
 
-    async def folded(self, start: bytes, end: bytes, fold: Fold, most: int) -> list[Run]:
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         raise AssertionError("there are no other replicas")
 
     async def versions(
@@ -74,13 +74,13 @@ class Model:
 
     def rows(self, bucket: BucketId = BUCKET) -> list[tuple[bytes, bytes]]:
         return [
-            (object_row(object_prefix(bucket, key), version.stamp), version.encode())
+            (object_row(object_prefix(bucket, key), version.timestamp), version.encode())
             for key, versions in self.versions.items()
             for version in versions
         ]
 
     def objects(self) -> list[tuple[bytes, ObjectVersion]]:
-        current = [(key, survivors(self.versions[key])[:1]) for key in sorted(self.versions)]
+        current = [(key, live_versions(self.versions[key])[:1]) for key in sorted(self.versions)]
         return [(key, alive[0]) for key, alive in current if alive and alive[0].has_data]
 
     def items(self, prefix: bytes, delimiter: bytes) -> list[tuple[bytes, ListEntry | None]]:
@@ -100,7 +100,7 @@ class Model:
         """(key, version id, is latest), newest first, and (common prefix, None, False)."""
         listed: list[tuple[bytes, str | None, bool]] = []
         for key in sorted(self.versions):
-            shown = [v for v in survivors(self.versions[key]) if not v.is_tombstone]
+            shown = [v for v in live_versions(self.versions[key]) if not v.is_tombstone]
             group = _group(key, prefix, delimiter)
             if group is not None and shown:
                 if (group, None, False) not in listed:
@@ -116,9 +116,9 @@ def _group(key: bytes, prefix: bytes, delimiter: bytes) -> bytes | None:
     return prefix + key[len(prefix) :].split(delimiter)[0] + delimiter
 
 
-def version(number: int, kind: Kind = Kind.INLINE, **fields: object) -> ObjectVersion:
+def version(number: int, kind: VersionKind = VersionKind.INLINE, **fields: object) -> ObjectVersion:
     """The `number`-th version of a key: higher is newer."""
-    stamp = Stamp(10**15 + number, 0, VersionId(number.to_bytes(16, "big")))
+    stamp = VersionTimestamp(10**15 + number, 0, VersionId(number.to_bytes(16, "big")))
     plain = ObjectVersion(stamp, kind, 10**12 + number, number, number.to_bytes(16, "big"))
     return plain._replace(**fields)  # type: ignore[arg-type]
 
@@ -130,8 +130,8 @@ DELIMITERS = st.sampled_from([b"", b"/", b"//", b"a", b"\x00", b"\xff", b"/a", b
 
 
 FLOORS = {
-    True: st.sampled_from([Floor.NULL, Floor.ALL]),
-    False: st.sampled_from([Floor.NONE, Floor.NONE, Floor.NULL, Floor.ALL]),
+    True: st.sampled_from([Supersedes.NULL, Supersedes.ALL]),
+    False: st.sampled_from([Supersedes.NONE, Supersedes.NONE, Supersedes.NULL, Supersedes.ALL]),
 }
 """By whether a version is null: a null version removes at least the null ones below it."""
 
@@ -142,12 +142,16 @@ def histories(draw: st.DrawFn) -> list[ObjectVersion]:
     count = draw(st.integers(1, 4))
     versions: list[ObjectVersion] = []
     for number in range(count):
-        older = [v.stamp for v in versions]
+        older = [v.timestamp for v in versions]
         null = draw(st.booleans())
         versions.append(
             version(
                 number,
-                draw(st.sampled_from([Kind.INLINE, Kind.MULTIPART, Kind.DELETE_MARKER])),
+                draw(
+                    st.sampled_from(
+                        [VersionKind.INLINE, VersionKind.MULTIPART, VersionKind.DELETE_MARKER]
+                    )
+                ),
                 null=null,
                 removed=draw(st.integers(0, 3)) == 0,
                 floor=draw(FLOORS[null]),
@@ -256,18 +260,18 @@ async def test_versions_show_markers_null_ids_and_the_latest() -> None:
     model = Model(
         {
             b"k": [
-                version(3, Kind.DELETE_MARKER, null=False),
+                version(3, VersionKind.DELETE_MARKER, null=False),
                 version(2, null=False),
                 version(1, null=True),
             ],
-            b"tombstone": [version(1, Kind.DELETE_MARKER, floor=Floor.ALL)],
+            b"tombstone": [version(1, VersionKind.DELETE_MARKER, floor=Supersedes.ALL)],
         }
     )
     page = await listing_of(model, 2).versions(BUCKET)
     shown = [(e.key, e.version_id, e.is_marker, e.is_latest) for e in page.entries]
     assert shown == [
-        (b"k", version(3).stamp.text, True, True),
-        (b"k", version(2).stamp.text, False, False),
+        (b"k", version(3).timestamp.text, True, True),
+        (b"k", version(2).timestamp.text, False, False),
         (b"k", "null", False, False),
     ]
 
@@ -320,7 +324,7 @@ async def test_many_old_versions_of_a_key_are_sought_past() -> None:
 async def test_a_page_of_versions_begins_at_its_marker() -> None:
     versions = [version(number, null=number == 50) for number in range(20_000, 0, -1)]
     rows = SortedRows(Model({b"a": versions, b"b": [version(1)]}).rows())
-    for marker, first in ((version(9_000).stamp.text, 8_999), ("null", 49)):
+    for marker, first in ((version(9_000).timestamp.text, 8_999), ("null", 49)):
         rows.rows_read = 0
         page = await Listing(rows).versions(
             BUCKET, key_marker=b"a", version_marker=marker, limit=100
@@ -333,10 +337,10 @@ async def test_a_page_of_versions_begins_at_its_marker() -> None:
 async def test_a_marker_that_is_gone_still_marks_its_place() -> None:
     versions = [version(number, null=False) for number in (5, 3, 2)]
     listing = listing_of(Model({b"k": versions, b"l": versions[:1]}), 2)
-    gone = version(4).stamp.text
+    gone = version(4).timestamp.text
     page = await listing.versions(BUCKET, key_marker=b"k", version_marker=gone)
     assert [(e.size, e.is_latest) for e in page.entries] == [(3, False), (2, False), (5, True)]
-    above = version(6).stamp.text
+    above = version(6).timestamp.text
     page = await listing.versions(BUCKET, key_marker=b"k", version_marker=above)
     assert [(e.size, e.is_latest) for e in page.entries[:2]] == [(5, True), (3, False)]
     page = await listing.versions(BUCKET, key_marker=b"k", version_marker="no such thing")

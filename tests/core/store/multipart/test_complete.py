@@ -7,11 +7,15 @@ import hashlib
 from garage_lite.core.ids import BucketId, DataId, VersionId
 from garage_lite.core.limits import PART_NUMBER_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Checksum, Kind, ObjectMeta, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, part_row
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.objects import Checksum, ObjectMeta, ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import VersionTimestamp, part_row
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.paxos import Acceptor, Ballot, Proposal
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim, _planned
+from garage_lite.core.store.multipart.complete import (
+    CompletedPart,
+    CompleteRequest,
+    _plan_completion,
+)
 
 BUCKET = Bucket(BucketId(bytes(32)), 0)
 UPLOAD = VersionId(bytes(16))
@@ -25,13 +29,15 @@ def test_ten_thousand_parts_with_the_longest_checksums_fit_what_a_replica_accept
     for number in range(1, PART_NUMBER_MAX + 1):
         etag = hashlib.md5(b"%d" % number).digest()
         data = DataId(etag[::-1])
-        part = Part(data, 500 << 20, etag, 1_700_000_000_000, Checksum("SHA256", bytes(32)))
-        stamp = Stamp(1_700_000_000_000_000 + number, 0, VersionId(data))
+        part = UploadPart(data, 500 << 20, etag, 1_700_000_000_000, Checksum("SHA256", bytes(32)))
+        stamp = VersionTimestamp(1_700_000_000_000_000 + number, 0, VersionId(data))
         rows.append((part_row(BUCKET.id, UPLOAD, number, stamp), part.encode()))
-        claims.append(PartClaim(number, etag.hex()))
-    planned = _planned(CompleteRequest(BUCKET, _LONGEST_KEY, UPLOAD, claims), rows)
+        claims.append(CompletedPart(number, etag.hex()))
+    planned = _plan_completion(CompleteRequest(BUCKET, _LONGEST_KEY, UPLOAD, claims), rows)
     meta = ObjectMeta((("x-amz-meta-long", "v" * 8000),))
-    version = ObjectVersion(Stamp(1, 0, UPLOAD), Kind.MULTIPART, 1, 1, bytes(16), 1, meta=meta)
+    version = ObjectVersion(
+        VersionTimestamp(1, 0, UPLOAD), VersionKind.MULTIPART, 1, 1, bytes(16), 1, meta=meta
+    )
     upload = Upload(UploadState.COMPLETED, 1, "GK", meta)
     own = [(_LONGEST_KEY, version.encode()), (_LONGEST_KEY, upload.encode())]
     rides = tuple((row.key, row.value) for row in planned.lists)

@@ -25,12 +25,16 @@ from garage_lite.core.ids import DataId, VersionId
 from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import LIST_PARTS
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Checksum, ChecksumType, Kind
-from garage_lite.core.model.rowkeys import Stamp, Table, part_row
-from garage_lite.core.model.uploads import Part
-from garage_lite.core.store.multipart.complete import CompleteRequest, CompleteResult, PartClaim
-from garage_lite.core.store.multipart.listing import UploadMark
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest, upload_id_from
+from garage_lite.core.model.objects import Checksum, ChecksumType, VersionKind
+from garage_lite.core.model.rowkeys import Table, VersionTimestamp, part_row
+from garage_lite.core.model.uploads import UploadPart
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
+from garage_lite.core.store.multipart.listing import UploadListMarker
+from garage_lite.core.store.multipart.service import (
+    CreateUploadRequest,
+    PartRequest,
+    upload_id_from,
+)
 from garage_lite.core.store.objects.checksums import new_digest
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -44,7 +48,7 @@ WHOLE = b"".join(PARTS.values())
 
 
 async def create(w: World, key: bytes = b"key", **more: object) -> VersionId:
-    request = CreateRequest(w.bucket, key, "GK1", **more)  # type: ignore[arg-type]
+    request = CreateUploadRequest(w.bucket, key, "GK1", **more)  # type: ignore[arg-type]
     upload_id, _ = await w.uploads.create(request)
     return upload_id
 
@@ -56,23 +60,23 @@ async def put_part(
     content: bytes | Bytes,
     key: bytes = b"key",
     customer_key: CustomerKey | None = None,
-) -> Part:
+) -> UploadPart:
     body = Bytes(content) if isinstance(content, bytes) else content
     return await w.uploads.put_part(
         PartRequest(w.bucket, key, upload_id, number, body, customer_key)
     )
 
 
-async def put_all(w: World, upload_id: VersionId) -> list[PartClaim]:
+async def put_all(w: World, upload_id: VersionId) -> list[CompletedPart]:
     claims = {}
     for number in (7, 2, 1, 5):
         part = await put_part(w, upload_id, number, PARTS[number])
-        claims[number] = PartClaim(number, part.etag_text)
+        claims[number] = CompletedPart(number, part.etag_text)
     return [claims[number] for number in sorted(claims)]
 
 
 async def complete(
-    w: World, upload_id: VersionId, claims: list[PartClaim], key: bytes = b"key", **more: object
+    w: World, upload_id: VersionId, claims: list[CompletedPart], key: bytes = b"key", **more: object
 ) -> CompleteResult:
     request = CompleteRequest(w.bucket, key, upload_id, claims, **more)  # type: ignore[arg-type]
     return await w.uploads.complete(request)
@@ -88,7 +92,11 @@ async def test_parts_become_an_object(w: World) -> None:
     md5s = b"".join(hashlib.md5(PARTS[number]).digest() for number in PARTS)
     assert done == CompleteResult("null", f"{hashlib.md5(md5s).hexdigest()}-4", 4, None)
     version = await w.objects.head(w.bucket.id, b"key")
-    assert (version.kind, version.id, version.size) == (Kind.MULTIPART, upload_id, len(WHOLE))
+    assert (version.kind, version.id, version.size) == (
+        VersionKind.MULTIPART,
+        upload_id,
+        len(WHOLE),
+    )
     assert version.etag_text == done.etag and version.meta.headers == (("x-amz-meta-a", "b"),)
     assert await w.get(b"key") == WHOLE
     left = await w.left()
@@ -147,8 +155,8 @@ async def test_a_part_that_is_uploaded_again_replaces_the_first(w: World) -> Non
     assert (left.parts, left.live_refs) == (1, 1)
     assert await w.counters() == Counters(uploads=1, parts=1, part_bytes=5)
     with pytest.raises(InvalidPart):
-        await complete(w, upload_id, [PartClaim(1, first.etag_text)])
-    await complete(w, upload_id, [PartClaim(1, f'"{second.etag_text}"')])
+        await complete(w, upload_id, [CompletedPart(1, first.etag_text)])
+    await complete(w, upload_id, [CompletedPart(1, f'"{second.etag_text}"')])
     assert await w.get(b"key") == b"again"
 
 
@@ -170,7 +178,7 @@ async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.M
 
     monkeypatch.setattr(w.tables, "write", late)
     with pytest.raises(InvalidPart):
-        await complete(w, upload_id, [PartClaim(1, first.etag_text)])
+        await complete(w, upload_id, [CompletedPart(1, first.etag_text)])
     with pytest.raises(NoSuchKey):
         await w.get(b"key")
 
@@ -187,14 +195,14 @@ async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.M
 async def test_wrong_part_lists(w: World, claims: list[int], error: type[GarageLiteError]) -> None:
     upload_id = await create(w)
     etags = {claim.number: claim.etag for claim in await put_all(w, upload_id)}
-    wanted = [PartClaim(number, etags.get(number, "x")) for number in claims]
+    wanted = [CompletedPart(number, etags.get(number, "x")) for number in claims]
     with pytest.raises(error):
         await complete(w, upload_id, wanted)
     with pytest.raises(InvalidPart):
-        await complete(w, upload_id, [PartClaim(1, "wrong")])
+        await complete(w, upload_id, [CompletedPart(1, "wrong")])
     with pytest.raises(NotAllowedHere):
-        await complete(w, upload_id, [PartClaim(1, etags[1])], size=3)
-    await complete(w, upload_id, [PartClaim(1, etags[1])], size=2100)
+        await complete(w, upload_id, [CompletedPart(1, etags[1])], size=3)
+    await complete(w, upload_id, [CompletedPart(1, etags[1])], size=2100)
     assert await w.get(b"key") == PARTS[1]
 
 
@@ -203,7 +211,7 @@ async def test_parts_but_the_last_have_a_smallest_size(tmp_path: Path) -> None:
     async with World(tmp_path, options) as w:
         upload_id = await create(w)
         claims = [
-            PartClaim(number, (await put_part(w, upload_id, number, pattern(size))).etag_text)
+            CompletedPart(number, (await put_part(w, upload_id, number, pattern(size))).etag_text)
             for number, size in ((1, 2000), (2, 1999), (3, 1))
         ]
         with pytest.raises(EntityTooSmall):
@@ -372,7 +380,7 @@ async def test_encrypted_parts(w: World) -> None:
     claims = []
     for number, content in PARTS.items():
         part = await put_part(w, upload_id, number, content, customer_key=KEY)
-        claims.append(PartClaim(number, part.etag_text))
+        claims.append(CompletedPart(number, part.etag_text))
     with pytest.raises(NotAllowedHere, match="requested encryption"):
         await put_part(w, upload_id, 9, b"x")
     with pytest.raises(NotAllowedHere, match="did not match"):
@@ -392,7 +400,7 @@ async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
     for number in range(1, LIST_PARTS + 2):
         content = b"x" if number <= LIST_PARTS else b""
         part = await put_part(w, upload_id, number, content)
-        claims.append(PartClaim(number, part.etag_text))
+        claims.append(CompletedPart(number, part.etag_text))
     await complete(w, upload_id, claims)
     assert await w.get(b"key") == b"x" * LIST_PARTS
     version = await w.objects.head(w.bucket.id, b"key")
@@ -408,10 +416,10 @@ async def test_ten_thousand_parts_with_the_longest_checksums(w: World) -> None:
         etag = hashlib.md5(b"%d" % number).digest()
         data = DataId(etag[::-1])
         checksum = Checksum("SHA256", bytes(32))
-        part = Part(data, 500 << 20, etag, 1_700_000_000_000, checksum)
-        stamp = Stamp(w.tables.stamp(), 0, VersionId(data))
+        part = UploadPart(data, 500 << 20, etag, 1_700_000_000_000, checksum)
+        stamp = VersionTimestamp(w.tables.next_timestamp(), 0, VersionId(data))
         updates.append(Update(part_row(w.bucket.id, upload_id, number, stamp), part.encode()))
-        claims.append(PartClaim(number, etag.hex()))
+        claims.append(CompletedPart(number, etag.hex()))
         if len(updates) == 1000:
             await w.tables.write(updates)
             updates = []
@@ -445,7 +453,7 @@ async def test_list_uploads(w: World) -> None:
 
     async def walk(limit: int, **more: bytes) -> list[object]:
         items: list[object] = []
-        after: UploadMark | None = None
+        after: UploadListMarker | None = None
         while True:
             page = await w.uploads.list_uploads(w.bucket.id, after=after, limit=limit, **more)
             assert len(page.entries) + len(page.prefixes) <= limit
@@ -475,7 +483,7 @@ async def test_a_part_of_an_ended_upload_is_refused_before_all_of_it_is_read(
     tmp_path: Path,
 ) -> None:
     async with World(tmp_path) as w:
-        upload, _ = await w.uploads.create(CreateRequest(w.bucket, b"key", "GK1"))
+        upload, _ = await w.uploads.create(CreateUploadRequest(w.bucket, b"key", "GK1"))
         await w.uploads.abort(w.bucket.id, b"key", upload)
         body = Bytes(pattern(50_000))
         with pytest.raises(NoSuchUpload):

@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.errors import KeyIsDeleted, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import REGISTER
+from garage_lite.core.model.tags import ATTRIBUTE
 from garage_lite.core.store.objects import attributes
 from garage_lite.core.store.objects.commit import find
 from tests.core.store.world import World, pattern
@@ -19,12 +19,12 @@ SIZES = [90, 2100]
 
 
 async def tag(w: World, value: Any, version_id: str | None = None) -> ObjectVersion:
-    return await w.objects.set_register(w.bucket.id, b"key", version_id, REGISTER, value)
+    return await w.objects.set_attribute(w.bucket.id, b"key", version_id, ATTRIBUTE, value)
 
 
 async def tag_of(w: World, version_id: str | None = None) -> Any:
     version = await w.objects.head(w.bucket.id, b"key", version_id)
-    return version.registers.get(REGISTER)
+    return version.attributes.get(ATTRIBUTE)
 
 
 @pytest.mark.parametrize("size", SIZES)
@@ -33,7 +33,7 @@ async def test_nothing_else_of_a_version_changes(w: World, size: int) -> None:
     counted = await w.counters()
     for value in ("one", "two", None):
         tagged = await tag(w, value)
-        assert tagged._replace(registers=made.registers) == made
+        assert tagged._replace(attributes=made.attributes) == made
         assert await w.objects.head(w.bucket.id, b"key") == tagged
         assert await tag_of(w) == value
     assert await w.get(b"key") == pattern(size)

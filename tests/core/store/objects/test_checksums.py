@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from garage_lite.core.store.objects.checksums import (
     DIGEST_BYTES,
     MD5,
-    Digests,
+    MultiDigest,
     combine,
-    combines,
     composite,
+    is_combinable,
     new_digest,
 )
 
@@ -42,7 +42,7 @@ def digest(name: str, data: bytes) -> bytes:
 @pytest.mark.parametrize("name", sorted(KNOWN))
 def test_known_answers_however_the_stream_is_cut(name: str) -> None:
     for cut in range(len(CHECK) + 1):
-        digests = Digests([name])
+        digests = MultiDigest([name])
         digests.update([CHECK[:cut], memoryview(b""), bytearray(CHECK[cut:])])
         assert digests.results()[name].hex() == KNOWN[name]
         assert digests.size == len(CHECK)
@@ -50,14 +50,14 @@ def test_known_answers_however_the_stream_is_cut(name: str) -> None:
 
 
 def test_several_at_once() -> None:
-    digests = Digests(KNOWN)
+    digests = MultiDigest(KNOWN)
     digests.update([CHECK])
     assert {name: value.hex() for name, value in digests.results().items()} == KNOWN
 
 
 def test_of_nothing() -> None:
-    assert Digests(["CRC64NVME"]).results() == {"CRC64NVME": bytes(8)}
-    assert Digests([MD5]).results()[MD5] == hashlib.md5(b"").digest()
+    assert MultiDigest(["CRC64NVME"]).results() == {"CRC64NVME": bytes(8)}
+    assert MultiDigest([MD5]).results()[MD5] == hashlib.md5(b"").digest()
     assert combine("CRC32C", []) == bytes(4)
 
 
@@ -77,7 +77,7 @@ def test_combination_of_long_parts() -> None:
 def test_composite_is_the_digest_of_digests() -> None:
     values = [hashlib.sha256(b"a").digest(), hashlib.sha256(b"b").digest()]
     assert composite("SHA256", values) == hashlib.sha256(b"".join(values)).digest()
-    assert not combines("SHA256") and combines("CRC32")
+    assert not is_combinable("SHA256") and is_combinable("CRC32")
 
 
 def test_an_unknown_name() -> None:

@@ -8,11 +8,11 @@ import pytest
 
 from garage_lite.core.errors import GarageLiteError, NoSuchKey, PreconditionFailed
 from garage_lite.core.ids import VersionId
-from garage_lite.core.model.objects import Kind, ObjectVersion
-from garage_lite.core.store.objects.commit import unplaced
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.store.objects.commit import placeholder_timestamp
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import (
-    Outcome,
+    ConditionOutcome,
     ReadCondition,
     WriteCondition,
     check_source,
@@ -22,10 +22,14 @@ from garage_lite.core.store.objects.requests import (
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
 VERSION = ObjectVersion(
-    unplaced(VersionId(bytes(16))), Kind.INLINE, mtime_ms=10_500, size=3, etag=b"\xab" * 16
+    placeholder_timestamp(VersionId(bytes(16))),
+    VersionKind.INLINE,
+    mtime_ms=10_500,
+    size=3,
+    etag=b"\xab" * 16,
 )
 ETAG = "ab" * 16
-MARKER = VERSION._replace(kind=Kind.DELETE_MARKER)
+MARKER = VERSION._replace(kind=VersionKind.DELETE_MARKER)
 ABSENT = WriteCondition(if_none_match="*")
 
 
@@ -82,24 +86,24 @@ def test_write_conditions(
 @pytest.mark.parametrize(
     ("condition", "outcome"),
     [
-        (ReadCondition(), Outcome.PROCEED),
-        (ReadCondition(if_match=ETAG), Outcome.PROCEED),
-        (ReadCondition(if_match="x"), Outcome.FAILED),
-        (ReadCondition(if_none_match=ETAG), Outcome.NOT_MODIFIED),
-        (ReadCondition(if_none_match="x"), Outcome.PROCEED),
-        (ReadCondition(if_modified_since=9), Outcome.PROCEED),
-        (ReadCondition(if_modified_since=10), Outcome.NOT_MODIFIED),
-        (ReadCondition(if_unmodified_since=10), Outcome.PROCEED),
-        (ReadCondition(if_unmodified_since=9), Outcome.FAILED),
+        (ReadCondition(), ConditionOutcome.PROCEED),
+        (ReadCondition(if_match=ETAG), ConditionOutcome.PROCEED),
+        (ReadCondition(if_match="x"), ConditionOutcome.FAILED),
+        (ReadCondition(if_none_match=ETAG), ConditionOutcome.NOT_MODIFIED),
+        (ReadCondition(if_none_match="x"), ConditionOutcome.PROCEED),
+        (ReadCondition(if_modified_since=9), ConditionOutcome.PROCEED),
+        (ReadCondition(if_modified_since=10), ConditionOutcome.NOT_MODIFIED),
+        (ReadCondition(if_unmodified_since=10), ConditionOutcome.PROCEED),
+        (ReadCondition(if_unmodified_since=9), ConditionOutcome.FAILED),
         # A match that holds makes the time count no more, either way.
-        (ReadCondition(if_match=ETAG, if_unmodified_since=9), Outcome.PROCEED),
-        (ReadCondition(if_none_match="x", if_modified_since=10), Outcome.PROCEED),
-        (ReadCondition(if_match="x", if_none_match=ETAG), Outcome.FAILED),
+        (ReadCondition(if_match=ETAG, if_unmodified_since=9), ConditionOutcome.PROCEED),
+        (ReadCondition(if_none_match="x", if_modified_since=10), ConditionOutcome.PROCEED),
+        (ReadCondition(if_match="x", if_none_match=ETAG), ConditionOutcome.FAILED),
     ],
 )
-def test_read_conditions(condition: ReadCondition, outcome: Outcome) -> None:
+def test_read_conditions(condition: ReadCondition, outcome: ConditionOutcome) -> None:
     assert condition.outcome(VERSION)[0] is outcome
-    if outcome is Outcome.PROCEED:
+    if outcome is ConditionOutcome.PROCEED:
         check_source(condition, VERSION)
     else:
         with pytest.raises(PreconditionFailed):

@@ -19,11 +19,11 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.lsm.sstable import decode_block
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    Stamp,
-    buried_row,
+    VersionTimestamp,
     counter_row,
+    deep_version_row,
     inline_row,
     object_prefix,
     object_row,
@@ -43,10 +43,10 @@ BLOCKS_MAX = 60
 
 
 def old(number: int) -> ObjectVersion:
-    stamp = Stamp(OLDEST_US + number, 0, VersionId(number.to_bytes(16, "big")))
+    stamp = VersionTimestamp(OLDEST_US + number, 0, VersionId(number.to_bytes(16, "big")))
     if number == 0:
-        return ObjectVersion(stamp, Kind.INLINE, 0, 1, bytes(16), floor=Floor.ALL)
-    return ObjectVersion(stamp, Kind.INLINE, number, 1, bytes(16), null=False)
+        return ObjectVersion(stamp, VersionKind.INLINE, 0, 1, bytes(16), supersedes=Supersedes.ALL)
+    return ObjectVersion(stamp, VersionKind.INLINE, number, 1, bytes(16), null=False)
 
 
 async def fill(w: World) -> None:
@@ -55,12 +55,12 @@ async def fill(w: World) -> None:
     rows: list[tuple[bytes, bytes | None]] = []
     for number in range(VERSIONS):
         version = old(number)
-        rows.append((object_row(prefix, version.stamp), version.encode()))
+        rows.append((object_row(prefix, version.timestamp), version.encode()))
         if len(rows) == 4000:
             await w.metadata.room()
             w.metadata.commit(rows)
             rows = []
-    rows.append((buried_row(object_row(prefix, old(0).stamp)), b"\x01"))
+    rows.append((deep_version_row(object_row(prefix, old(0).timestamp)), b"\x01"))
     rows += [(inline_row(w.bucket.id, old(n).id), b"x") for n in (0, 500, VERSIONS - 1)]
     counted = Counters(objects=1, total_bytes=VERSIONS)
     await w.metadata.commit([*rows, (counter_row(w.bucket.id), counted.encode())])
@@ -147,4 +147,4 @@ async def test_versions_are_removed_newest_first_without_reading_the_removed(man
     ]
     assert len(read) <= 2 * BLOCKS_MAX
     assert (await w.counters()).total_bytes == VERSIONS - 1024 - 64
-    assert (await w.objects.head(w.bucket.id, KEY)).stamp == old(newest[-1] - 65).stamp
+    assert (await w.objects.head(w.bucket.id, KEY)).timestamp == old(newest[-1] - 65).timestamp

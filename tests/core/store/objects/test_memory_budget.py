@@ -10,7 +10,7 @@ import pytest
 
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.objects.memory_budget import Budget, Hold
+from garage_lite.core.store.objects.memory_budget import MemoryBudget, Reservation
 from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.writer import StoreOptions
 from tests.core.store.world import BLOCK, Bytes, World, pattern
@@ -21,32 +21,32 @@ def nobody() -> None:
 
 
 async def test_what_is_free_is_had_at_once() -> None:
-    budget = Budget(100)
-    hold = budget.hold(nobody)
-    await hold.take(10, 60)
+    budget = MemoryBudget(100)
+    hold = budget.reservation(nobody)
+    await hold.acquire(10, 60)
     assert (budget.free, hold.used, hold.reserved) == (40, 10, 60)
-    await hold.take(50, 50)
+    await hold.acquire(50, 50)
     assert budget.free == 40
-    borrowed = hold.leave(60)
-    assert (borrowed, budget.free, budget.leaving) == (60, 40, 60)
-    budget.give(borrowed)
+    borrowed = hold.detach(60)
+    assert (borrowed, budget.free, budget.detached) == (60, 40, 60)
+    budget.release_detached(borrowed)
     hold.close()
-    assert (budget.free, budget.leaving) == (100, 0)
+    assert (budget.free, budget.detached) == (100, 0)
 
 
 async def test_first_come_first_served() -> None:
-    budget = Budget(100, patience_s=60)
-    holds = [budget.hold(lambda: None) for _ in range(4)]
+    budget = MemoryBudget(100, reclaim_after_s=60)
+    holds = [budget.reservation(lambda: None) for _ in range(4)]
     order: list[int] = []
-    await holds[0].take(10, 100)
+    await holds[0].acquire(10, 100)
 
     async def want(number: int, size: int) -> None:
-        await holds[number].take(size, size)
+        await holds[number].acquire(size, size)
         order.append(number)
 
     tasks = [asyncio.create_task(want(1, 90)), asyncio.create_task(want(2, 5))]
     await asyncio.sleep(0)
-    assert not holds[3].try_take(1), "nobody goes before those who wait"
+    assert not holds[3].try_acquire(1), "nobody goes before those who wait"
     assert order == []
     holds[0].trim()
     await asyncio.gather(tasks[0])
@@ -57,46 +57,46 @@ async def test_first_come_first_served() -> None:
 
 
 async def test_what_is_reserved_and_not_used_is_taken_back() -> None:
-    budget = Budget(100, patience_s=0.01)
-    slow, fast = budget.hold(nobody), budget.hold(nobody)
-    await slow.take(1, 100)
-    await asyncio.wait_for(fast.take(40, 40), 5)
+    budget = MemoryBudget(100, reclaim_after_s=0.01)
+    slow, fast = budget.reservation(nobody), budget.reservation(nobody)
+    await slow.acquire(1, 100)
+    await asyncio.wait_for(fast.acquire(40, 40), 5)
     assert slow.reserved == 1 and budget.free == 59
 
 
 async def test_the_largest_slow_holder_is_asked_to_let_go() -> None:
-    budget = Budget(100, patience_s=0.01)
+    budget = MemoryBudget(100, reclaim_after_s=0.01)
     asked: list[str] = []
-    small = budget.hold(lambda: asked.append("small"))
-    await small.take(30, 30)
+    small = budget.reservation(lambda: asked.append("small"))
+    await small.acquire(30, 30)
 
     def let_go() -> None:
         asked.append("large")
-        asyncio.get_running_loop().call_later(0.005, budget.give, large.leave(70))
+        asyncio.get_running_loop().call_later(0.005, budget.release_detached, large.detach(70))
 
-    large = budget.hold(let_go)
-    await large.take(70, 70)
-    needy = budget.hold(nobody)
-    await asyncio.wait_for(needy.take(50, 50), 5)
+    large = budget.reservation(let_go)
+    await large.acquire(70, 70)
+    needy = budget.reservation(nobody)
+    await asyncio.wait_for(needy.acquire(50, 50), 5)
     assert asked == ["large"]
 
 
 async def test_more_than_all_is_all() -> None:
-    budget = Budget(100, patience_s=0.01)
-    hold = budget.hold(lambda: None)
-    await asyncio.wait_for(hold.take(1000, 1000), 5)
+    budget = MemoryBudget(100, reclaim_after_s=0.01)
+    hold = budget.reservation(lambda: None)
+    await asyncio.wait_for(hold.acquire(1000, 1000), 5)
     assert budget.free == 0
-    budget.give(hold.leave(1000))
+    budget.release_detached(hold.detach(1000))
     hold.close()
     assert budget.free == 100
 
 
 async def test_who_gives_up_waiting_leaves_no_trace() -> None:
-    budget = Budget(100, patience_s=60)
-    first, second, third = (budget.hold(lambda: None) for _ in range(3))
-    await first.take(60, 60)
-    waiting = asyncio.create_task(second.take(90, 90))
-    behind = asyncio.create_task(third.take(40, 40))
+    budget = MemoryBudget(100, reclaim_after_s=60)
+    first, second, third = (budget.reservation(lambda: None) for _ in range(3))
+    await first.acquire(60, 60)
+    waiting = asyncio.create_task(second.acquire(90, 90))
+    behind = asyncio.create_task(third.acquire(40, 40))
     await asyncio.sleep(0)
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -124,7 +124,7 @@ class Dripping(Bytes):
 
 async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
     """Each holds a part of a block: with a permit a block, they would wait for each other."""
-    budget = Budget(4 * BLOCK, patience_s=0.01)
+    budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)
     async with World(tmp_path, budget=budget) as w:
         contents = {b"%03d" % number: pattern(1500, seed=number) for number in range(100)}
         puts = [
@@ -140,7 +140,7 @@ async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
 
 async def test_stalled_clients_stop_nobody(tmp_path: Path) -> None:
     """Uploads and downloads whose clients stand still give way to one that does not."""
-    budget = Budget(4 * BLOCK, patience_s=0.01)
+    budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)
     async with World(tmp_path, budget=budget) as w:
         content = pattern(5 * BLOCK)
         version = await w.put(b"read", content)
@@ -169,7 +169,7 @@ async def test_stalled_clients_stop_nobody(tmp_path: Path) -> None:
 async def test_a_stalled_reader_loses_its_block_and_reads_it_again(tmp_path: Path) -> None:
     block = 2 * PIECE_BYTES
     options = StoreOptions(block_bytes=block, inline_bytes=100)
-    async with World(tmp_path, options, Budget(8 * block, patience_s=0.01)) as w:
+    async with World(tmp_path, options, MemoryBudget(8 * block, reclaim_after_s=0.01)) as w:
         content = pattern(2 * block)
         version = await w.put(b"key", Bytes(content, chunk=100_000))
         w.budget.total = w.budget.free = block
@@ -192,7 +192,7 @@ async def test_a_stalled_reader_loses_its_block_and_reads_it_again(tmp_path: Pat
 
 async def test_fast_uploads_keep_whole_blocks(tmp_path: Path) -> None:
     """Waiting for memory alone must not make blocks short."""
-    async with World(tmp_path, budget=Budget(3 * BLOCK, patience_s=60)) as w:
+    async with World(tmp_path, budget=MemoryBudget(3 * BLOCK, reclaim_after_s=60)) as w:
         content = pattern(8 * BLOCK)
         puts = (w.put(b"%d" % at, Bytes(content, chunk=BLOCK // 4)) for at in range(10))
         async with asyncio.timeout(20):
@@ -202,7 +202,7 @@ async def test_fast_uploads_keep_whole_blocks(tmp_path: Path) -> None:
 
 async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Path) -> None:
     """Chunks that cross a block's end leave each with a bit of the next: together, all there is."""
-    async with World(tmp_path, budget=Budget(3 * BLOCK, patience_s=60)) as w:
+    async with World(tmp_path, budget=MemoryBudget(3 * BLOCK, reclaim_after_s=60)) as w:
         content = pattern(8 * BLOCK)
         puts = (w.put(b"%d" % at, Bytes(content, chunk=350)) for at in range(10))
         async with asyncio.timeout(20):
@@ -213,18 +213,18 @@ async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Pat
 
 async def test_all_who_stand_still_make_way_at_once() -> None:
     """Paused videos: one was asked four times a second, and everybody else waited behind them."""
-    budget = Budget(100, patience_s=60)
+    budget = MemoryBudget(100, reclaim_after_s=60)
 
-    def viewer() -> Hold:
-        hold: Hold = budget.hold(lambda: hold.drop())
+    def viewer() -> Reservation:
+        hold: Reservation = budget.reservation(lambda: hold.drop())
         return hold
 
     playing, *paused = [viewer() for _ in range(10)]
     for hold in (playing, *paused):
-        await hold.take(10, 10)
+        await hold.acquire(10, 10)
         hold.moved_at -= 61
-    playing.moves()
+    playing.touch()
     async with asyncio.timeout(5):
-        await asyncio.gather(*(viewer().take(10, 10) for _ in range(7)))
+        await asyncio.gather(*(viewer().acquire(10, 10) for _ in range(7)))
     assert playing.used == 10
     assert sum(hold.used for hold in paused) == 20, "no more is taken than is needed"

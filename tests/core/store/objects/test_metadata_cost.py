@@ -10,8 +10,8 @@ from unittest.mock import patch
 import pytest
 
 from garage_lite.core.ids import VersionId
-from garage_lite.core.store.multipart.complete import CompleteRequest, PartClaim
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.writer import StoreOptions
 from tests.core.store.world import Bytes, World, pattern
 
@@ -37,12 +37,12 @@ async def put(w: World, blocks: int) -> None:
 async def parts(w: World, count: int) -> None:
     """Each part of one block."""
     upload: VersionId
-    upload, _ = await w.uploads.create(CreateRequest(w.bucket, b"key", "GK1"))
+    upload, _ = await w.uploads.create(CreateUploadRequest(w.bucket, b"key", "GK1"))
     claims = []
     for number in range(1, count + 1):
         body = Bytes(pattern(BLOCK, seed=1000 * count + number))
         part = await w.uploads.put_part(PartRequest(w.bucket, b"key", upload, number, body))
-        claims.append(PartClaim(number, part.etag_text))
+        claims.append(CompletedPart(number, part.etag_text))
     await w.uploads.complete(CompleteRequest(w.bucket, b"key", upload, claims))
 
 

@@ -25,8 +25,8 @@ from garage_lite.core.store.objects.put_batch import (
     FEW_PUTS,
     GROUP_PUTS_MAX,
     GROUPS_MAX,
-    PlainPuts,
-    Small,
+    PutBatcher,
+    SmallPut,
 )
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from tests.core.store.world import Bytes, World
@@ -56,13 +56,13 @@ def begin_all(w: World, keys: Iterable[bytes] = KEYS) -> list[asyncio.Task[Objec
 @contextmanager
 def stalled(w: World) -> Iterator[None]:
     """The log takes nothing meanwhile."""
-    may_end, write = threading.Event(), w.metadata._log.write
+    may_end, write = threading.Event(), w.metadata._wal.write
 
     def late(entries: Any) -> int:
         may_end.wait(60)
         return write(entries)
 
-    with patch.object(w.metadata._log, "write", late):
+    with patch.object(w.metadata._wal, "write", late):
         try:
             yield
         finally:
@@ -158,7 +158,7 @@ async def test_a_damaged_row_is_the_trouble_of_one(w: World) -> None:
 
 
 async def test_a_full_disk_is_told_to_all(w: World) -> None:
-    with patch.object(w.metadata._log, "write", lambda entries: 0):
+    with patch.object(w.metadata._wal, "write", lambda entries: 0):
         outcomes = await asyncio.gather(*begin_all(w), return_exceptions=True)
     assert [type(outcome) for outcome in outcomes] == [DiskFull] * len(KEYS)
     assert await w.count(Table.OBJECT) == 0
@@ -192,13 +192,13 @@ async def test_clients_that_give_up_on_a_stalled_disk_leave_a_bounded_number_of_
 
 
 async def test_a_node_that_is_no_longer_alone_writes_none_plainly(w: World) -> None:
-    def small(key: bytes) -> Small:
+    def small(key: bytes) -> SmallPut:
         return PutRequest(w.bucket, key, Bytes(key)), key, digests_of(key, ())["MD5"], None
 
-    plain = PlainPuts(w.tables)
+    plain = PutBatcher(w.tables)
     single, *waiting = [asyncio.create_task(plain.put(small(key))) for key in KEYS[:3]]
     await asyncio.sleep(0)
-    with patch.object(type(w.tables), "alone", PropertyMock(return_value=False)):
+    with patch.object(type(w.tables), "single_node", PropertyMock(return_value=False)):
         assert await asyncio.gather(*waiting) == [None, None]
     await single
     assert await w.count(Table.OBJECT) == 1

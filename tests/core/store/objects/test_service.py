@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     BadDigest,
     BlockCorrupt,
@@ -22,7 +22,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Kind
+from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest
@@ -35,7 +35,7 @@ SIZES = [0, 1, 100, 101, BLOCK - 1, BLOCK, BLOCK + 1, 5 * BLOCK, 7 * BLOCK + 13]
 async def test_what_was_put_is_read(w: World, size: int) -> None:
     content = pattern(size)
     version = await w.put(b"key", content, headers=(("content-type", "text/x"),))
-    assert version.kind is (Kind.INLINE if size <= 100 else Kind.BLOCKS)
+    assert version.kind is (VersionKind.INLINE if size <= 100 else VersionKind.BLOCKS)
     assert version.etag == hashlib.md5(content, usedforsecurity=False).digest()
     assert await w.objects.head(w.bucket.id, b"key") == version
     assert version.size == size and version.meta.headers == (("content-type", "text/x"),)
@@ -59,9 +59,9 @@ class AmongOthers:
 
     alone = False
 
-    def __init__(self, tables: Tables) -> None:
-        self.versions, self.current = tables.versions, tables.current
-        self.known_version = tables.known_version
+    def __init__(self, tables: TableCoordinator) -> None:
+        self.versions, self.current = tables.versions, tables.version_cache
+        self.known_version = tables.cached_version
 
 
 @pytest.mark.parametrize("alone", [True, False])
@@ -332,7 +332,7 @@ async def test_a_small_put_makes_the_same_version_with_and_without_judging(
         await w.put(b"%r" % objects, Bytes(b"abc", digests=["CRC32"]), headers=(("a", "b"),))
         made.append(await w.objects.head(w.bucket.id, b"%r" % objects))
     plain, judged = made
-    assert plain._replace(stamp=judged.stamp, mtime_ms=judged.mtime_ms) == judged
+    assert plain._replace(timestamp=judged.timestamp, mtime_ms=judged.mtime_ms) == judged
 
 
 async def test_a_small_put_that_began_before_versioning_removes_nothing(w: World) -> None:

@@ -14,8 +14,8 @@ from garage_lite.core.errors import BlockCorrupt, InvalidArgument, NotAllowedHer
 from garage_lite.core.ids import DataId
 from garage_lite.core.store.objects.sse_c import (
     OVERHEAD,
-    Cipher,
     CustomerKey,
+    SseCipher,
     check_key,
     cipher_for,
     etag_of,
@@ -37,20 +37,20 @@ DATA = DataId(bytes(16))
 
 @given(st.binary(max_size=3000), st.integers(0, 2**60))
 def test_round_trip(plain: bytes, offset: int) -> None:
-    cipher = Cipher(ENCRYPTION, KEY, DATA)
+    cipher = SseCipher(ENCRYPTION, KEY, DATA)
     sealed = cipher.encrypt(plain, offset)
     assert len(sealed) == len(plain) + OVERHEAD
     assert cipher.decrypt(sealed, offset) == plain
 
 
 def test_a_block_belongs_to_its_place() -> None:
-    sealed = Cipher(ENCRYPTION, KEY, DATA).encrypt(b"secret", 7)
+    sealed = SseCipher(ENCRYPTION, KEY, DATA).encrypt(b"secret", 7)
     fresh = new_encryption(KEY, SystemEntropy())
     for cipher, offset in [
-        (Cipher(ENCRYPTION, KEY, DATA), 8),
-        (Cipher(ENCRYPTION, KEY, DataId(b"x" * 16)), 7),
-        (Cipher(ENCRYPTION, OTHER, DATA), 7),
-        (Cipher(fresh, KEY, DATA), 7),
+        (SseCipher(ENCRYPTION, KEY, DATA), 8),
+        (SseCipher(ENCRYPTION, KEY, DataId(b"x" * 16)), 7),
+        (SseCipher(ENCRYPTION, OTHER, DATA), 7),
+        (SseCipher(fresh, KEY, DATA), 7),
     ]:
         with pytest.raises(BlockCorrupt):
             cipher.decrypt(sealed, offset)
@@ -58,7 +58,7 @@ def test_a_block_belongs_to_its_place() -> None:
         torn = bytearray(sealed)
         torn[at] ^= 1
         with pytest.raises(BlockCorrupt):
-            Cipher(ENCRYPTION, KEY, DATA).decrypt(bytes(torn), 7)
+            SseCipher(ENCRYPTION, KEY, DATA).decrypt(bytes(torn), 7)
 
 
 def test_keys_are_checked_as_they_come() -> None:

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.cluster.table.version_cache import CurrentVersions
+from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -21,7 +21,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import object_prefix, object_row
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.store.objects.commit import newest
+from garage_lite.core.store.objects.commit import newest_live_version
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.table.version_history import rows_that_decide
 from tests.core.store.world import World
@@ -35,11 +35,13 @@ async def w(tmp_path: Path) -> AsyncIterator[World]:
 
 def said(w: World, key: bytes) -> ObjectVersion | None:
     """By the rows that readers see."""
-    return newest(rows_that_decide(w.tables.durable(), object_prefix(w.bucket.id, key)))
+    return newest_live_version(
+        rows_that_decide(w.tables.durable(), object_prefix(w.bucket.id, key))
+    )
 
 
 def remembered(w: World, key: bytes) -> ObjectVersion | None:
-    return w.tables.current.get(object_prefix(w.bucket.id, key))
+    return w.tables.version_cache.get(object_prefix(w.bucket.id, key))
 
 
 async def test_what_was_read_is_remembered_until_it_changes(w: World) -> None:
@@ -51,7 +53,7 @@ async def test_what_was_read_is_remembered_until_it_changes(w: World) -> None:
     second = await w.put(b"key", b"second")
     assert remembered(w, b"key") is None
     assert await w.get(b"key") == b"second"
-    tagged = await w.objects.set_register(w.bucket.id, b"key", None, "tags", {"a": "b"})
+    tagged = await w.objects.set_attribute(w.bucket.id, b"key", None, "tags", {"a": "b"})
     assert await w.objects.head(w.bucket.id, b"key") == tagged != second
     await w.objects.delete(w.bucket, b"key")
     with pytest.raises(NoSuchKey):
@@ -94,33 +96,33 @@ async def test_nothing_is_kept_where_others_may_write(w: World) -> None:
     version = await w.put(b"key", b"")
     prefix = object_prefix(w.bucket.id, b"key")
     layout, alone = SimpleNamespace(lookup=lookup()), False
-    current = CurrentVersions(layout, lambda lookup: alone, bytes_max=3000)
+    current = VersionCache(layout, lambda lookup: alone, bytes_max=3000)
 
     def keep(turn: int) -> ObjectVersion | None:
         current.put(prefix, version, turn)
         return current.get(prefix)
 
     assert current.get(prefix) is None
-    assert keep(current.turn) is None, "a cluster"
+    assert keep(current.generation) is None, "a cluster"
     layout.lookup, alone = lookup(), True
     assert current.get(prefix) is None
-    before = current.turn
+    before = current.generation
     assert keep(before) == version
     layout.lookup = lookup()
     assert current.get(prefix) is None, "others may have written under the layout before"
     assert keep(before) is None, "read before that"
-    assert keep(current.turn) == version
-    current.forget(object_row(prefix, version.stamp))
+    assert keep(current.generation) == version
+    current.invalidate(object_row(prefix, version.timestamp))
     assert current.get(prefix) is None
     layout.lookup, alone = lookup(), False
-    assert keep(current.turn) is None
+    assert keep(current.generation) is None
 
 
 async def test_it_takes_no_more_room_than_it_may(w: World) -> None:
     layout = SimpleNamespace(lookup=lookup())
-    current = CurrentVersions(layout, lambda lookup: True, bytes_max=3 * 1024)
+    current = VersionCache(layout, lambda lookup: True, bytes_max=3 * 1024)
     version = await w.put(b"key", b"")
     current.get(b"")
     for number in range(10):
-        current.put(b"%d" % number, version, current.turn)
+        current.put(b"%d" % number, version, current.generation)
     assert [n for n in range(10) if current.get(b"%d" % n) is not None] == [7, 8, 9]

@@ -19,10 +19,10 @@ from garage_lite.core.model.block_lists import Pending, PendingState, decode_pag
 from garage_lite.core.model.rowkeys import Table, pending_row
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects import writer
-from garage_lite.core.store.objects.checksums import MD5, Digests
+from garage_lite.core.store.objects.checksums import MD5, MultiDigest
 from garage_lite.core.store.objects.reader import PIECE_BYTES
-from garage_lite.core.store.objects.sse_c import Cipher
-from garage_lite.core.store.objects.writer import Attempt, StoreOptions, hash_block
+from garage_lite.core.store.objects.sse_c import SseCipher
+from garage_lite.core.store.objects.writer import DataWriter, StoreOptions, hash_block
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.test_sse_c import ENCRYPTION, KEY
 from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
@@ -36,13 +36,13 @@ async def pending(w: World) -> Pending:
     return Pending.decode(row)
 
 
-async def write(attempt: Attempt, content: bytes) -> None:
+async def write(attempt: DataWriter, content: bytes) -> None:
     for at in range(0, len(content), 400):
         await attempt.add(content[at : at + 400])
 
 
 async def test_each_block_is_owned_by_a_row_before_it_is_there(w: World) -> None:
-    async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
         await write(attempt, pattern(3 * BLOCK))
         digests = await attempt.end()
         assert digests == {MD5: hashlib.md5(pattern(3 * BLOCK)).digest()}
@@ -70,14 +70,14 @@ async def test_so_many_blocks_of_a_stream_are_on_their_way(
             running -= 1
 
         monkeypatch.setattr(w.blocks, "put", counted)
-        async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+        async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
             await write(attempt, pattern(20 * BLOCK))
             await attempt.end()
         assert max(seen) == most
 
 
 async def test_a_long_upload_renews_its_lease(w: World) -> None:
-    async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
         await write(attempt, pattern(BLOCK))
         await attempt.begin()
         first = await pending(w)
@@ -89,7 +89,7 @@ async def test_a_long_upload_renews_its_lease(w: World) -> None:
 
 
 async def test_fenced_data_becomes_part_of_nothing(w: World) -> None:
-    async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
         await write(attempt, pattern(2 * BLOCK))
         await attempt.end()
         gone = Pending(PendingState.REMOVED, 0, w.storage.node, w.storage.boot)
@@ -100,7 +100,7 @@ async def test_fenced_data_becomes_part_of_nothing(w: World) -> None:
 
 
 async def test_nothing_is_written_for_an_attempt_that_never_began(w: World) -> None:
-    async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+    async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
         await attempt.add(b"too little for a block")
     await w.nothing_left()
     assert await w.count(Table.CASCADE) == 0
@@ -118,7 +118,7 @@ async def test_a_refused_attempt_takes_no_room(w: World, monkeypatch: pytest.Mon
 
     monkeypatch.setattr(w.tables, "write", full)
     with pytest.raises(DiskFull):
-        async with w.storage.attempt(w.bucket.id, DATA) as attempt:
+        async with w.storage.data_writer(w.bucket.id, DATA) as attempt:
             await write(attempt, pattern(3 * BLOCK))
             await attempt.end()
     assert not written
@@ -126,10 +126,10 @@ async def test_a_refused_attempt_takes_no_room(w: World, monkeypatch: pytest.Mon
 
 async def test_the_name_is_that_of_what_is_stored() -> None:
     content = pattern(500)
-    digests = Digests([MD5])
+    digests = MultiDigest([MD5])
     block, stored = hash_block(digests, [content[:200], content[200:]], None, 0)
     assert block == blake3(content).digest() and b"".join(stored) == content
-    cipher = Cipher(ENCRYPTION, KEY, DATA)
+    cipher = SseCipher(ENCRYPTION, KEY, DATA)
     block, stored = hash_block(digests, [content], cipher, 500)
     assert block == blake3(b"".join(stored)).digest()
     assert cipher.decrypt(bytes(stored[0]), 500) == content
@@ -140,7 +140,7 @@ async def test_blocks_are_digested_in_order_however_slow_a_thread_is(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def slow(
-        digests: Digests, parts: list[Buffer], cipher: Cipher | None, offset: int
+        digests: MultiDigest, parts: list[Buffer], cipher: SseCipher | None, offset: int
     ) -> tuple[BlockHash, list[Buffer]]:
         if offset == 0:
             time.sleep(0.03)

@@ -15,9 +15,9 @@ from garage_lite.core.wire.discovery.dns import (
     TXT,
     A,
     BadMessage,
-    Message,
-    Question,
-    Record,
+    DnsMessage,
+    DnsQuestion,
+    DnsRecord,
     decode,
     encode,
     host_of,
@@ -28,15 +28,15 @@ from garage_lite.core.wire.discovery.mdns import (
     NEIGHBOURS_MAX,
     SERVICE,
     Announcer,
+    MdnsPhase,
     Neighbours,
-    Offer,
-    Phase,
+    ServiceInfo,
 )
 
 
-def offer(number: int) -> Offer:
+def offer(number: int) -> ServiceInfo:
     hosts = (f"192.168.1.{number}", f"fd00::{number}")
-    return Offer(f"gl-{number}", 80, {"v": "1", "st": "new"}, hosts)
+    return ServiceInfo(f"gl-{number}", 80, {"v": "1", "st": "new"}, hosts)
 
 
 class Network:
@@ -51,7 +51,7 @@ class Network:
         self.nodes.append(Announcer(wanted, offer(number), self.now_ms))
         return self.nodes[-1]
 
-    def send(self, messages: list[Message]) -> list[Message]:
+    def send(self, messages: list[DnsMessage]) -> list[DnsMessage]:
         """What is said about it."""
         said = []
         for data in map(encode, messages):
@@ -78,7 +78,7 @@ def test_one_node_gets_the_name_and_is_found() -> None:
     network = Network()
     node = network.add(1)
     network.run(3)
-    assert node.phase is Phase.SETTLED and network.names == ["garage"]
+    assert node.phase is MdnsPhase.SETTLED and network.names == ["garage"]
     (found,) = network.ear.now(network.now_ms)
     assert (found.instance, found.name, found.port) == ("gl-1", "garage", 80)
     assert found.hosts == ("192.168.1.1", "fd00::1") and found.facts == {"v": "1", "st": "new"}
@@ -101,7 +101,7 @@ def test_who_come_together_settle_on_different_names() -> None:
         network.add(number)
     network.run(60)
     assert sorted(network.names) == ["garage", *(f"garage-{number}" for number in range(2, 6))]
-    assert all(node.phase is Phase.SETTLED for node in network.nodes)
+    assert all(node.phase is MdnsPhase.SETTLED for node in network.nodes)
 
 
 def test_two_networks_that_are_joined_sort_it_out() -> None:
@@ -111,7 +111,7 @@ def test_two_networks_that_are_joined_sort_it_out() -> None:
     left.run(3)
     right.run(3)
     left.nodes.append(other)
-    left.send([one._all()])
+    left.send([one._announcement()])
     left.run(30)
     assert sorted(left.names) == ["garage", "garage-2"]
 
@@ -137,11 +137,11 @@ def test_what_is_known_is_not_told_again() -> None:
     ask = Neighbours.question()
     (answer,) = node.received(ask, network.now_ms)
     assert not answer.unicast and answer.message.answers[0].type == PTR
-    assert {record.type for record in answer.message.more} >= {SRV, TXT, A}
+    assert {record.type for record in answer.message.additional} >= {SRV, TXT, A}
     assert node.received(ask, network.now_ms + 500) == [], "all have just heard it"
     later = network.now_ms + 5000
     assert node.received(replace(ask, answers=answer.message.answers), later) == []
-    other = Message(questions=(Question(("printer", "local"), ANY),))
+    other = DnsMessage(questions=(DnsQuestion(("printer", "local"), ANY),))
     assert node.received(other, later) == []
 
 
@@ -149,7 +149,7 @@ def test_a_plain_resolver_gets_an_answer_of_its_own() -> None:
     network = Network()
     node = network.add(1)
     network.run(3)
-    ask = Message(questions=(Question(("GARAGE", "local"), A),), id=77)
+    ask = DnsMessage(questions=(DnsQuestion(("GARAGE", "local"), A),), id=77)
     (answer,) = node.received(ask, network.now_ms, legacy=True)
     assert answer.unicast and answer.message.id == 77 and answer.message.questions == ask.questions
     assert [host_of(record) for record in answer.message.answers] == ["192.168.1.1"]
@@ -158,7 +158,7 @@ def test_a_plain_resolver_gets_an_answer_of_its_own() -> None:
 def test_a_neighbour_that_falls_silent_is_forgotten_and_there_are_never_too_many() -> None:
     network = Network()
     for number in range(1, NEIGHBOURS_MAX + 20):
-        network.ear.received(Announcer("x", offer(number), 0)._all(), 0)
+        network.ear.received(Announcer("x", offer(number), 0)._announcement(), 0)
     assert len(network.ear.now(0)) == NEIGHBOURS_MAX
     assert network.ear.now(121_000) == []
 
@@ -179,7 +179,7 @@ def test_no_bytes_do_harm(data: bytes) -> None:
 
 @given(st.data())
 def test_no_change_of_a_real_message_does_harm(data: st.DataObject) -> None:
-    whole = bytearray(encode(Announcer("garage", offer(1), 0)._all()))
+    whole = bytearray(encode(Announcer("garage", offer(1), 0)._announcement()))
     for _ in range(data.draw(st.integers(1, 4))):
         whole[data.draw(st.integers(0, len(whole) - 1))] = data.draw(st.integers(0, 255))
     try:
@@ -202,6 +202,6 @@ def test_names_that_point_back_are_read_and_circles_are_not() -> None:
 
 
 def test_facts_are_read_as_far_as_they_are_facts() -> None:
-    record = Record((), TXT, b"\3a=b\1x\3a=c\0\7c=\xff", 1)
+    record = DnsRecord((), TXT, b"\3a=b\1x\3a=c\0\7c=\xff", 1)
     assert txt_of(record) == {"a": "b", "c": "\ufffd"}
     assert SERVICE[0] == "_garage-lite"

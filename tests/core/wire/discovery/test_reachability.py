@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.wire.discovery.reachability import Advice, DialledBack, Tried, Verdict, judge
+from garage_lite.core.wire.discovery.reachability import (
+    Advice,
+    DialAttempt,
+    DialBackResult,
+    ReachabilityStatus,
+    assess_reachability,
+)
 
 HOME = "192.168.1.5"
 WORLD = "8.8.4.4"
@@ -12,22 +18,26 @@ WORLD = "8.8.4.4"
 WORLD_V6 = "2606:4700::5"
 
 
-def peer(seen: str | None, address: str = f"{WORLD}:3901", reached: bool = False) -> DialledBack:
-    return DialledBack("ab", (Tried(address, reached, "" if reached else "no answer"),), seen)
+def peer(seen: str | None, address: str = f"{WORLD}:3901", reached: bool = False) -> DialBackResult:
+    return DialBackResult(
+        "ab", (DialAttempt(address, reached, "" if reached else "no answer"),), seen
+    )
 
 
 @pytest.mark.parametrize(
     ("answers", "verdict"),
     [
-        ([], Verdict.ALONE),
-        ([peer(WORLD, reached=True), peer(HOME)], Verdict.REACHABLE),
-        ([peer(HOME, reached=True)], Verdict.REACHABLE_AT_HOME),
-        ([peer(WORLD), peer(HOME, reached=True)], Verdict.NOT_REACHABLE),
-        ([peer(None)], Verdict.NOT_REACHABLE),
+        ([], ReachabilityStatus.ALONE),
+        ([peer(WORLD, reached=True), peer(HOME)], ReachabilityStatus.REACHABLE),
+        ([peer(HOME, reached=True)], ReachabilityStatus.REACHABLE_AT_HOME),
+        ([peer(WORLD), peer(HOME, reached=True)], ReachabilityStatus.NOT_REACHABLE),
+        ([peer(None)], ReachabilityStatus.NOT_REACHABLE),
     ],
 )
-def test_only_who_is_outside_can_tell(answers: list[DialledBack], verdict: Verdict) -> None:
-    assert judge([HOME], answers).verdict is verdict
+def test_only_who_is_outside_can_tell(
+    answers: list[DialBackResult], verdict: ReachabilityStatus
+) -> None:
+    assert assess_reachability([HOME], answers).verdict is verdict
 
 
 @pytest.mark.parametrize(
@@ -45,5 +55,5 @@ def test_only_who_is_outside_can_tell(answers: list[DialledBack], verdict: Verdi
 def test_ipv6_first_and_no_forwarding_where_it_can_not_work(
     own: list[str], router: str | None, told: str, advice: list[Advice]
 ) -> None:
-    found = judge(own, [peer(WORLD, f"{told}:3901")], router)
+    found = assess_reachability(own, [peer(WORLD, f"{told}:3901")], router)
     assert list(found.advice) == [*advice, Advice.RELAY] and found.public_host == WORLD

@@ -80,11 +80,11 @@ def test_the_secret_is_shown_nowhere() -> None:
 
 
 def test_names_are_for_people() -> None:
-    named = SAMPLE.named("Maison d'été", "nantes-1")
+    named = SAMPLE.with_names("Maison d'été", "nantes-1")
     assert decode(encode(named)) == named
     assert (named.cluster, named.inviter_name) == ("Maison d'été", "nantes-1")
-    assert encode(SAMPLE.named("", "")) == TEXT
-    long = SAMPLE.named("é" * 100, "a\x00\u202eb")
+    assert encode(SAMPLE.with_names("", "")) == TEXT
+    long = SAMPLE.with_names("é" * 100, "a\x00\u202eb")
     assert long.cluster == "é" * 32 and long.inviter_name == "ab"
     assert decode(encode(long)) == long
     with pytest.raises(InvalidArgument):

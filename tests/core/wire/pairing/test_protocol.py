@@ -5,38 +5,45 @@ from __future__ import annotations
 import pytest
 
 from garage_lite.core.errors import TooBusy
-from garage_lite.core.wire.pairing.protocol import RUN_MS, SPACING_MS, Adoption, NoRun, seal, unseal
-from garage_lite.core.wire.pairing.spake2 import Agreed, Exchange, Role, WrongCode
+from garage_lite.core.wire.pairing.protocol import (
+    ATTEMPT_TIMEOUT_MS,
+    SPACING_MS,
+    NoRun,
+    PairingResponder,
+    seal,
+    unseal,
+)
+from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Result, Spake2Role, WrongCode
 from garage_lite.system import SystemEntropy
 
 CODE = "7KQ29MXV"
 RANDOM = SystemEntropy().token
 
 
-def begun(box: Adoption, code: str = CODE, now_ms: int = 0) -> Agreed:
+def begun(box: PairingResponder, code: str = CODE, now_ms: int = 0) -> Spake2Result:
     """What the admin's side has after the first exchange."""
     names = (b"admin", box.id)
-    admin = Exchange(Role.A, code, names, RANDOM)
-    answer = box.begin(Exchange(Role.B, CODE, names, RANDOM), admin.message, now_ms)
+    admin = Spake2Exchange(Spake2Role.A, code, names, RANDOM)
+    answer = box.begin(Spake2Exchange(Spake2Role.B, CODE, names, RANDOM), admin.message, now_ms)
     return admin.finish(answer)
 
 
 def test_a_box_is_taken_in_once() -> None:
-    box = Adoption(RANDOM)
+    box = PairingResponder(RANDOM)
     agreed = begun(box)
     agreed.check(box.confirm(agreed.confirmation, 1))
     sealed = seal(agreed.key, b"A", {"join": "GL1..."}, RANDOM)
-    value, key = box.opened(sealed, 2)
+    value, key = box.open_request(sealed, 2)
     assert value == {"join": "GL1..."}
     assert unseal(agreed.key, b"B", seal(key, b"B", "done", RANDOM)) == "done"
     with pytest.raises(NoRun):
-        box.opened(sealed, 3)
+        box.open_request(sealed, 3)
     with pytest.raises(WrongCode):
         unseal(agreed.key, b"B", sealed)
 
 
 def test_a_wrong_code_has_one_try() -> None:
-    box = Adoption(RANDOM)
+    box = PairingResponder(RANDOM)
     agreed = begun(box, "7KQ29MXW")
     with pytest.raises(WrongCode):
         box.confirm(agreed.confirmation, 1)
@@ -45,25 +52,25 @@ def test_a_wrong_code_has_one_try() -> None:
 
 
 def test_no_step_can_be_left_out_or_come_late() -> None:
-    box = Adoption(RANDOM)
+    box = PairingResponder(RANDOM)
     with pytest.raises(NoRun):
         box.confirm(b"", 0)
     agreed = begun(box)
     with pytest.raises(NoRun):
-        box.opened(seal(agreed.key, b"A", 1, RANDOM), 1)
+        box.open_request(seal(agreed.key, b"A", 1, RANDOM), 1)
     agreed = begun(box)
     with pytest.raises(NoRun):
-        box.confirm(agreed.confirmation, RUN_MS + 1)
+        box.confirm(agreed.confirmation, ATTEMPT_TIMEOUT_MS + 1)
     agreed = begun(box)
     box.confirm(agreed.confirmation, 1)
     for forged in (b"", b"x" * 99, b"x" * 99_999, seal(b"k" * 32, b"A", 1, RANDOM)):
         with pytest.raises((NoRun, WrongCode)):
-            box.opened(forged, 1)
+            box.open_request(forged, 1)
 
 
 def test_runs_are_spaced() -> None:
-    box = Adoption(RANDOM)
-    box.may_begin(0)
+    box = PairingResponder(RANDOM)
+    box.check_rate_limit(0)
     with pytest.raises(TooBusy):
-        box.may_begin(SPACING_MS - 1)
-    box.may_begin(SPACING_MS)
+        box.check_rate_limit(SPACING_MS - 1)
+    box.check_rate_limit(SPACING_MS)

@@ -8,7 +8,7 @@ import hmac
 import pytest
 from nacl import bindings
 
-from garage_lite.core.wire.pairing.spake2 import Agreed, Exchange, Role, WrongCode
+from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Result, Spake2Role, WrongCode
 from garage_lite.system import SystemEntropy
 
 CODE = "7KQ29MXV"
@@ -16,11 +16,13 @@ NAMES = (b"admin", b"box")
 RANDOM = SystemEntropy().token
 
 
-def sides(code_a: str = CODE, code_b: str = CODE) -> tuple[Exchange, Exchange]:
-    return Exchange(Role.A, code_a, NAMES, RANDOM), Exchange(Role.B, code_b, NAMES, RANDOM)
+def sides(code_a: str = CODE, code_b: str = CODE) -> tuple[Spake2Exchange, Spake2Exchange]:
+    return Spake2Exchange(Spake2Role.A, code_a, NAMES, RANDOM), Spake2Exchange(
+        Spake2Role.B, code_b, NAMES, RANDOM
+    )
 
 
-def agreed(a: Exchange, b: Exchange) -> tuple[Agreed, Agreed]:
+def agreed(a: Spake2Exchange, b: Spake2Exchange) -> tuple[Spake2Result, Spake2Result]:
     return a.finish(b.message), b.finish(a.message)
 
 
@@ -37,7 +39,7 @@ def test_the_same_code_gives_the_same_key() -> None:
 
 def test_a_wrong_code_or_another_name_is_found_out_by_both() -> None:
     a, b = sides(code_b="7KQ29MXW")
-    other = Exchange(Role.B, CODE, (b"admin", b"another box"), RANDOM)
+    other = Spake2Exchange(Spake2Role.B, CODE, (b"admin", b"another box"), RANDOM)
     for counterpart in (b, other):
         for_a, for_b = agreed(a, counterpart)
         assert for_a.key != for_b.key
@@ -55,7 +57,7 @@ def test_what_is_sent_back_proves_nothing() -> None:
     with pytest.raises(WrongCode):
         for_a.check(for_a.confirmation)
     # Also where the attacker plays A to an A: the roles have masks of their own.
-    twin = Exchange(Role.A, CODE, NAMES, RANDOM)
+    twin = Spake2Exchange(Spake2Role.A, CODE, NAMES, RANDOM)
     one, other = a.finish(twin.message), twin.finish(a.message)
     with pytest.raises(WrongCode):
         one.check(other.confirmation)
@@ -79,7 +81,7 @@ def test_points_that_give_the_key_away_are_refused() -> None:
     mixed = bindings.crypto_core_ed25519_add(b.message, bytes.fromhex(SMALL_ORDER[4]))
     for theirs in (
         *map(bytes.fromhex, [*SMALL_ORDER, NOT_CANONICAL]), mixed, b"", b"x" * 31, b"\xff" * 32,
-        Role.B.value[::-1],
+        Spake2Role.B.value[::-1],
     ):  # fmt: skip
         with pytest.raises(WrongCode):
             a.finish(theirs)
@@ -88,7 +90,7 @@ def test_points_that_give_the_key_away_are_refused() -> None:
 def test_a_message_that_cancels_the_code_is_refused() -> None:
     """pB = w·N leaves the identity: who knows w could otherwise force a known key."""
     a, _ = sides()
-    masked = bindings.crypto_scalarmult_ed25519_noclamp(a._code, Role.B.value)
+    masked = bindings.crypto_scalarmult_ed25519_noclamp(a._code, Spake2Role.B.value)
     with pytest.raises(WrongCode):
         a.finish(masked)
 
@@ -96,8 +98,8 @@ def test_a_message_that_cancels_the_code_is_refused() -> None:
 def test_a_man_in_the_middle_is_told_from_both_ends() -> None:
     """He runs the protocol with each side, with a guess of his own."""
     a, b = sides()
-    to_a = Exchange(Role.B, "00000000", NAMES, RANDOM)
-    to_b = Exchange(Role.A, "00000000", NAMES, RANDOM)
+    to_a = Spake2Exchange(Spake2Role.B, "00000000", NAMES, RANDOM)
+    to_b = Spake2Exchange(Spake2Role.A, "00000000", NAMES, RANDOM)
     with pytest.raises(WrongCode):
         a.finish(to_a.message).check(to_a.finish(a.message).confirmation)
     with pytest.raises(WrongCode):
@@ -109,7 +111,7 @@ def test_a_man_in_the_middle_is_told_from_both_ends() -> None:
 
 def test_the_masks_are_those_of_the_rfc() -> None:
     """RFC 9382, appendix A: hash "edwards25519 point generation seed (M)" until it is a point."""
-    for role, letter in ((Role.A, "M"), (Role.B, "N")):
+    for role, letter in ((Spake2Role.A, "M"), (Spake2Role.B, "N")):
         seed = f"edwards25519 point generation seed ({letter})".encode()
         assert role.value == _generated(seed)
 
@@ -133,7 +135,7 @@ def test_confirmations_are_those_of_the_rfc() -> None:
     for_a, for_b = agreed(a, b)
     eight = (8).to_bytes(32, "little")
     bare = bindings.crypto_core_ed25519_sub(
-        b.message, bindings.crypto_scalarmult_ed25519_noclamp(a._code, Role.B.value)
+        b.message, bindings.crypto_scalarmult_ed25519_noclamp(a._code, Spake2Role.B.value)
     )
     key = bindings.crypto_scalarmult_ed25519_noclamp(
         eight, bindings.crypto_scalarmult_ed25519_noclamp(a._secret, bare)

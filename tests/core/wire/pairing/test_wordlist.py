@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 
-from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phrase, normal_phrase
+from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phrase, normalize_phrase
 
 
 class Dice:
@@ -30,7 +30,7 @@ def test_a_phrase_is_read_as_people_type_it() -> None:
     words = phrase.split()
     assert len(words) == 6
     for typed in (phrase.upper(), "-".join(words), "".join(words), f"  {'  '.join(words)}\n"):
-        assert normal_phrase(typed) == phrase
+        assert normalize_phrase(typed) == phrase
 
 
 def test_a_fingerprint_names_one_key() -> None:

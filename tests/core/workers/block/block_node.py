@@ -10,12 +10,12 @@ from collections.abc import Sequence
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.block.pacing import Cost
+from garage_lite.core.block.pacing import TransferCost
 from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.block.resync import deletion_rows
-from garage_lite.core.cluster.block.handoff import Owners
+from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.cluster.table.coordinator import Tables
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLocks
@@ -50,7 +50,7 @@ class Node:
     """`peer` holds what other nodes could send."""
 
     def __init__(
-        self, files: SimFiles, metadata: MetadataStore, replica: Replica, tables: Tables
+        self, files: SimFiles, metadata: MetadataStore, replica: Replica, tables: TableCoordinator
     ) -> None:
         self.disk = files
         self.replica = replica
@@ -61,7 +61,7 @@ class Node:
         self.peer: dict[BlockHash, bytes] = {}
         self.fetches = 0
         self.owned = self.complete = True
-        self.owners = Owners([], 1, 1)
+        self.owners = OwnerStatuses([], 1, 1)
         """What others say of every block."""
         self.variables = LiveVariables(self.state)
         self.store: BlockStore
@@ -90,7 +90,7 @@ class Node:
             complete=lambda block: node.complete,
         )
         node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate)
-        blocks.on_corrupt = node.store.look_again
+        blocks.on_corrupt = node.store.queue_resync
         return node
 
     async def close(self) -> None:
@@ -98,10 +98,10 @@ class Node:
         await self.tables.close()
         await self.metadata.close()
 
-    async def estimate(self, blocks: Sequence[BlockHash]) -> list[Cost]:
-        return [Cost(len(self.peer.get(block, b""))) for block in blocks]
+    async def estimate(self, blocks: Sequence[BlockHash]) -> list[TransferCost]:
+        return [TransferCost(len(self.peer.get(block, b""))) for block in blocks]
 
-    async def offer(self, block: BlockHash) -> Owners:
+    async def offer(self, block: BlockHash) -> OwnerStatuses:
         await asyncio.sleep(0.01)
         return self.owners
 

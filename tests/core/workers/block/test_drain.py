@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import EMPTY_POLLS, DrainWatch
 from tests.core.blocks_on_disk import named, noise
@@ -22,7 +22,7 @@ async def layout_of(host: Node) -> ClusterLayout:
 
 
 async def leave(layout: ClusterLayout) -> None:
-    await layout.stage({HERE: None, THERE: Role("b", GB)})
+    await layout.stage({HERE: None, THERE: NodeRole("b", GB)})
     await layout.apply(2)
     await layout.skip_dead(2, [], allow_missing_data=True)
     history = layout.history.advanced(THERE, None)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from garage_lite.core.block.resync import Standing
-from garage_lite.core.cluster.block.handoff import Owners
+from garage_lite.core.block.resync import BlockStatus
+from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.core.workers.block.scrub import ScrubWorker
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.core.blocks_on_disk import noise
 from tests.core.workers.block.block_node import Node
 from tests.sim.harness.loop import run
@@ -21,12 +21,14 @@ def test_a_block_that_others_own_stays_until_a_quorum_of_them_has_it() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
         node.owned = False
-        node.owners = Owners([Standing.HELD, Standing.NEEDED, Standing.STRANGER], 2, 2)
-        await node.store.look_again(block)
+        node.owners = OwnerStatuses(
+            [BlockStatus.HELD, BlockStatus.NEEDED, BlockStatus.UNKNOWN], 2, 2
+        )
+        await node.store.queue_resync(block)
         await node.settle(30)
         assert node.store.files.has(block)
         assert len(await failed_entries(node.store)) == 1
-        node.owners = Owners([Standing.HELD, Standing.HELD, Standing.STRANGER], 2, 2)
+        node.owners = OwnerStatuses([BlockStatus.HELD, BlockStatus.HELD, BlockStatus.UNKNOWN], 2, 2)
         with node.store.leases.hold(block):
             await node.settle(60)
             assert node.store.files.has(block)
@@ -42,8 +44,10 @@ def test_a_block_that_its_owners_do_not_want_goes_after_the_delay() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
         node.owned = False
-        node.owners = Owners([Standing.UNWANTED, Standing.SPARE, Standing.STRANGER], 2, 2)
-        await node.store.look_again(block)
+        node.owners = OwnerStatuses(
+            [BlockStatus.UNWANTED, BlockStatus.SPARE, BlockStatus.UNKNOWN], 2, 2
+        )
+        await node.store.queue_resync(block)
         await node.drain()
         await node.settle(8)
         assert node.store.files.has(block)
@@ -59,8 +63,8 @@ def test_a_block_that_comes_back_while_it_is_offered_stays() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
         node.owned = False
-        node.owners = Owners([Standing.HELD, Standing.HELD], 2, 1)
-        await node.store.look_again(block)
+        node.owners = OwnerStatuses([BlockStatus.HELD, BlockStatus.HELD], 2, 1)
+        await node.store.queue_resync(block)
         offering = asyncio.create_task(node.drain())
         await asyncio.sleep(0.008)
         node.owned = True
@@ -96,13 +100,13 @@ def test_the_scrub_finds_a_file_that_belongs_to_others() -> None:
 
         async def run_once() -> None:
             await scrub.command("start")
-            while (await scrub.work()).state is not State.IDLE:
+            while (await scrub.work()).state is not WorkerState.IDLE:
                 pass
 
         await run_once()
         assert node.entries() == 0
         node.owned = False
-        node.owners = Owners([Standing.HELD, Standing.HELD], 2, 1)
+        node.owners = OwnerStatuses([BlockStatus.HELD, BlockStatus.HELD], 2, 1)
         await run_once()
         assert node.entries() == 2
         await node.drain()

@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.errors import DiskFull, StorageFailed
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker, walk
 from garage_lite.core.workers.block.resync import failed_entries
-from garage_lite.core.workers.runtime.runner import State
+from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node
 from tests.sim.harness.files import SimFiles
@@ -30,7 +30,7 @@ async def filled_then_grown() -> Node:
 
 
 async def finish(worker: RebalanceWorker | BlockRepairWorker) -> None:
-    while (await worker.work()).state is not State.DONE:
+    while (await worker.work()).state is not WorkerState.DONE:
         pass
 
 
@@ -141,7 +141,7 @@ def test_repair_leaves_what_waits_and_tries_again_what_failed() -> None:
         await node.forget(dying, 1)
         missing = named(b"missing")
         await node.refer(missing, 2)
-        await node.store.look_again(missing)
+        await node.store.queue_resync(missing)
         await node.drain()
         assert len(await failed_entries(node.store)) == 1
         node.peer[missing] = b"missing"

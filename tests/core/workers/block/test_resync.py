@@ -13,7 +13,7 @@ from garage_lite.core.block.resync import entry_key, resync_rows
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker, failed_entries
-from garage_lite.core.workers.runtime.runner import IDLE, State, WorkerRunner
+from garage_lite.core.workers.runtime.runner import IDLE, WorkerRunner, WorkerState
 from garage_lite.core.workers.runtime.variables import RESYNC_TRANQUILITY, RESYNC_WORKER_COUNT
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node
@@ -78,7 +78,7 @@ def test_a_missing_block_is_fetched_or_asked_for_ever_more_seldom() -> None:
         node = await Node.open()
         block = named(A)
         await node.refer(block, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         await node.settle(60)
         assert node.fetches == 6  # after 0, 1, 3, 7, 15, 31 minutes
         ((failed, entry),) = await failed_entries(node.store)
@@ -101,10 +101,10 @@ def test_a_look_asked_for_now_does_not_wait_for_the_backoff() -> None:
         node = await Node.open()
         block = named(A)
         await node.refer(block, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         await node.settle(20)
         node.peer[block] = A
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         await node.drain()
         assert node.store.files.has(block)
         await node.settle(60)
@@ -119,7 +119,7 @@ def test_a_peer_that_sends_something_else_is_a_failure() -> None:
         block = named(A)
         node.peer[block] = A + b"!"
         await node.refer(block, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         await node.drain()
         assert not node.store.files.has(block)
         assert len(await failed_entries(node.store)) == 1
@@ -151,7 +151,7 @@ def test_a_look_asked_for_while_the_block_is_looked_at_is_not_lost() -> None:
         block = named(A)
         node.peer[block] = A
         await node.refer(block, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         looking = asyncio.create_task(node.drain())
         await asyncio.sleep(0.008)
         await node.forget(block, 1)
@@ -171,7 +171,7 @@ def test_several_workers_never_meet_at_one_block() -> None:
         for seed, block in enumerate(blocks):
             node.peer[block] = noise(seed, 64)
             await node.refer(block, 1)
-            await node.store.look_again(block)
+            await node.store.queue_resync(block)
         await asyncio.gather(*(node.drain() for _ in range(4)))
         assert node.fetches == 30
         assert all(map(node.store.files.has, blocks))
@@ -235,7 +235,7 @@ def test_whatever_happens_in_whatever_order_ends_well() -> None:
                 elif what < 0.85 and live[number]:
                     await node.forget(named(contents[number]), live[number].pop())
                 elif what < 0.9:
-                    await node.store.look_again(named(contents[number]))
+                    await node.store.queue_resync(named(contents[number]))
                 await asyncio.sleep(rng.choice([0, 0, 0.01, 5, 300]))
 
         async def eater() -> None:
@@ -321,10 +321,10 @@ def test_a_reference_counts_in_either_view() -> None:
         assert node.tables.latest().with_prefix(block_refs_prefix(named(b"new")))
         assert node.store.entry(block)
         assert not node.references(named(b"new")) and not node.references(block)[0].deleted
-        assert node.store.facts(named(b"new")).live == 1
-        assert node.store.facts(block).live == 1
+        assert node.store.local_state(named(b"new")).live == 1
+        assert node.store.local_state(block).live == 1
         await asyncio.gather(adding, removing)
-        assert node.store.facts(block).live == 0
+        assert node.store.local_state(block).live == 0
 
     run(scenario())
 
@@ -349,7 +349,7 @@ def test_an_entry_that_lands_before_the_last_one_taken_is_found() -> None:
     async def scenario() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         assert await node.queue.step()
         await node.store.write(resync_rows(block, node.clock.now_us() - 10**9))
         assert await node.queue.step()
@@ -398,15 +398,15 @@ def test_workers_above_the_count_rest_and_the_others_pace_themselves() -> None:
         workers = [ResyncWorker(node.queue, number, node.variables) for number in (1, 2)]
         assert [await worker.work() for worker in workers] == [IDLE, IDLE]
         block = await node.put(A, 1)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         step = await workers[0].work()
-        assert step.state is State.THROTTLED and step.rest_us > 0
+        assert step.state is WorkerState.THROTTLED and step.rest_us > 0
         assert workers[0].progress().tranquility == 2
         assert workers[1].progress().freeform == ("not in use",)
         await node.variables.set(RESYNC_WORKER_COUNT, "2")
         await node.variables.set(RESYNC_TRANQUILITY, "0")
-        await node.store.look_again(block)
-        assert await workers[1].work() == (State.THROTTLED, 0)
+        await node.store.queue_resync(block)
+        assert await workers[1].work() == (WorkerState.THROTTLED, 0)
 
     run(scenario())
 
@@ -425,7 +425,7 @@ def test_the_runner_wakes_for_what_falls_due() -> None:
         assert not node.store.files.has(block)
         node.peer[block] = A
         await node.refer(block, 2)
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         node.queue.notify()
         await asyncio.sleep(0.2)
         assert node.store.files.has(block)
@@ -450,7 +450,7 @@ def test_it_tells_how_long_what_is_due_will_take() -> None:
             plain = noise(number)
             node.peer[named(plain)] = plain
             await node.refer(named(plain), number)
-            await node.store.look_again(named(plain))
+            await node.store.queue_resync(named(plain))
         loop, told = asyncio.get_running_loop(), dict[float, int | None]()
         while await queue.step():
             told[loop.time()] = queue.seconds_left

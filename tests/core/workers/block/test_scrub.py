@@ -7,13 +7,13 @@ import errno
 
 import pytest
 
-from garage_lite.core.block.resync import Standing
-from garage_lite.core.block.scrub import DAY_US, Phase
+from garage_lite.core.block.resync import BlockStatus
+from garage_lite.core.block.scrub import DAY_US, ScrubPhase
 from garage_lite.core.errors import BlockCorrupt, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.core.workers.block.scrub import ScrubWorker
-from garage_lite.core.workers.runtime.runner import State, WorkerRunner
+from garage_lite.core.workers.runtime.runner import WorkerRunner, WorkerState
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node
 from tests.sim.harness.loop import run
@@ -33,7 +33,7 @@ def scrub_of(node: Node, enabled: bool = True) -> ScrubWorker:
     scrub = ScrubWorker(node.store, node.state, node.variables, enabled)
 
     async def damaged(block: BlockHash) -> None:
-        await node.store.look_again(block)
+        await node.store.queue_resync(block)
         await scrub.count_damage()
 
     node.store.files.on_corrupt = damaged
@@ -45,8 +45,8 @@ async def steps(scrub: ScrubWorker, most: int = 10**6) -> int:
     files = 0
     for _ in range(most):
         step = await scrub.work()
-        files += step.state is State.THROTTLED
-        if step.state is State.IDLE:
+        files += step.state is WorkerState.THROTTLED
+        if step.state is WorkerState.IDLE:
             break
     return files
 
@@ -61,7 +61,7 @@ def test_a_run_reads_every_file_and_plans_the_next() -> None:
         assert await steps(scrub) == FILES
         state = scrub_of(node).state
         assert state == scrub.state
-        assert state.phase is Phase.WAITING and state.completed_us and not state.corruptions
+        assert state.phase is ScrubPhase.WAITING and state.completed_us and not state.corruptions
         assert scrub.progress().progress is None
         told = node.variables.all()
         assert told["scrub-corruptions_detected"] == "0"
@@ -152,11 +152,11 @@ def test_it_goes_on_where_it_was_after_a_restart() -> None:
         await scrub.command("start")
         read = 0
         while read < FILES // 2:
-            read += (await scrub.work()).state is State.THROTTLED
+            read += (await scrub.work()).state is WorkerState.THROTTLED
         await scrub.command("pause")
         assert await steps(scrub) == 0
         again = scrub_of(node)
-        assert again.state.phase is Phase.PAUSED
+        assert again.state.phase is ScrubPhase.PAUSED
         assert again.progress().progress not in (None, "0.00%")
         await again.command("resume")
         rest = await steps(again)
@@ -186,10 +186,10 @@ def test_commands_at_any_moment_leave_no_nonsense() -> None:
         await scrub.command("start")
         working = asyncio.create_task(steps(scrub))
         await asyncio.sleep(after / 5000)
-        if scrub.state.phase is Phase.RUNNING:
+        if scrub.state.phase is ScrubPhase.RUNNING:
             await scrub.command("cancel")
         await working
-        assert scrub.state.phase is Phase.WAITING
+        assert scrub.state.phase is ScrubPhase.WAITING
         assert (scrub.state.directory, scrub.state.leaf) == (b"", 0)
         await scrub.command("start")
         assert await steps(scrub) == FILES
@@ -264,7 +264,7 @@ def test_a_folder_that_can_not_be_read_stops_no_run() -> None:
             before = scrub.state.corruptions
             await scrub.command("start")
             assert await steps(scrub) == FILES - 1
-            assert scrub.state.phase is Phase.WAITING and scrub.state.corruptions == before + 1
+            assert scrub.state.phase is ScrubPhase.WAITING and scrub.state.corruptions == before + 1
 
     run(scenario())
 
@@ -295,10 +295,10 @@ def test_what_a_bad_sector_took_is_written_again() -> None:
         scrub = scrub_of(node)
         await scrub.command("start")
         assert await steps(scrub) == FILES
-        assert await node.store.standing(block) is Standing.NEEDED
+        assert await node.store.status(block) is BlockStatus.NEEDED
         await node.drain()
         assert await node.store.files.get(block) == noise(3, 40)
-        assert await node.store.standing(block) is Standing.HELD
+        assert await node.store.status(block) is BlockStatus.HELD
         assert node.entries() == 0 and node.fetches == 1
 
     run(scenario())
@@ -363,7 +363,7 @@ def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.Mo
                 await node.store.files.delete(block)
             await scrub.command("start")
             await steps(scrub)
-            assert scrub.state.phase is Phase.WAITING and node.entries() == 2 * len(lost)
+            assert scrub.state.phase is ScrubPhase.WAITING and node.entries() == 2 * len(lost)
             await node.drain()
             assert all(map(node.store.files.has, node.peer))
         await node.close()

@@ -11,10 +11,10 @@ from garage_lite.core.workers.runtime.runner import (
     DONE,
     DONE_MAX,
     IDLE,
-    Progress,
-    State,
-    Step,
+    StepResult,
+    WorkerProgress,
     WorkerRunner,
+    WorkerState,
 )
 from tests.sim.harness.loop import SimClock, run
 
@@ -22,14 +22,14 @@ from tests.sim.harness.loop import SimClock, run
 class Scripted:
     """A worker that does what the script says, one item a step, then stays idle."""
 
-    def __init__(self, *script: Step | Exception | Callable[[], None]) -> None:
+    def __init__(self, *script: StepResult | Exception | Callable[[], None]) -> None:
         self.name = "scripted"
-        self.script: Iterator[Step | Exception | Callable[[], None]] = iter(script)
+        self.script: Iterator[StepResult | Exception | Callable[[], None]] = iter(script)
         self.times: list[float] = []
         self.wake = asyncio.Event()
         self.seconds = 0.0
 
-    async def work(self) -> Step:
+    async def work(self) -> StepResult:
         self.times.append(round(asyncio.get_running_loop().time(), 3))
         if self.seconds:
             await asyncio.sleep(self.seconds)
@@ -45,27 +45,29 @@ class Scripted:
         await self.wake.wait()
         self.wake.clear()
 
-    def progress(self) -> Progress:
-        return Progress(queue_length=len(self.times))
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(queue_length=len(self.times))
 
 
 def test_steps_follow_each_other_with_their_rests() -> None:
     async def scenario() -> None:
-        worker = Scripted(BUSY, Step(State.THROTTLED, 2_000_000), BUSY, IDLE, BUSY, DONE, BUSY)
+        worker = Scripted(
+            BUSY, StepResult(WorkerState.THROTTLED, 2_000_000), BUSY, IDLE, BUSY, DONE, BUSY
+        )
         runner = WorkerRunner(SimClock())
         assert runner.add(worker) == 1
         runner.start()
         await asyncio.sleep(1)
-        assert runner.status()[0].state is State.THROTTLED
+        assert runner.status()[0].state is WorkerState.THROTTLED
         assert runner.status()[0].rest_us == 2_000_000
         await asyncio.sleep(9)
         assert worker.times == [0, 0, 2, 2]
-        assert runner.status()[0].state is State.IDLE
+        assert runner.status()[0].state is WorkerState.IDLE
         worker.wake.set()
         await asyncio.sleep(1)
         assert worker.times == [0, 0, 2, 2, 10, 10]
         (status,) = runner.status()
-        assert (status.state, status.errors, status.last_error) == (State.DONE, 0, None)
+        assert (status.state, status.errors, status.last_error) == (WorkerState.DONE, 0, None)
         assert status.progress.queue_length == 6
         await runner.stop()
 
@@ -82,7 +84,7 @@ def test_errors_are_counted_shown_and_slow_the_worker_down() -> None:
         await asyncio.sleep(3)
         (status,) = runner.status()
         assert (status.errors, status.consecutive_errors) == (3, 3)
-        assert status.last_error == "again" and status.state is State.THROTTLED
+        assert status.last_error == "again" and status.state is WorkerState.THROTTLED
         await asyncio.sleep(100)
         (status,) = runner.status()
         assert (status.errors, status.consecutive_errors) == (4, 0)
@@ -133,7 +135,7 @@ def test_a_stop_lets_steps_end_and_waits_for_nothing_else() -> None:
         ended: list[str] = []
         working = Scripted(lambda: ended.append("step"), lambda: ended.append("another"))
         working.seconds = 3
-        resting = Scripted(Step(State.THROTTLED, 10**9))
+        resting = Scripted(StepResult(WorkerState.THROTTLED, 10**9))
         idle = Scripted()
         runner = WorkerRunner(SimClock())
         for worker in (working, resting, idle):
@@ -145,7 +147,7 @@ def test_a_stop_lets_steps_end_and_waits_for_nothing_else() -> None:
         await runner.stop(8)
         assert ended == ["step"]
         assert loop.time() - start < 2.1
-        assert {status.state for status in runner.status()} == {State.DONE}
+        assert {status.state for status in runner.status()} == {WorkerState.DONE}
 
     run(scenario())
 

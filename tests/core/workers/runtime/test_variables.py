@@ -49,7 +49,7 @@ def test_variables_are_checked_and_kept() -> None:
         assert LiveVariables(node.state)[RESYNC_WORKER_COUNT] == 8
         assert node.variables.get(RESYNC_WORKER_COUNT) == "8"
         await node.variables.set(RESYNC_BANDWIDTH, "2M 08:00-23:00")
-        node.variables.facts["scrub-last-completed"] = lambda: "never"
+        node.variables.read_only["scrub-last-completed"] = lambda: "never"
         assert node.variables.get("scrub-last-completed") == "never"
         assert node.variables.all()["scrub-last-completed"] == "never"
         with pytest.raises(InvalidArgument, match="only be read"):

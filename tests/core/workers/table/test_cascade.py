@@ -24,15 +24,15 @@ from garage_lite.core.model.block_lists import (
     encode_part_list,
 )
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import Floor, Kind, ObjectVersion
-from garage_lite.core.model.rowkeys import Stamp, Table
-from garage_lite.core.model.uploads import Part, Upload, UploadState
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.rowkeys import Table, VersionTimestamp
+from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
-from garage_lite.core.workers.runtime.runner import State, Worker, WorkerRunner
-from garage_lite.core.workers.table.abandoned_writes import LostDataWorker
+from garage_lite.core.workers.runtime.runner import Worker, WorkerRunner, WorkerState
+from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
-from garage_lite.core.workers.table.tombstone_gc import TombstoneWorker
+from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.net.mesh.mesh_world import until
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, TurnedClock
@@ -59,14 +59,16 @@ def data_rows(data: DataId, blocks: list[BlockHash]) -> list[Change]:
     return changes
 
 
-def object_row(clock: int, kind: Kind, number: int) -> Update:
-    version = ObjectVersion(Stamp(clock, 0, ident(number)), kind, 0, 10, floor=Floor.ALL)
+def object_row(clock: int, kind: VersionKind, number: int) -> Update:
+    version = ObjectVersion(
+        VersionTimestamp(clock, 0, ident(number)), kind, 0, 10, supersedes=Supersedes.ALL
+    )
     prefix = rowkeys.object_prefix(BUCKET, b"film")
-    return Update(rowkeys.object_row(prefix, version.stamp), version.encode())
+    return Update(rowkeys.object_row(prefix, version.timestamp), version.encode())
 
 
 async def to_the_end(worker: Worker) -> None:
-    while (await worker.work()).state is not State.IDLE:
+    while (await worker.work()).state is not WorkerState.IDLE:
         pass
 
 
@@ -76,7 +78,7 @@ async def left(world: TablesOnDisk) -> set[int]:
 
 async def forget(world: TablesOnDisk) -> None:
     world.clock.us += TOMBSTONE_DELAY_MS * 1000 + 1
-    await to_the_end(TombstoneWorker(lone_sync(world)))
+    await to_the_end(TombstoneGcWorker(lone_sync(world)))
 
 
 async def test_a_deleted_object_of_many_blocks_leaves_nothing_but_the_queue(
@@ -87,8 +89,8 @@ async def test_a_deleted_object_of_many_blocks_leaves_nothing_but_the_queue(
     changes = data_rows(DataId(ident(1)), blocks)
     for at in range(0, len(changes), 500):
         await world.tables.write(changes[at : at + 500])
-    await world.tables.write([object_row(1, Kind.BLOCKS, 1)])
-    await world.tables.write([object_row(2, Kind.DELETE_MARKER, 2)])
+    await world.tables.write([object_row(1, VersionKind.BLOCKS, 1)])
+    await world.tables.write([object_row(2, VersionKind.DELETE_MARKER, 2)])
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == set(blocks)
     assert not await world.rows(Table.PAGE)
@@ -102,8 +104,8 @@ async def test_a_block_that_another_object_uses_is_not_queued(tmp_path: Path) ->
     shared, own = block(1), block(2)
     await world.tables.write(data_rows(DataId(ident(1)), [shared, own, own]))
     await world.tables.write(data_rows(DataId(ident(9)), [shared]))
-    await world.tables.write([object_row(1, Kind.BLOCKS, 1)])
-    await world.tables.write([object_row(2, Kind.DELETE_MARKER, 2)])
+    await world.tables.write([object_row(1, VersionKind.BLOCKS, 1)])
+    await world.tables.write([object_row(2, VersionKind.DELETE_MARKER, 2)])
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {own}
     await world.close()
@@ -116,8 +118,8 @@ async def test_a_completed_upload_lets_go_only_of_what_it_did_not_name(tmp_path:
     changes: list[Change] = [Update(row, upload.encode())]
     for number in (1, 2):
         data = DataId(ident(10 + number))
-        part = Part(data, 10, b"e" * 16, 0)
-        stamp = Stamp(number, 0, ident(20 + number))
+        part = UploadPart(data, 10, b"e" * 16, 0)
+        stamp = VersionTimestamp(number, 0, ident(20 + number))
         changes += data_rows(data, [block(number)])
         changes.append(Update(rowkeys.part_row(BUCKET, ident(1), number, stamp), part.encode()))
     await world.tables.write(changes)
@@ -126,13 +128,13 @@ async def test_a_completed_upload_lets_go_only_of_what_it_did_not_name(tmp_path:
         [
             Update(rowkeys.part_list_row(BUCKET, ident(1), end=10), encode_part_list([named])),
             Update(row, replace(upload, state=UploadState.COMPLETED).encode()),
-            object_row(5, Kind.MULTIPART, 1),
+            object_row(5, VersionKind.MULTIPART, 1),
         ]
     )
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     assert not await world.rows(Table.PART)
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(2)}
-    await world.tables.write([object_row(6, Kind.DELETE_MARKER, 2)])
+    await world.tables.write([object_row(6, VersionKind.DELETE_MARKER, 2)])
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1), block(2)}
     await forget(world)
@@ -146,8 +148,8 @@ async def test_an_overwrite_before_the_completed_cascade_is_eaten_leaks_nothing(
     world = await TablesOnDisk.open(tmp_path / "meta")
     upload = Upload(UploadState.OPEN, 0, "GK")
     row = rowkeys.upload_row(BUCKET, b"film", ident(1))
-    part = Part(DataId(ident(11)), 10, b"e" * 16, 0)
-    part_row = rowkeys.part_row(BUCKET, ident(1), 1, Stamp(1, 0, ident(21)))
+    part = UploadPart(DataId(ident(11)), 10, b"e" * 16, 0)
+    part_row = rowkeys.part_row(BUCKET, ident(1), 1, VersionTimestamp(1, 0, ident(21)))
     named = PartEntry(1, part.data, 10, b"e" * 16)
     await world.tables.write(
         [
@@ -155,10 +157,10 @@ async def test_an_overwrite_before_the_completed_cascade_is_eaten_leaks_nothing(
             *data_rows(part.data, [block(1)]),
             Update(part_row, part.encode()),
             Update(rowkeys.part_list_row(BUCKET, ident(1), end=10), encode_part_list([named])),
-            object_row(5, Kind.MULTIPART, 1),
+            object_row(5, VersionKind.MULTIPART, 1),
         ]
     )
-    await world.tables.write([object_row(6, Kind.DELETE_MARKER, 2)])
+    await world.tables.write([object_row(6, VersionKind.DELETE_MARKER, 2)])
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     await forget(world)
     assert await left(world) <= KEPT
@@ -175,24 +177,24 @@ async def test_data_of_an_earlier_run_is_lost_and_of_this_run_is_not(tmp_path: P
         pending = Pending(PendingState.WRITING, clock.us // 1000 + 1, NODE, boot)
         update = Update(rows[boot], pending.encode())
         await world.tables.write([update, *data_rows(data, [block(number)])])
-    await to_the_end(LostDataWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
     assert list(await world.rows(Table.PENDING)) == [rows[b"now"]]
     await to_the_end(CascadeWorker(world.tables, BlockLeases()))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1)}
     clock.us += 2_000
-    await to_the_end(LostDataWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
     assert not await world.rows(Table.PENDING), "whoever still writes renews his lease"
     await world.close()
 
 
 async def test_stamps_go_on_rising_after_a_restart_with_a_clock_set_back(tmp_path: Path) -> None:
     world = await TablesOnDisk.open(tmp_path / "meta")
-    before = world.tables.stamp()
-    await world.tables.write([object_row(before, Kind.INLINE, 1)])
+    before = world.tables.next_timestamp()
+    await world.tables.write([object_row(before, VersionKind.INLINE, 1)])
     await world.store.close()
     back = TurnedClock(world.clock.us - 3_600_000_000)
     world = await TablesOnDisk.open(tmp_path / "meta", back)
-    assert world.tables.stamp() > before
+    assert world.tables.next_timestamp() > before
     await world.close()
 
 
@@ -201,10 +203,10 @@ async def test_data_that_is_being_read_is_eaten_when_the_reader_lets_go(tmp_path
     leases = BlockLeases()
     worker = CascadeWorker(world.tables, leases)
     await world.tables.write(
-        [*data_rows(DataId(ident(1)), [block(1)]), object_row(1, Kind.BLOCKS, 1)]
+        [*data_rows(DataId(ident(1)), [block(1)]), object_row(1, VersionKind.BLOCKS, 1)]
     )
     with leases.hold(ident(1)):
-        await world.tables.write([object_row(2, Kind.DELETE_MARKER, 2)])
+        await world.tables.write([object_row(2, VersionKind.DELETE_MARKER, 2)])
         await to_the_end(worker)
         assert await world.rows(Table.PAGE)
     await to_the_end(worker)
@@ -216,14 +218,14 @@ async def test_a_writer_that_goes_away_leaves_no_listener_in_the_dark(tmp_path: 
     world = await TablesOnDisk.open(tmp_path / "meta")
     heard: list[bytes] = []
     world.tables.on_applied(lambda key, value: heard.append(key))
-    key = rowkeys.everywhere_row(Table.BUCKET, BUCKET)
+    key = rowkeys.catalog_row(Table.BUCKET, BUCKET)
     write = asyncio.create_task(world.tables.write([Update(key, Bucket(BUCKET, 1).encode())]))
     for _ in range(5):
         await asyncio.sleep(0)
     assert world.tables.latest().get(key) is not None
     write.cancel()
     await asyncio.gather(write, return_exceptions=True)
-    await world.tables.write([object_row(1, Kind.INLINE, 1)])
+    await world.tables.write([object_row(1, VersionKind.INLINE, 1)])
     assert heard == [key]
     await world.close()
 
@@ -234,7 +236,7 @@ async def test_an_upload_whose_abort_stopped_half_way_is_removed(tmp_path: Path)
     for number, state in ((1, UploadState.OPEN), (2, UploadState.FENCED)):
         rows[state] = rowkeys.upload_row(BUCKET, b"film", ident(number))
         await world.tables.write([Update(rows[state], Upload(state, 0, "GK").encode())])
-    await to_the_end(LostDataWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
     await forget(world)
     assert list(await world.rows(Table.UPLOAD)) == [rows[UploadState.OPEN]]
     await world.close()
@@ -245,8 +247,8 @@ async def removed(world: TablesOnDisk, count: int) -> None:
     for number in range(count):
         data = DataId(ident(number + 1))
         await world.tables.write(data_rows(data, [block(number)]))
-        await world.tables.write([object_row(2 * number + 1, Kind.BLOCKS, number + 1)])
-    await world.tables.write([object_row(2 * count + 1, Kind.DELETE_MARKER, count + 1)])
+        await world.tables.write([object_row(2 * number + 1, VersionKind.BLOCKS, number + 1)])
+    await world.tables.write([object_row(2 * count + 1, VersionKind.DELETE_MARKER, count + 1)])
 
 
 async def test_an_error_ends_no_worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

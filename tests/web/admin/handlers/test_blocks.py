@@ -11,12 +11,12 @@ from blake3 import blake3
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.multipart.service import CreateRequest, PartRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
 from garage_lite.web.admin.handlers.blocks import purge_blocks
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import Fields
+from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.blocks_on_disk import named, noise
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_conditional import BUCKET, run_on
@@ -37,9 +37,9 @@ async def used_twice(lone: Lone) -> str:
     """One block in an object and in the part of an upload."""
     bucket = await lone.bucket()
     await put(lone, bucket, b"key", CONTENT)
-    row = lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket)))
+    row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
     uploads = lone.context.uploads
-    upload, _ = await uploads.create(CreateRequest(row, b"parts", "GK0"))
+    upload, _ = await uploads.create(CreateUploadRequest(row, b"parts", "GK0"))
     await uploads.put_part(PartRequest(row, b"parts", upload, 1, Content(CONTENT)))
     return bucket
 
@@ -107,7 +107,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
                 uploads=node.uploads,
                 resync=node.background.resync,
             )
-            fields = Fields({"blockHashes": [named(lost).hex()]})
+            fields = AdminFields({"blockHashes": [named(lost).hex()]})
             return await purge_blocks(cast(AdminContext, context), fields)
 
         await write(b"both", lost + shared)
@@ -126,6 +126,6 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
         for node in cluster.up():
             assert node.running is not None
             store = node.running.storage.blocks.store
-            assert store.files.has(named(shared)) and store.facts(named(shared)).live == 1
+            assert store.files.has(named(shared)) and store.local_state(named(shared)).live == 1
 
     run_on(test)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.multipart.service import CreateRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest
 from tests.web.admin.conftest import Lone
 
 ALL = {"read": True, "write": True, "owner": True}
@@ -203,8 +203,8 @@ async def test_a_deleted_bucket_is_gone(lone: Lone) -> None:
 
 async def test_old_uploads_are_cleaned_up(lone: Lone) -> None:
     bucket = await lone.bucket()
-    row = lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket)))
-    await lone.context.uploads.create(CreateRequest(row, b"big", "GKx"))
+    row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
+    await lone.context.uploads.create(CreateUploadRequest(row, b"big", "GKx"))
     shown = await lone.do("GetBucketInfo", {"id": bucket})
     assert shown["unfinishedUploads"] == shown["unfinishedMultipartUploads"] == 1
     assert (await lone.refused("DeleteBucket", {"id": bucket})).code == "BucketNotEmpty"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from garage_lite.core.layout.roles import Parameters, Role
-from garage_lite.web.admin.handlers.cluster import health, told_to_peers
+from garage_lite.core.layout.roles import NodeRole, Parameters
+from garage_lite.web.admin.handlers.cluster import health, status_for_peers
 from tests.core.layout.build import GB, node
 from tests.web.admin.conftest import HERE, Lone
 
@@ -225,9 +225,9 @@ async def test_a_node_that_was_let_go(lone: Lone) -> None:
     await assign(lone)
     layout = lone.context.layout
 
-    async def become(here: Role | None) -> dict[str, Any]:
+    async def become(here: NodeRole | None) -> dict[str, Any]:
         number = layout.history.current.number + 1
-        await layout.stage({HERE: here, node(2): Role("b", GB)})
+        await layout.stage({HERE: here, node(2): NodeRole("b", GB)})
         await layout.apply(number)
         await layout.skip_dead(number, [], allow_missing_data=True)
         await layout.merge(layout.history.advanced(node(2), None))
@@ -236,6 +236,6 @@ async def test_a_node_that_was_let_go(lone: Lone) -> None:
         (shown,) = (one for one in status["nodes"] if one["id"] == HERE.hex())
         return dict(shown)
 
-    assert "drained" not in await become(Role("a", None))
+    assert "drained" not in await become(NodeRole("a", None))
     assert (await become(None))["drained"] is True
-    assert (await told_to_peers(lone.context))["empty"] is True
+    assert (await status_for_peers(lone.context))["empty"] is True

@@ -171,7 +171,7 @@ async def test_repairs_by_quorum(lone: Lone, kind: Any) -> None:
 
 
 async def test_clearing_the_resync_queue(lone: Lone) -> None:
-    await lone.context.blocks.look_again(BLOCK)
+    await lone.context.blocks.queue_resync(BLOCK)
     await lone.here("LaunchRepairOperation", {"repairType": "clearResyncQueue"})
     (worker,) = (w for w in await lone.here("ListWorkers") if "clearing" in w["name"])
     assert worker["state"] == "idle", "it waits for the runner, which this test does not start"

@@ -8,7 +8,7 @@ from blake3 import blake3
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import Checksum
-from garage_lite.core.store.multipart.service import CreateRequest
+from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.objects.requests import PutRequest
 from tests.web.admin.conftest import Lone
 
@@ -30,7 +30,7 @@ class Content:
 
 
 async def put(lone: Lone, bucket: str, key: bytes, content: bytes) -> None:
-    row = lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket)))
+    row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
     headers = (("content-type", "text/plain"),)
     await lone.objects.put(PutRequest(row, key, Content(content), headers))
 
@@ -80,8 +80,8 @@ async def test_a_bigger_one_has_blocks(lone: Lone) -> None:
 
 async def test_an_open_upload_is_shown(lone: Lone) -> None:
     bucket = await lone.bucket()
-    row = lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket)))
-    upload_id, _ = await lone.context.uploads.create(CreateRequest(row, b"big", "GKx"))
+    row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
+    upload_id, _ = await lone.context.uploads.create(CreateUploadRequest(row, b"big", "GKx"))
     found = await lone.do("InspectObject", {"bucketId": bucket, "key": "big"})
     (version,) = found["versions"]
     assert version["uuid"] == upload_id.hex()
@@ -95,7 +95,7 @@ async def test_what_is_not_there(lone: Lone) -> None:
     assert (missing.code, missing.status) == ("NoSuchKey", 404)
     assert (await lone.refused("InspectObject", {"bucketId": bucket, "key": ""})).status == 400
     await lone.objects.delete(
-        lone.context.directory.bucket_by_id(BucketId(bytes.fromhex(bucket))), b"key"
+        lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket))), b"key"
     )
     shown = await lone.do("InspectObject", {"bucketId": bucket, "key": "key"})
     assert [version["deleteMarker"] for version in shown["versions"]] == [True]

@@ -11,7 +11,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.wire.pairing.invitation import decode
-from garage_lite.web.admin.handlers.cluster import FACT, peer_json, told_to_peers
+from garage_lite.web.admin.handlers.cluster import STATUS_FACT, peer_json, status_for_peers
 from garage_lite.web.admin.health.probes import safety
 from garage_lite.web.admin.openapi import document
 from garage_lite.web.admin.operations import call
@@ -33,8 +33,8 @@ async def test_connect_and_status(lone: Lone) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
         context.resync._due, context.resync._per_second = 600, 5.0
-        told = await told_to_peers(context)
-        b.running.tell(FACT, lambda: told)
+        told = await status_for_peers(context)
+        b.running.publish_fact(STATUS_FACT, lambda: told)
         results = await call(
             context, "ConnectClusterNodes", [str(b.peer), "what", f"{'00' * 32}@127.0.0.1:1"]
         )
@@ -71,8 +71,8 @@ async def test_a_peer_that_is_recovering_counts_for_no_quorum(
     async with nodes(2) as (a, b):
         context = beside(lone, a)
         there = replace(context, is_recovering=lambda: recovering)
-        told = await told_to_peers(there)
-        b.running.tell(FACT, lambda: told)
+        told = await status_for_peers(there)
+        b.running.publish_fact(STATUS_FACT, lambda: told)
         await a.running.connect_to(b.peer)
         role = {"id": b.id.hex(), "zone": "z", "capacity": 10**9, "tags": []}
         await call(context, "UpdateClusterLayout", {"roles": [role]})
@@ -90,8 +90,8 @@ async def test_who_catches_up_is_no_whole_copy(
 ) -> None:
     async with nodes(2) as (a, b):
         context = replace(beside(lone, a), is_catching_up=lambda: here)
-        told = await told_to_peers(replace(context, is_catching_up=lambda: there))
-        b.running.tell(FACT, lambda: told)
+        told = await status_for_peers(replace(context, is_catching_up=lambda: there))
+        b.running.publish_fact(STATUS_FACT, lambda: told)
         await a.running.connect_to(b.peer)
         said = {context.facts.node.hex(): here, b.id.hex(): there}
         roles = [{"id": node, "zone": "z", "capacity": 10**9, "tags": []} for node in said]
@@ -180,7 +180,7 @@ async def test_a_node_without_a_door_says_so(lone: Lone) -> None:
 @pytest.mark.parametrize("told", [None, 7, {"hostname": 7}, {"hostname": "x"}])
 async def test_what_a_peer_tells_is_shown_only_in_its_form(lone: Lone, told: Any) -> None:
     async with nodes(2) as (a, b):
-        b.running.tell(FACT, lambda: told)
+        b.running.publish_fact(STATUS_FACT, lambda: told)
         await a.running.connect_to(b.peer)
         (peer,) = a.running.peers()
         assert "hostname" not in peer_json(peer)
@@ -199,8 +199,8 @@ async def test_answers_are_as_the_openapi_document_says(lone: Lone) -> None:
         invited = await _as_described(context, "InviteClusterNode", {"expiresInSecs": 60})
         await _as_described(context, "ListClusterInvitations")
         await _as_described(context, "RevokeClusterInvitation", {"id": invited["id"]})
-        told = await told_to_peers(context)
-        b.running.tell(FACT, lambda: told)
+        told = await status_for_peers(context)
+        b.running.publish_fact(STATUS_FACT, lambda: told)
         await _as_described(context, "AdmitClusterNode", {"id": b.id.hex()})
         await _as_described(context, "ConnectClusterNodes", [str(b.peer), "what"])
         status = await _as_described(context, "GetClusterStatus")

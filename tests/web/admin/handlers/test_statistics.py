@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.roles import Parameters, Role
+from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.web.admin.handlers import statistics
 from garage_lite.web.admin.operations import call
@@ -38,7 +38,7 @@ def told(monkeypatch: pytest.MonkeyPatch) -> dict[NodeId, dict[str, Any]]:
 async def laid_out(lone: Lone, *, data_copies: int | None = None) -> None:
     layout = lone.context.layout
     layout._configured = Parameters(3, data_copies)
-    await layout.stage({one: Role(f"z{one[1]}", 100 * GB) for one in NODES})
+    await layout.stage({one: NodeRole(f"z{one[1]}", 100 * GB) for one in NODES})
     await layout.apply(1)
 
 

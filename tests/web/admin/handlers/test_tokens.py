@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from tests.web.admin.conftest import TOKEN, Lone
 
 
@@ -42,7 +42,9 @@ async def test_what_is_not_said_of_a_new_token(lone: Lone) -> None:
 async def test_the_list_names_those_of_the_configuration_first(lone: Lone) -> None:
     made = await lone.do("CreateAdminToken", {})
     del made["secretToken"]
-    both = Access(lone.context.access.tokens, lone.disk.clock, admin_token=TOKEN, metrics_token="m")
+    both = TokenAuthorizer(
+        lone.context.access.tokens, lone.disk.clock, admin_token=TOKEN, metrics_token="m"
+    )
     listed = await replace(lone, context=replace(lone.context, access=both)).do("ListAdminTokens")
     assert [(each["id"], each["name"], each["scope"]) for each in listed[:2]] == [
         (None, "admin_token (from daemon configuration)", ["*"]),

@@ -15,12 +15,12 @@ import pytest
 from aiohttp import web
 
 from garage_lite.core.errors import QuorumNotReached
-from garage_lite.core.health.events import Turn
+from garage_lite.core.health.events import Transition
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.web.admin.health.messages import Message
-from garage_lite.web.admin.health.monitor import Watcher
+from garage_lite.web.admin.health.messages import AlertMessage
+from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.health.webhook import NotSent, Webhook, post
-from garage_lite.web.admin.protocol.context import Space
+from garage_lite.web.admin.protocol.context import DiskSpace
 from tests.web.admin.conftest import Lone, lone
 
 __all__ = ["lone"]
@@ -81,7 +81,7 @@ async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
 
 
 def full(lone: Lone, percent: int) -> None:
-    space = Space(percent * GB, 100 * GB)
+    space = DiskSpace(percent * GB, 100 * GB)
     object.__setattr__(lone.context, "metadata_space", lambda: space)
 
 
@@ -93,17 +93,17 @@ async def test_an_event_is_sent_once_when_it_begins_and_when_it_ends(lone: Lone)
             "mail": {**LETTER, "port": port, "to": ["b@example.org", "c@example.org"]},
         }
         await lone.do("UpdateAlertSettings", settings)
-        watcher = Watcher(lone.context)
+        watcher = HealthMonitor(lone.context)
         full(lone, 50)
-        assert await watcher.look() == []
+        assert await watcher.check() == []
         full(lone, 4)
-        assert [event.turn for event in await watcher.look()] == [Turn.BEGUN]
-        assert await watcher.look() == []
-        assert await Watcher(lone.context).look() == [], "nor after a restart"
+        assert [event.turn for event in await watcher.check()] == [Transition.BEGUN]
+        assert await watcher.check() == []
+        assert await HealthMonitor(lone.context).check() == [], "nor after a restart"
         (trouble,) = (await lone.do("ListClusterTroubles"))["troubles"]
         assert trouble["kind"] == "disk_full" and trouble["detail"]["percent"] == 4
         full(lone, 50)
-        assert [event.turn for event in await watcher.look()] == [Turn.ENDED]
+        assert [event.turn for event in await watcher.check()] == [Transition.ENDED]
         assert (await lone.do("ListClusterTroubles"))["troubles"] == []
         turns = [event["turn"] for event in await lone.do("ListClusterEvents")]
         assert turns == ["ended", "begun"]
@@ -121,14 +121,14 @@ async def test_what_could_not_be_sent_is_sent_later(lone: Lone) -> None:
     async with webhook() as hook:
         await lone.do("UpdateAlertSettings", {"webhook": {"url": hook.url, "plain": True}})
         hook.status = 500
-        watcher = Watcher(lone.context)
+        watcher = HealthMonitor(lone.context)
         full(lone, 4)
-        await watcher.look()
+        await watcher.check()
         (failed,) = await lone.do("SendTestAlert")
         assert failed == {"by": "webhook", "error": "127.0.0.1 answers with status 500."}
         hook.status = 200
-        await watcher.look()
-        await watcher.look()
+        await watcher.check()
+        await watcher.check()
     texts = [body for _, body in hook.got]
     assert len(texts) == 3 and texts[0] == texts[2] and "test alert" in texts[1]
     assert "A disk of attic is full" in texts[2] and hook.got[2][0].startswith("text/plain")
@@ -144,13 +144,13 @@ async def test_what_can_not_be_noted_everywhere_is_told_all_the_same(
         raise QuorumNotReached("two nodes are off")
 
     monkeypatch.setattr(SharedSettings, "change", cut_off)
-    watcher = Watcher(lone.context)
+    watcher = HealthMonitor(lone.context)
     full(lone, 4)
-    assert len(await watcher.look()) == 1
-    assert await watcher.look() == []
+    assert len(await watcher.check()) == 1
+    assert await watcher.check() == []
     assert await lone.do("ListClusterEvents") == []
     monkeypatch.setattr(SharedSettings, "change", change)
-    assert await watcher.look() == []
+    assert await watcher.check() == []
     assert len(await lone.do("ListClusterEvents")) == 1
 
 
@@ -197,5 +197,5 @@ async def test_settings_that_can_not_work_are_refused(lone: Lone, body: dict[str
 )
 async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> None:
     with pytest.raises(NotSent) as failure:
-        await post(Webhook(url), Message("title", "text", {}))
+        await post(Webhook(url), AlertMessage("title", "text", {}))
     assert failure.value.message == told

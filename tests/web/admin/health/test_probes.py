@@ -14,7 +14,7 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.system import SystemClock
-from garage_lite.web.admin.health.probes import name_of, safety
+from garage_lite.web.admin.health.probes import display_name, safety
 from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes, until
 from tests.web.admin.conftest import HERE, Lone, lone
@@ -81,7 +81,7 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
     block = BlockHash(blake3(bytes(1 << 20)).digest())
     await lone.context.blocks.files.delete(block)
     assert await kinds(lone) == {}
-    await lone.context.blocks.look_again(block)
+    await lone.context.blocks.queue_resync(block)
     assert await lone.context.resync.step()
     # The queue is measured once a minute.
     lone.disk.clock.us += 61_000_000
@@ -94,7 +94,7 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
 async def test_a_node_is_called_what_its_owner_calls_it(lone: Lone) -> None:
     """Flashed boxes all have the same host name."""
     here, other = lone.context.facts.node, bytes(32)
-    assert name_of(lone.context, here) == "attic"
+    assert display_name(lone.context, here) == "attic"
     tags = {here: ["geo:48.85,2.35", "ssd", "cellar"], other: ["ssd"]}
     roles = [
         {"id": node.hex(), "zone": node.hex()[:4], "capacity": 10**9, "tags": own}
@@ -102,7 +102,7 @@ async def test_a_node_is_called_what_its_owner_calls_it(lone: Lone) -> None:
     ]
     await lone.do("UpdateClusterLayout", {"roles": roles})
     await lone.do("ApplyClusterLayout", {"version": lone.context.layout.history.current.number + 1})
-    assert name_of(lone.context, here) == "cellar"
+    assert display_name(lone.context, here) == "cellar"
 
 
 async def test_a_clock_that_differs_from_all_others_is_the_wrong_one(lone: Lone) -> None:

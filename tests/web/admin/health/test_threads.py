@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import pytest
 
-from garage_lite.server.listeners import _telling
-from garage_lite.web.admin.health.monitor import Watcher
+from garage_lite.server.listeners import _publishing_status
+from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from tests.core.net.mesh.mesh_world import nodes
@@ -39,12 +39,12 @@ FOR_THREADS: Final = {
 
 async def tell_peers(context: AdminContext) -> None:
     assert context.mesh is not None
-    async with _telling(context.mesh, context) as told:
+    async with _publishing_status(context.mesh, context) as told:
         assert told()["dataPartition"]["total"] > 0
 
 
 ASKERS: Final[dict[str, Callable[[AdminContext], Any]]] = {
-    "watcher": lambda context: Watcher(context).look(),
+    "watcher": lambda context: HealthMonitor(context).check(),
     "troubles": lambda context: call(context, "ListClusterTroubles", None),
     "recovery kit": lambda context: call(context, "CreateRecoveryKit", None),
     "peers": tell_peers,

@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 
 from garage_lite.core.errors import QuorumNotReached
-from garage_lite.web.admin.protocol.auth import Access
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.rate_limit import TRIES_MAX
 from garage_lite.web.admin.service import serve_admin
 from tests.web.admin.conftest import TOKEN, Lone
@@ -24,7 +24,7 @@ Ask = Any
 @asynccontextmanager
 async def door(lone: Lone, **access: Any) -> AsyncIterator[Ask]:
     """An admin port with these tokens configured."""
-    made = Access(lone.context.access.tokens, lone.disk.clock, **access)
+    made = TokenAuthorizer(lone.context.access.tokens, lone.disk.clock, **access)
     context = replace(lone.context, access=made, metrics_text=lambda: "up 1\n")
     server = await serve_admin(context, "127.0.0.1:0")
     async with aiohttp.ClientSession(f"http://127.0.0.1:{server.port}") as client:
@@ -136,8 +136,8 @@ async def test_a_node_that_is_cut_off_shows_its_health_and_not_more(
         raise QuorumNotReached
 
     async with door(lone, admin_token=TOKEN) as ask:
-        monkeypatch.setattr(lone.context.access.tokens, "fresh", alone)
-        monkeypatch.setattr(lone.context.access.tokens, "look", alone)
+        monkeypatch.setattr(lone.context.access.tokens, "ensure_fresh", alone)
+        monkeypatch.setattr(lone.context.access.tokens, "fetch_if_unknown", alone)
         assert (await ask("/v2/ListKeys", text))[0] == 503, "it may have been deleted elsewhere"
         assert (await ask("/v2/GetClusterHealth", text))[0] == 200
         assert (await ask("/v2/GetClusterHealth", text + "x"))[0] == 403

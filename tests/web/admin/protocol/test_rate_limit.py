@@ -4,26 +4,26 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.web.admin.protocol.rate_limit import SOURCES_MAX, TRIES_MAX, Guesses
+from garage_lite.web.admin.protocol.rate_limit import SOURCES_MAX, TRIES_MAX, TokenRateLimiter
 
 EVIL = "203.0.113.9"
 
 
-def worn_out(address: str | None = EVIL, now_s: float = 0.0) -> Guesses:
-    guesses = Guesses()
+def worn_out(address: str | None = EVIL, now_s: float = 0.0) -> TokenRateLimiter:
+    guesses = TokenRateLimiter()
     for _ in range(TRIES_MAX):
-        assert not guesses.too_many(address, now_s)
+        assert not guesses.is_limited(address, now_s)
         guesses.failed(address, now_s)
     return guesses
 
 
 def test_who_guesses_runs_out_of_tries_and_gets_them_back_with_time() -> None:
     guesses = worn_out()
-    assert guesses.too_many(EVIL, 0.0) and guesses.too_many(EVIL, 0.9)
-    assert not guesses.too_many(EVIL, 1.0)
+    assert guesses.is_limited(EVIL, 0.0) and guesses.is_limited(EVIL, 0.9)
+    assert not guesses.is_limited(EVIL, 1.0)
     guesses.failed(EVIL, 1.0)
-    assert guesses.too_many(EVIL, 1.0)
-    assert not guesses.too_many("198.51.100.1", 0.0), "others are not held for it"
+    assert guesses.is_limited(EVIL, 1.0)
+    assert not guesses.is_limited("198.51.100.1", 0.0), "others are not held for it"
 
 
 @pytest.mark.parametrize(
@@ -37,11 +37,11 @@ def test_who_guesses_runs_out_of_tries_and_gets_them_back_with_time() -> None:
 )
 def test_who_is_one_source(address: str | None, same: str, other: str) -> None:
     guesses = worn_out(address)
-    assert guesses.too_many(same, 0.0) and not guesses.too_many(other, 0.0)
+    assert guesses.is_limited(same, 0.0) and not guesses.is_limited(other, 0.0)
 
 
 def test_memory_of_sources_is_bounded() -> None:
-    guesses = Guesses()
+    guesses = TokenRateLimiter()
     for number in range(SOURCES_MAX + 50):
         guesses.failed(f"10.0.{number // 256}.{number % 256}", 0.0)
     assert len(guesses._sources) == SOURCES_MAX

@@ -8,12 +8,12 @@ from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import SLOW_HASH_BYTES
 from garage_lite.core.ports import OpenMode
-from garage_lite.core.store.objects.memory_budget import Budget
-from garage_lite.core.store.password_hash import SlowHash
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.web.console.auth.account import ACCOUNT_NAME, Account
-from garage_lite.web.console.auth.passwords import complaint
+from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.sessions import IDLE_SECONDS_MAX, SESSIONS_MAX, Sessions
-from garage_lite.web.console.auth.setup_code import normal
+from garage_lite.web.console.auth.setup_code import normalize_code
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
 
@@ -27,7 +27,7 @@ class Box:
         self.files, self.clock, self.entropy = SimFiles(), SimClock(), SimEntropy(7)
 
     def account(self) -> Account:
-        slow_hash = SlowHash(Budget(SLOW_HASH_BYTES))
+        slow_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
         return Account(self.files, WHERE, self.clock, self.entropy, lambda: slow_hash)
 
 
@@ -36,11 +36,11 @@ async def test_the_first_password_needs_the_code_and_voids_it() -> None:
     account = box.account()
     code = account.setup_code()
     assert code is not None and box.account().setup_code() == code, "the same after a restart"
-    assert account.opens(code.lower().replace("-", "").replace("0", "o"))
-    assert not account.opens("") and not account.opens("AAAA-AAAA")
+    assert account.is_setup_code(code.lower().replace("-", "").replace("0", "o"))
+    assert not account.is_setup_code("") and not account.is_setup_code("AAAA-AAAA")
     assert await account.claim("a long password")
     assert not await account.claim("somebody else's"), "he was too late"
-    assert not account.opens(code)
+    assert not account.is_setup_code(code)
     again = box.account()
     assert again.is_claimed and await again.is_password("a long password")
     assert not await again.is_password("somebody else's")
@@ -68,10 +68,10 @@ async def test_a_reset_makes_the_next_one_set_a_password() -> None:
     await account.claim("a long password")
     cookie = await account.log_in("10.0.0.1", "Firefox")
     replace_whole(box.files, WHERE, "reset-admin", b"7KQ2-9MXV\n")
-    await account.obey_reset()
+    await account.apply_reset()
     assert not account.is_claimed and account.session(cookie) is None
-    assert account.opens("7kq29mxv")
-    await account.obey_reset()
+    assert account.is_setup_code("7kq29mxv")
+    await account.apply_reset()
     assert await account.claim("yet another one")
 
 
@@ -111,10 +111,10 @@ def test_idle_sessions_end_and_the_oldest_gives_way() -> None:
     ],
 )
 def test_passwords(password: str, found: str | None) -> None:
-    assert complaint(password, ["pi4.local"]) == found
+    assert password_problem(password, ["pi4.local"]) == found
 
 
 def test_codes_are_read_as_people_write_them() -> None:
-    assert normal("7kq2 9mxv") == normal("7KQ2-9MXV") == "7KQ2-9MXV"
-    assert normal("ILO0-1111") == "1100-1111"
-    assert normal("7KQ2-9MX") == normal("7KQ2-9MXU") == ""
+    assert normalize_code("7kq2 9mxv") == normalize_code("7KQ2-9MXV") == "7KQ2-9MXV"
+    assert normalize_code("ILO0-1111") == "1100-1111"
+    assert normalize_code("7KQ2-9MX") == normalize_code("7KQ2-9MXU") == ""

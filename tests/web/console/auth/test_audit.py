@@ -6,28 +6,28 @@ import asyncio
 from pathlib import Path
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.web.console.auth.audit import LINES_MAX, NAME, Audit
+from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog
 from tests.core.tables_on_disk import TurnedClock
 
 
-async def saved(audit: Audit) -> None:
+async def saved(audit: AuditLog) -> None:
     assert audit._saving is not None
     await asyncio.wait([audit._saving])
 
 
 async def test_changes_are_kept_over_a_restart(tmp_path: Path) -> None:
-    audit = Audit(LocalFiles(), str(tmp_path), TurnedClock())
-    audit.note("POST", "/v2/DeleteBucket", "b1", "192.0.2.1", 200)
-    audit.note("DELETE", "/api/sessions/all", "", "192.0.2.1", 200)
+    audit = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
+    audit.record("POST", "/v2/DeleteBucket", "b1", "192.0.2.1", 200)
+    audit.record("DELETE", "/api/sessions/all", "", "192.0.2.1", 200)
     for method, path in (
         ("GET", "/v2/ListBuckets"),
         ("PUT", "/api/objects/photos/uploads/1/parts/2"),
         ("POST", "/v2/PreviewClusterLayoutChanges"),
         ("POST", "/api/pairing/look"),
     ):
-        audit.note(method, path, "", "192.0.2.1", 200)
+        audit.record(method, path, "", "192.0.2.1", 200)
     await saved(audit)
-    first, second = Audit(LocalFiles(), str(tmp_path), TurnedClock()).lines()
+    first, second = AuditLog(LocalFiles(), str(tmp_path), TurnedClock()).entries()
     assert first["action"] == "DELETE /api/sessions/all"
     assert (second["action"], second["about"], second["status"]) == ("DeleteBucket", "b1", 200)
     assert (tmp_path / NAME).stat().st_mode & 0o777 == 0o600
@@ -35,11 +35,11 @@ async def test_changes_are_kept_over_a_restart(tmp_path: Path) -> None:
 
 async def test_it_is_bounded_and_a_damaged_one_keeps_nobody_out(tmp_path: Path) -> None:
     (tmp_path / NAME).write_text("{")
-    audit = Audit(LocalFiles(), str(tmp_path), TurnedClock())
+    audit = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
     for number in range(LINES_MAX + 10):
-        audit.note("POST", "/v2/CreateKey", "x" * 10_000, None, number)
+        audit.record("POST", "/v2/CreateKey", "x" * 10_000, None, number)
     await saved(audit)
-    lines = audit.lines()
+    lines = audit.entries()
     assert len(lines) == LINES_MAX and lines[0]["status"] == LINES_MAX + 9
     assert (tmp_path / NAME).stat().st_size < 512 * 1024
-    assert len(Audit(LocalFiles(), str(tmp_path), TurnedClock()).lines()) == LINES_MAX
+    assert len(AuditLog(LocalFiles(), str(tmp_path), TurnedClock()).entries()) == LINES_MAX

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.web.console.auth.origin_check import Asked, Guard
+from garage_lite.web.console.auth.origin_check import OriginCheck, RequestOrigin
 
-GUARD = Guard(["pi4"], "https://box.example.org")
+GUARD = OriginCheck(["pi4"], "https://box.example.org")
 
 
 def status(host: str, origin: str | None = None, method: str = "GET", **more: object) -> int:
-    asked = Asked(method, host, origin, **more)  # type: ignore[arg-type]
-    refused = GUARD.refusal(asked)
+    asked = RequestOrigin(method, host, origin, **more)  # type: ignore[arg-type]
+    refused = GUARD.rejection(asked)
     return 200 if refused is None else refused.status
 
 
@@ -59,8 +59,10 @@ def test_behind_a_proxy_its_own_origin_counts() -> None:
 
 
 def test_a_form_needs_the_origin_alone() -> None:
-    own = Asked("POST", "localhost", "http://localhost", "application/x-www-form-urlencoded")
-    assert GUARD.refusal(own, form=True) is None
-    foreign = Asked("POST", "localhost", "http://localhost:8080")
-    refused = GUARD.refusal(foreign, form=True)
+    own = RequestOrigin(
+        "POST", "localhost", "http://localhost", "application/x-www-form-urlencoded"
+    )
+    assert GUARD.rejection(own, form=True) is None
+    foreign = RequestOrigin("POST", "localhost", "http://localhost:8080")
+    refused = GUARD.rejection(foreign, form=True)
     assert refused is not None and refused.status == 403

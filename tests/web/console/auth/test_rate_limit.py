@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from garage_lite.web.console.auth.rate_limit import PAUSE_SECONDS, SOURCES_MAX, TRIES_MAX, Attempts
+from garage_lite.web.console.auth.rate_limit import (
+    PAUSE_SECONDS,
+    SOURCES_MAX,
+    TRIES_MAX,
+    LoginRateLimiter,
+)
 
 
 def test_a_pause_after_ten_and_tries_again_after_it() -> None:
-    attempts = Attempts()
+    attempts = LoginRateLimiter()
     for n in range(TRIES_MAX):
         assert attempts.wait_seconds("10.0.0.1", n) == 0
-        assert attempts.left("10.0.0.1", n) == TRIES_MAX - n
+        assert attempts.remaining("10.0.0.1", n) == TRIES_MAX - n
         attempts.failed("10.0.0.1", n)
     last = TRIES_MAX - 1
     assert attempts.wait_seconds("10.0.0.1", last + 60) == PAUSE_SECONDS - 60
@@ -17,18 +22,18 @@ def test_a_pause_after_ten_and_tries_again_after_it() -> None:
     after = last + PAUSE_SECONDS
     assert attempts.wait_seconds("10.0.0.1", after) == 0
     attempts.failed("10.0.0.1", after)
-    assert attempts.left("10.0.0.1", after) == TRIES_MAX - 1
+    assert attempts.remaining("10.0.0.1", after) == TRIES_MAX - 1
 
 
 def test_success_forgives() -> None:
-    attempts = Attempts()
+    attempts = LoginRateLimiter()
     attempts.failed("10.0.0.1", 0)
     attempts.succeeded("10.0.0.1")
-    assert attempts.left("10.0.0.1", 0) == TRIES_MAX
+    assert attempts.remaining("10.0.0.1", 0) == TRIES_MAX
 
 
 def test_memory_is_bounded() -> None:
-    attempts = Attempts()
+    attempts = LoginRateLimiter()
     for n in range(SOURCES_MAX + 50):
         attempts.failed(f"10.0.{n // 250}.{n % 250}", 0)
-    assert len(attempts._wrong) == SOURCES_MAX
+    assert len(attempts._failures) == SOURCES_MAX

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.metrics import Requests
-from garage_lite.web.console.state.traffic_history import Ring, sample, totals, within_ms
+from garage_lite.core.metrics import RequestMetrics
+from garage_lite.web.console.state.traffic_history import Ring, quantile_ms, sample, totals
 
 
-def door(requests: int, took_us: int = 900, failed: int = 0) -> Requests:
-    found = Requests("operation")
+def door(requests: int, took_us: int = 900, failed: int = 0) -> RequestMetrics:
+    found = RequestMetrics("operation")
     for n in range(requests):
-        found.ended(("Get",), 500 if n < failed else 200, took_us)
+        found.record(("Get",), 500 if n < failed else 200, took_us)
     found.received_bytes, found.sent_bytes = 100 * requests, 1000 * requests
     return found
 
@@ -23,22 +23,22 @@ def test_what_happened_between_two_looks() -> None:
 
 
 def test_nineteen_of_twenty() -> None:
-    assert within_ms([95, 0, 0, 5]) == 1.0
-    assert within_ms([94, 0, 0, 6]) == 3.0
-    assert within_ms([0, 0]) == -1
+    assert quantile_ms([95, 0, 0, 5]) == 1.0
+    assert quantile_ms([94, 0, 0, 6]) == 3.0
+    assert quantile_ms([0, 0]) == -1
 
 
 def test_a_ring_keeps_the_last_and_knows_its_gaps() -> None:
     ring = Ring(10, 4, totals([]), 0)
     assert ring.columns()["sent"] == [None] * 4
-    ring.look(9.9, totals([door(1)]))
+    ring.update(9.9, totals([door(1)]))
     assert ring.columns()["sent"] == [None] * 4, "not yet"
-    ring.look(10, totals([door(1)]))
-    ring.look(20, totals([door(3)]))
+    ring.update(10, totals([door(1)]))
+    ring.update(20, totals([door(3)]))
     assert ring.columns()["sent"] == [None, None, 100, 200]
-    ring.look(50, totals([door(9)]))
+    ring.update(50, totals([door(9)]))
     assert ring.columns()["sent"] == [200, None, None, 200], "the mean over the gap"
     assert ring.columns()["slowest"][-1] == pytest.approx(1.0)
     for n in range(60, 100, 10):
-        ring.look(n, totals([door(9)]))
+        ring.update(n, totals([door(9)]))
     assert ring.columns()["slowest"] == [None] * 4

@@ -18,8 +18,14 @@ import pytest_asyncio
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.handlers.policy import FOR_EVERYBODY
-from garage_lite.web.s3.protocol.operations import OPERATIONS, ROUTES, Operation, Right, Scope
+from garage_lite.web.s3.handlers.policy import PUBLIC_OPERATIONS
+from garage_lite.web.s3.protocol.operations import (
+    OPERATIONS,
+    ROUTES,
+    RequiredPermission,
+    S3Operation,
+    Scope,
+)
 from tests.web.forms import post, signed_fields
 from tests.web.world import Answer, S3World, request_bytes
 
@@ -33,9 +39,9 @@ GRANTED = {
     "expired": Permission.ALL,
 }
 NEEDED = {
-    Right.READ: Permission.READ,
-    Right.WRITE: Permission.WRITE,
-    Right.OWNER: Permission.OWNER,
+    RequiredPermission.READ: Permission.READ,
+    RequiredPermission.WRITE: Permission.WRITE,
+    RequiredPermission.OWNER: Permission.OWNER,
 }
 VALUES = {"list-type": "2", "uploadId": "0" * 32}
 
@@ -44,7 +50,7 @@ VALUES = {"list-type": "2", "uploadId": "0" * 32}
 class Cell:
     scope: Scope
     method: str
-    operation: Operation
+    operation: S3Operation
     parameters: tuple[str, ...]
     header: str
 
@@ -52,7 +58,7 @@ class Cell:
     def request(self) -> tuple[str, str]:
         """Path and query."""
         path = {Scope.SERVICE: "/", Scope.BUCKET: f"/{BUCKET}", Scope.OBJECT: f"/{BUCKET}/none"}
-        if self.operation.right is Right.CREATE_BUCKET:
+        if self.operation.permission is RequiredPermission.CREATE_BUCKET:
             return "/new-bucket", ""
         query = "&".join(sorted(f"{name}={VALUES.get(name, '')}" for name in self.parameters))
         if self.operation.name.startswith("UploadPart"):
@@ -60,13 +66,13 @@ class Cell:
         return path[self.scope], query
 
     def allows(self, caller: str) -> bool:
-        right = self.operation.right
+        right = self.operation.permission
         if caller in ("anonymous", "expired"):
             return False
-        if right is Right.CREATE_BUCKET:
+        if right is RequiredPermission.CREATE_BUCKET:
             return False  # none of these keys may
         if self.scope is Scope.SERVICE:
-            return right is Right.NONE
+            return right is RequiredPermission.NONE
         return bool(GRANTED[caller] & NEEDED[right])
 
 
@@ -142,7 +148,7 @@ async def test_a_cell(m: Matrix, cell: Cell, caller: str) -> None:
     elif cell.header:
         # Writing is allowed; the source of a copy must be readable too.
         assert (answer.status, answer.code) == (403, "AccessDenied")
-    elif not cell.operation.built:
+    elif not cell.operation.implemented:
         assert (answer.status, answer.code) == (501, "NotImplemented")
     else:
         assert answer.status not in (403, 501) and answer.status < 500
@@ -192,7 +198,7 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
         if answer.status != 403:
             assert answer.status == 200, cell
             opened.add(cell.operation.name)
-    assert opened == (set() if caller == "expired" else FOR_EVERYBODY)
+    assert opened == (set() if caller == "expired" else PUBLIC_OPERATIONS)
 
 
 # --- what holds on every path

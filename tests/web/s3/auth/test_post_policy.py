@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from garage_lite.core.errors import AccessDenied
-from garage_lite.web.s3.auth.post_policy import Policy, read_policy
+from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
 from garage_lite.web.s3.protocol.errors import S3Error
 
 EXPIRES = "2030-01-02T03:04:05Z"
@@ -21,12 +21,12 @@ def encoded(document: Any) -> str:
     return base64.b64encode(json.dumps(document).encode()).decode()
 
 
-def policy(*conditions: Any) -> Policy:
+def policy(*conditions: Any) -> PostPolicy:
     wanted = [{"bucket": "b"}, ["starts-with", "$key", "user/"], *conditions]
     return read_policy(encoded({"expiration": EXPIRES, "conditions": wanted}))
 
 
-def refusal(policy: Policy, fields: dict[str, str], now_s: float = 0) -> str:
+def refusal(policy: PostPolicy, fields: dict[str, str], now_s: float = 0) -> str:
     with pytest.raises(AccessDenied, match="^Invalid according to Policy: ") as refused:
         policy.check(fields, now_s)
     return refused.value.message.removeprefix("Invalid according to Policy: ")
@@ -41,7 +41,7 @@ def test_what_is_covered_and_holds_is_allowed() -> None:
         ["content-length-range", 1, "10"],
         ["Content-Length-Range", 0, 8],
     )
-    assert (allowed.expires_s, allowed.least, allowed.most) == (EXPIRES_S, 1, 8)
+    assert (allowed.expires_s, allowed.size_min, allowed.size_max) == (EXPIRES_S, 1, 8)
     fields = FIELDS | {
         "acl": "private",
         "x-amz-meta-a": "1",

@@ -21,8 +21,8 @@ from garage_lite.web.s3.auth.sigv4 import (
     sign,
 )
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.request import joined, parse_query
-from garage_lite.web.s3.protocol.signature import SigningKey, Verified
+from garage_lite.web.s3.protocol.request import join_headers, parse_query
+from garage_lite.web.s3.protocol.signature import SigningKey, VerifiedSignature
 
 KEY = AccessKey("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", 0)
 EMPTY = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
@@ -93,7 +93,7 @@ PUBLISHED = {
 def test_published_examples_are_accepted(name: str) -> None:
     method, target, headers, signed, signature = PUBLISHED[name]
     arrived = CIMultiDict(headers, Host=HOST, Authorization=authorization(signed, signature))
-    verified = verifier().verify_header(method, target, joined(arrived.items()), NOW)
+    verified = verifier().verify_header(method, target, join_headers(arrived.items()), NOW)
     assert verified.key is KEY
     assert verified.payload == headers["x-amz-content-sha256"]
     assert verified.scope == "20130524/us-east-1/s3/aws4_request"
@@ -112,10 +112,10 @@ def presigned(
     now: int = NOW,
     method: str = "GET",
     headers: Mapping[str, str] | None = None,
-) -> Verified:
+) -> VerifiedSignature:
     arrived = CIMultiDict(headers or {}, Host=HOST)
     query = parse_query(target.partition("?")[2])
-    return verifier().verify_query(method, target, query, joined(arrived.items()), now)
+    return verifier().verify_query(method, target, query, join_headers(arrived.items()), now)
 
 
 def test_published_presigned_example_is_accepted_until_it_expires() -> None:
@@ -192,7 +192,7 @@ def signed_headers(
         }
     )
     path, _, query = target.partition("?")
-    arrived = joined(headers.items())
+    arrived = join_headers(headers.items())
     canonical = canonical_request(method, path, canonical_query(query), arrived, names, payload)
     scope = f"{moment[:8]}/{region}/s3/aws4_request"
     key = SigningKeys().get(KEY.secret, moment[:8], region)
@@ -207,8 +207,8 @@ def verify(
     method: str = "GET",
     target: str = "/bucket/a%20key?prefix=b&list-type=2",
     now: int = NOW,
-) -> Verified:
-    return verifier().verify_header(method, target, joined(headers.items()), now)
+) -> VerifiedSignature:
+    return verifier().verify_header(method, target, join_headers(headers.items()), now)
 
 
 def test_what_was_signed_is_accepted() -> None:
@@ -418,7 +418,7 @@ def test_unknown_and_deleted_keys_cost_the_same_work(monkeypatch: pytest.MonkeyP
     right = len(calls)
     calls.clear()
     nobody = Verifier(REGION, lambda key_id: None)
-    arrived = joined(signed_headers().items())
+    arrived = join_headers(signed_headers().items())
     calls.clear()
     with pytest.raises(S3Error) as refused:
         nobody.verify_header("GET", "/bucket/a%20key?prefix=b&list-type=2", arrived, NOW)

@@ -10,7 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import IncompleteBody
-from garage_lite.web.s3.body.aws_chunked import CHUNK_BYTES_MIN, FREE_CHUNKS, Decoder, Form, Seed
+from garage_lite.web.s3.body.aws_chunked import (
+    CHUNK_BYTES_MIN,
+    FREE_CHUNKS,
+    ChunkedDecoder,
+    ChunkedVariant,
+    SeedSignature,
+)
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.signature import SigningKey
 
@@ -23,11 +29,11 @@ for word in SCOPE.split("/"):
 Refusals = (S3Error, IncompleteBody)
 
 
-def seed(signature: str) -> Seed:
-    return Seed(SigningKey(KEY), MOMENT, SCOPE, signature)
+def seed(signature: str) -> SeedSignature:
+    return SeedSignature(SigningKey(KEY), MOMENT, SCOPE, signature)
 
 
-def decode(decoder: Decoder, body: bytes, cut: int = 1 << 20) -> bytes:
+def decode(decoder: ChunkedDecoder, body: bytes, cut: int = 1 << 20) -> bytes:
     content = b"".join(
         piece for at in range(0, len(body), cut) for piece in decoder.feed(body[at : at + cut])
     )
@@ -37,7 +43,7 @@ def decode(decoder: Decoder, body: bytes, cut: int = 1 << 20) -> bytes:
 
 def encode(
     chunks: list[bytes],
-    form: Form,
+    form: ChunkedVariant,
     trailers: dict[str, str],
     start: str = "0" * 64,
     *,
@@ -50,7 +56,7 @@ def encode(
     previous = start
     for chunk in [*chunks, b""]:
         line = f"{len(chunk):x}".encode()
-        if form is not Form.UNSIGNED_TRAILER:
+        if form is not ChunkedVariant.UNSIGNED_TRAILER:
             text = "\n".join(
                 ["AWS4-HMAC-SHA256-PAYLOAD", moment, scope, previous]
                 + [sha256(b"").hexdigest(), sha256(chunk).hexdigest()]
@@ -60,7 +66,7 @@ def encode(
         out += line + b"\r\n" + (chunk + b"\r\n" if chunk else b"")
     lines = "".join(f"{name}:{value}\n" for name, value in trailers.items())
     out += lines.replace("\n", "\r\n").encode()
-    if form is Form.SIGNED_TRAILER:
+    if form is ChunkedVariant.SIGNED_TRAILER:
         text = "\n".join(
             ["AWS4-HMAC-SHA256-TRAILER", moment, scope, previous]
             + [sha256(lines.encode()).hexdigest()]
@@ -70,8 +76,10 @@ def encode(
     return out + b"\r\n"
 
 
-def decoder_for(form: Form, length: int) -> Decoder:
-    return Decoder(form, length, None if form is Form.UNSIGNED_TRAILER else seed("0" * 64))
+def decoder_for(form: ChunkedVariant, length: int) -> ChunkedDecoder:
+    return ChunkedDecoder(
+        form, length, None if form is ChunkedVariant.UNSIGNED_TRAILER else seed("0" * 64)
+    )
 
 
 PUBLISHED = (
@@ -89,7 +97,7 @@ PUBLISHED_SEED = "4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0
 
 @pytest.mark.parametrize("cut", [1 << 20, 4096, 7, 1])
 def test_the_published_example(cut: int) -> None:
-    decoder = Decoder(Form.SIGNED, 66_560, seed(PUBLISHED_SEED))
+    decoder = ChunkedDecoder(ChunkedVariant.SIGNED, 66_560, seed(PUBLISHED_SEED))
     assert decode(decoder, PUBLISHED, cut) == b"a" * 66_560
 
 
@@ -98,16 +106,16 @@ def test_a_changed_byte_of_the_published_example_is_refused(position: int) -> No
     changed = bytearray(PUBLISHED)
     changed[position] ^= 1
     with pytest.raises(Refusals):
-        decode(Decoder(Form.SIGNED, 66_560, seed(PUBLISHED_SEED)), bytes(changed))
+        decode(ChunkedDecoder(ChunkedVariant.SIGNED, 66_560, seed(PUBLISHED_SEED)), bytes(changed))
 
 
 @given(
     chunks=st.lists(st.binary(min_size=1, max_size=40), max_size=6),
-    form=st.sampled_from(Form),
+    form=st.sampled_from(ChunkedVariant),
     cut=st.integers(min_value=1, max_value=60),
 )
-def test_what_was_encoded_comes_out(chunks: list[bytes], form: Form, cut: int) -> None:
-    trailers = {} if form is Form.SIGNED else {"x-amz-checksum-crc32c": "sOO8/Q=="}
+def test_what_was_encoded_comes_out(chunks: list[bytes], form: ChunkedVariant, cut: int) -> None:
+    trailers = {} if form is ChunkedVariant.SIGNED else {"x-amz-checksum-crc32c": "sOO8/Q=="}
     body = encode(chunks, form, trailers)
     decoder = decoder_for(form, len(b"".join(chunks)))
     assert decode(decoder, body, cut) == b"".join(chunks)
@@ -116,13 +124,13 @@ def test_what_was_encoded_comes_out(chunks: list[bytes], form: Form, cut: int) -
 
 @given(
     chunks=st.lists(st.binary(min_size=1, max_size=40), min_size=1, max_size=4),
-    form=st.sampled_from([Form.SIGNED, Form.SIGNED_TRAILER]),
+    form=st.sampled_from([ChunkedVariant.SIGNED, ChunkedVariant.SIGNED_TRAILER]),
     data=st.data(),
 )
 def test_no_byte_of_a_signed_body_can_be_changed(
-    chunks: list[bytes], form: Form, data: st.DataObject
+    chunks: list[bytes], form: ChunkedVariant, data: st.DataObject
 ) -> None:
-    trailers = {} if form is Form.SIGNED else {"x-amz-checksum-crc32c": "sOO8/Q=="}
+    trailers = {} if form is ChunkedVariant.SIGNED else {"x-amz-checksum-crc32c": "sOO8/Q=="}
     body = bytearray(encode(chunks, form, trailers))
     position = data.draw(st.integers(min_value=0, max_value=len(body) - 1))
     before = body[position]
@@ -139,11 +147,11 @@ def test_no_byte_of_a_signed_body_can_be_changed(
 
 @given(
     chunks=st.lists(st.binary(min_size=1, max_size=40), min_size=1, max_size=4),
-    form=st.sampled_from(Form),
+    form=st.sampled_from(ChunkedVariant),
     data=st.data(),
 )
 def test_a_body_cut_anywhere_is_incomplete(
-    chunks: list[bytes], form: Form, data: st.DataObject
+    chunks: list[bytes], form: ChunkedVariant, data: st.DataObject
 ) -> None:
     body = encode(chunks, form, {})
     cut = data.draw(st.integers(min_value=0, max_value=len(body) - 1))
@@ -151,15 +159,15 @@ def test_a_body_cut_anywhere_is_incomplete(
         decode(decoder_for(form, len(b"".join(chunks))), body[:cut])
 
 
-@pytest.mark.parametrize("form", Form)
+@pytest.mark.parametrize("form", ChunkedVariant)
 @pytest.mark.parametrize("length", [0, 4, 6, 1 << 40])
-def test_a_decoded_length_that_lies_is_refused(form: Form, length: int) -> None:
+def test_a_decoded_length_that_lies_is_refused(form: ChunkedVariant, length: int) -> None:
     with pytest.raises(IncompleteBody):
         decode(decoder_for(form, length), encode([b"hello"], form, {}))
 
 
 def test_a_chunk_beyond_the_length_is_refused_at_its_header() -> None:
-    decoder = decoder_for(Form.UNSIGNED_TRAILER, 10)
+    decoder = decoder_for(ChunkedVariant.UNSIGNED_TRAILER, 10)
     with pytest.raises(IncompleteBody, match="more than the 10 bytes"):
         decoder.feed(b"fffffffffff\r\n")
 
@@ -182,47 +190,54 @@ def test_a_chunk_beyond_the_length_is_refused_at_its_header() -> None:
 )
 def test_malformed_bodies_are_refused(body: bytes) -> None:
     with pytest.raises(Refusals):
-        decode(decoder_for(Form.UNSIGNED_TRAILER, 5), body)
+        decode(decoder_for(ChunkedVariant.UNSIGNED_TRAILER, 5), body)
 
 
 def test_signed_forms_need_every_signature() -> None:
-    for body in (b"5\r\nhello\r\n0\r\n\r\n", encode([b"hello"], Form.UNSIGNED_TRAILER, {})):
+    for body in (
+        b"5\r\nhello\r\n0\r\n\r\n",
+        encode([b"hello"], ChunkedVariant.UNSIGNED_TRAILER, {}),
+    ):
         with pytest.raises(Refusals):
-            decode(decoder_for(Form.SIGNED, 5), body)
+            decode(decoder_for(ChunkedVariant.SIGNED, 5), body)
     unsigned_trailer = (
-        encode([b"hello"], Form.SIGNED, {})[:-2] + b"x-amz-checksum-crc32:AAAAAA==\r\n\r\n"
+        encode([b"hello"], ChunkedVariant.SIGNED, {})[:-2]
+        + b"x-amz-checksum-crc32:AAAAAA==\r\n\r\n"
     )
-    for form in (Form.SIGNED, Form.SIGNED_TRAILER):
+    for form in (ChunkedVariant.SIGNED, ChunkedVariant.SIGNED_TRAILER):
         with pytest.raises(S3Error):
             decode(decoder_for(form, 5), unsigned_trailer)
 
 
 def test_nothing_may_follow_the_trailers_signature() -> None:
-    body = encode([b"hello"], Form.SIGNED_TRAILER, {"x-amz-checksum-crc32": "NhCmhg=="})
+    body = encode([b"hello"], ChunkedVariant.SIGNED_TRAILER, {"x-amz-checksum-crc32": "NhCmhg=="})
     with pytest.raises(S3Error, match="out of order"):
-        decode(decoder_for(Form.SIGNED_TRAILER, 5), body[:-2] + b"x-amz-checksum-sha1:x\r\n\r\n")
+        decode(
+            decoder_for(ChunkedVariant.SIGNED_TRAILER, 5),
+            body[:-2] + b"x-amz-checksum-sha1:x\r\n\r\n",
+        )
 
 
 def test_a_trailer_may_end_as_awss_document_shows() -> None:
     body = b"5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\n\r\n\r\n"
-    decoder = decoder_for(Form.UNSIGNED_TRAILER, 5)
+    decoder = decoder_for(ChunkedVariant.UNSIGNED_TRAILER, 5)
     assert decode(decoder, body) == b"hello"
     assert decoder.trailers == {"x-amz-checksum-crc32": "NhCmhg=="}
 
 
 def test_endless_tiny_chunks_are_refused() -> None:
-    decoder = decoder_for(Form.UNSIGNED_TRAILER, 1 << 30)
+    decoder = decoder_for(ChunkedVariant.UNSIGNED_TRAILER, 1 << 30)
     with pytest.raises(S3Error) as refused:
         for _ in range(FREE_CHUNKS + 10):
             decoder.feed(b"1\r\nx\r\n")
     assert refused.value.code == "InvalidChunkSizeError"
-    decoder = decoder_for(Form.UNSIGNED_TRAILER, 1 << 30)
+    decoder = decoder_for(ChunkedVariant.UNSIGNED_TRAILER, 1 << 30)
     for _ in range(FREE_CHUNKS + 10):
         decoder.feed(b"%x\r\n" % CHUNK_BYTES_MIN + b"x" * CHUNK_BYTES_MIN + b"\r\n")
 
 
 def test_a_decoder_is_made_whole() -> None:
     with pytest.raises(ValueError, match="seed"):
-        Decoder(Form.SIGNED, 1, None)
+        ChunkedDecoder(ChunkedVariant.SIGNED, 1, None)
     with pytest.raises(ValueError, match="seed"):
-        Decoder(Form.UNSIGNED_TRAILER, 1, seed("0"))
+        ChunkedDecoder(ChunkedVariant.UNSIGNED_TRAILER, 1, seed("0"))

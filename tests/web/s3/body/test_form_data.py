@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 
 from garage_lite.core.limits import FORM_FIELDS_MAX
 from garage_lite.web.s3.body.form_data import (
-    Event,
     FormDecoder,
+    FormEvent,
     FormReader,
-    Part,
     PartEnd,
+    PartStart,
     boundary_of,
 )
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -31,21 +31,21 @@ def form(*pieces: Piece) -> bytes:
     return b"".join(parts) + b"--" + BOUNDARY + b"--\r\n"
 
 
-def decode(chunks: list[bytes]) -> list[Event]:
+def decode(chunks: list[bytes]) -> list[FormEvent]:
     decoder = FormDecoder(BOUNDARY)
     events = [event for chunk in chunks for event in decoder.feed(chunk)]
     decoder.finish()
     return events
 
 
-def contents(events: list[Event]) -> list[tuple[Part, bytes]]:
-    found: list[tuple[Part, bytes]] = []
+def contents(events: list[FormEvent]) -> list[tuple[PartStart, bytes]]:
+    found: list[tuple[PartStart, bytes]] = []
     content = b""
     for event in events:
         if isinstance(event, bytes):
             assert event
             content += event
-        elif isinstance(event, Part):
+        elif isinstance(event, PartStart):
             found.append((event, b""))
             content = b""
         else:
@@ -72,7 +72,7 @@ def test_what_went_in_comes_out_however_it_is_cut(
 ) -> None:
     values = [value for value in values if b"--" + BOUNDARY not in value]
     body = form(*((f"n{index}", value) for index, value in enumerate(values))) + epilogue
-    expected = [(Part(f"n{index}", None), value) for index, value in enumerate(values)]
+    expected = [(PartStart(f"n{index}", None), value) for index, value in enumerate(values)]
     chunks = [body[at : at + size] for at in range(0, len(body), size)]
     assert contents(decode(chunks)) == contents(decode([body])) == expected
 
@@ -88,17 +88,17 @@ def test_every_cut_short_form_is_told_apart() -> None:
 @pytest.mark.parametrize(
     ("disposition", "expected"),
     [
-        ('name="file"; filename="a b.txt"', Part("file", "a b.txt")),
-        ("name=file; filename=x", Part("file", "x")),
-        ('filename="x"; name="file"', Part("file", "x")),
-        ('name="file"; filename="%22q%22.txt"', Part("file", '"q".txt')),
-        (r'name="file"; filename="\"q\".txt"', Part("file", '"q".txt')),
-        (r'name="file"; filename="C:\dir\f"', Part("file", r"C:\dir\f")),
-        ('name="file"; filename="été; a=b"', Part("file", "été; a=b")),
-        ("name=\"file\"; filename*=utf-8''%C3%A9", Part("file", "é")),
+        ('name="file"; filename="a b.txt"', PartStart("file", "a b.txt")),
+        ("name=file; filename=x", PartStart("file", "x")),
+        ('filename="x"; name="file"', PartStart("file", "x")),
+        ('name="file"; filename="%22q%22.txt"', PartStart("file", '"q".txt')),
+        (r'name="file"; filename="\"q\".txt"', PartStart("file", '"q".txt')),
+        (r'name="file"; filename="C:\dir\f"', PartStart("file", r"C:\dir\f")),
+        ('name="file"; filename="été; a=b"', PartStart("file", "été; a=b")),
+        ("name=\"file\"; filename*=utf-8''%C3%A9", PartStart("file", "é")),
     ],
 )
-def test_names_of_files(disposition: str, expected: Part) -> None:
+def test_names_of_files(disposition: str, expected: PartStart) -> None:
     events = decode([part(disposition, b"") + b"--" + BOUNDARY + b"--"])
     assert events == [expected, PartEnd()]
 
@@ -129,7 +129,7 @@ def test_the_decoder_holds_no_more_than_a_delimiter() -> None:
     decoder.feed(part('name="file"', b"")[:-2])
     for _ in range(100):
         decoder.feed(b"\r\n--" * 1000)
-        assert len(decoder._held) < len(BOUNDARY) + 4
+        assert len(decoder._buffer) < len(BOUNDARY) + 4
 
 
 async def test_the_reader_gives_fields_then_the_file() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from garage_lite.web.s3.body.aws_chunked import Form
+from garage_lite.web.s3.body.aws_chunked import ChunkedVariant
 from tests.web.s3.body.test_aws_chunked import encode
 from tests.web.world import Answer, S3World, request_bytes
 
@@ -26,10 +26,10 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-async def put(w: S3World, form: Form, spoil: bytes = b"") -> Answer:
+async def put(w: S3World, form: ChunkedVariant, spoil: bytes = b"") -> Answer:
     """`spoil`: the signature that follows its last occurrence is wrong."""
     signer = w.signer()
-    trailers = {"x-amz-checksum-crc32": CRC32} if form is Form.SIGNED_TRAILER else {}
+    trailers = {"x-amz-checksum-crc32": CRC32} if form is ChunkedVariant.SIGNED_TRAILER else {}
     signed = {"x-amz-decoded-content-length": str(len(CONTENT))}
     if trailers:
         signed["x-amz-trailer"] = ",".join(trailers)
@@ -56,27 +56,29 @@ async def put(w: S3World, form: Form, spoil: bytes = b"") -> Answer:
     return answer
 
 
-@pytest.mark.parametrize("form", [Form.SIGNED, Form.SIGNED_TRAILER])
-async def test_signed_chunks_are_stored_without_their_frame(w: S3World, form: Form) -> None:
+@pytest.mark.parametrize("form", [ChunkedVariant.SIGNED, ChunkedVariant.SIGNED_TRAILER])
+async def test_signed_chunks_are_stored_without_their_frame(
+    w: S3World, form: ChunkedVariant
+) -> None:
     assert (await put(w, form)).status == 200
     got = await w.call("GET", "/bucket/k", headers={"x-amz-checksum-mode": "ENABLED"})
     assert got.body == CONTENT
     assert "content-encoding" not in got.headers
-    if form is Form.SIGNED_TRAILER:
+    if form is ChunkedVariant.SIGNED_TRAILER:
         assert got.headers["x-amz-checksum-crc32"] == CRC32
 
 
 @pytest.mark.parametrize(
     ("form", "spoil"),
     [
-        (Form.SIGNED, b"7;chunk-signature="),
-        (Form.SIGNED, b"0;chunk-signature="),
-        (Form.SIGNED_TRAILER, b"7;chunk-signature="),
-        (Form.SIGNED_TRAILER, b"x-amz-trailer-signature:"),
+        (ChunkedVariant.SIGNED, b"7;chunk-signature="),
+        (ChunkedVariant.SIGNED, b"0;chunk-signature="),
+        (ChunkedVariant.SIGNED_TRAILER, b"7;chunk-signature="),
+        (ChunkedVariant.SIGNED_TRAILER, b"x-amz-trailer-signature:"),
     ],
 )
 async def test_one_wrong_signature_and_nothing_is_stored(
-    w: S3World, form: Form, spoil: bytes
+    w: S3World, form: ChunkedVariant, spoil: bytes
 ) -> None:
     refused = await put(w, form, spoil)
     assert (refused.status, refused.code) == (403, "SignatureDoesNotMatch")

@@ -16,12 +16,12 @@ from garage_lite.core.errors import BadDigest
 from garage_lite.core.model.objects import Checksum, ChecksumType
 from garage_lite.core.store.objects.checksums import MD5
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
-from garage_lite.web.s3.body.aws_chunked import Form
-from garage_lite.web.s3.body.integrity import announcement
+from garage_lite.web.s3.body.aws_chunked import ChunkedVariant
+from garage_lite.web.s3.body.integrity import parse_declared_body
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
-    USUAL,
-    check_promises,
+    ORDINARY_HEADERS,
+    check_supported_headers,
     checksum_headers,
     customer_key,
     http_date,
@@ -102,10 +102,10 @@ def test_copy_ranges_must_be_exact() -> None:
 def test_promises_that_cannot_be_kept_are_refused(headers: dict[str, str], code: str) -> None:
     lower = {name.lower(): value for name, value in headers.items()}
     if not code:
-        check_promises(lower)
+        check_supported_headers(lower)
         return
     with pytest.raises(S3Error) as refused:
-        check_promises(lower)
+        check_supported_headers(lower)
     assert refused.value.code == code
 
 
@@ -212,7 +212,7 @@ DIGESTS = {
 def check(
     headers: Mapping[str, str], payload: str, trailers: Mapping[str, str] | None = None
 ) -> Checksum | None:
-    announced = announcement(headers, payload)
+    announced = parse_declared_body(headers, payload)
     assert announced.digests <= DIGESTS.keys()
     return announced.check(DIGESTS, trailers or {})
 
@@ -225,7 +225,7 @@ def test_right_digests_are_accepted() -> None:
     assert check({"x-amz-checksum-crc32": CRC32}, UNSIGNED_PAYLOAD) == stored
     trailing = {"x-amz-trailer": "x-amz-checksum-crc32", "x-amz-decoded-content-length": "5"}
     sent = {"x-amz-checksum-crc32": CRC32}
-    assert check(trailing, Form.UNSIGNED_TRAILER.value, sent) == stored
+    assert check(trailing, ChunkedVariant.UNSIGNED_TRAILER.value, sent) == stored
 
 
 @pytest.mark.parametrize(
@@ -250,7 +250,7 @@ def test_right_digests_are_accepted() -> None:
         ({"x-amz-checksum-xxhash3": "x"}, UNSIGNED_PAYLOAD, "NotImplemented"),
         (
             {"x-amz-decoded-content-length": "5", "x-amz-trailer": "x-amz-checksum-xxhash64"},
-            Form.UNSIGNED_TRAILER.value,
+            ChunkedVariant.UNSIGNED_TRAILER.value,
             "NotImplemented",
         ),
         ({"x-amz-sdk-checksum-algorithm": "CRC32"}, UNSIGNED_PAYLOAD, "InvalidRequest"),
@@ -260,16 +260,20 @@ def test_right_digests_are_accepted() -> None:
             "InvalidRequest",
         ),
         ({"x-amz-trailer": "x-amz-checksum-crc32"}, UNSIGNED_PAYLOAD, "InvalidRequest"),
-        ({}, Form.SIGNED.value, "MissingContentLength"),
-        ({"x-amz-decoded-content-length": "-1"}, Form.SIGNED.value, "MissingContentLength"),
+        ({}, ChunkedVariant.SIGNED.value, "MissingContentLength"),
+        (
+            {"x-amz-decoded-content-length": "-1"},
+            ChunkedVariant.SIGNED.value,
+            "MissingContentLength",
+        ),
         (
             {"x-amz-decoded-content-length": "5", "x-amz-trailer": "x-amz-other"},
-            Form.SIGNED_TRAILER.value,
+            ChunkedVariant.SIGNED_TRAILER.value,
             "InvalidRequest",
         ),
         (
             {"x-amz-decoded-content-length": "5", "x-amz-trailer": "x-amz-checksum-crc32"},
-            Form.SIGNED_TRAILER.value,
+            ChunkedVariant.SIGNED_TRAILER.value,
             "MalformedTrailerError",
         ),
         ({"content-length": str(5 * 1024**3 + 1)}, UNSIGNED_PAYLOAD, "EntityTooLarge"),
@@ -283,8 +287,8 @@ def test_wrong_digests_are_refused(headers: dict[str, str], payload: str, code: 
 
 def test_the_usual_headers_ask_for_nothing() -> None:
     """A request that has no others is not searched."""
-    headers = dict.fromkeys(USUAL, "*")
-    check_promises(headers)
+    headers = dict.fromkeys(ORDINARY_HEADERS, "*")
+    check_supported_headers(headers)
     assert customer_key(headers.get) is None and write_condition(headers.get) is None
     assert read_condition(headers.get) is None
     assert not {"x-amz-tagging", "range"} & headers.keys()

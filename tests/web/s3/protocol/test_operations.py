@@ -9,13 +9,13 @@ import pytest
 
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.operations import (
-    BUILT,
+    IMPLEMENTED,
     OPERATIONS,
     READ,
     ROUTES,
     SUB_RESOURCES,
     WRITE,
-    Right,
+    RequiredPermission,
     Scope,
     find_operation,
 )
@@ -61,21 +61,21 @@ def test_every_operation_of_aws_is_named(name: str) -> None:
 
 
 def test_what_is_built_is_named() -> None:
-    assert set(OPERATIONS) >= BUILT
+    assert set(OPERATIONS) >= IMPLEMENTED
     assert set(OPERATIONS) >= READ | WRITE
     assert len(OPERATIONS) == sum(len(place) for place in ROUTES.values())
 
 
 @pytest.mark.parametrize("name", OPERATIONS)
 def test_rights_follow_garages_rule(name: str) -> None:
-    right = OPERATIONS[name].right
+    right = OPERATIONS[name].permission
     if name in READ:
-        assert right is Right.READ
+        assert right is RequiredPermission.READ
         assert re.match("Get|Head|List", name)
     elif name in WRITE:
-        assert right is Right.WRITE
+        assert right is RequiredPermission.WRITE
     elif name not in ("ListBuckets", "CreateBucket"):
-        assert right is Right.OWNER
+        assert right is RequiredPermission.OWNER
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "POST", "DELETE"])

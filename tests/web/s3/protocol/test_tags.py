@@ -8,7 +8,7 @@ from garage_lite.core.errors import InvalidTag
 from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tag
 from garage_lite.web.s3.protocol.config_xml import tree_xml
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.tags import of_header, tagging, tagging_tree
+from garage_lite.web.s3.protocol.tags import parse_tagging, parse_tagging_header, tagging_tree
 
 ONE = "<Tag><Key>a</Key><Value>1</Value></Tag>"
 
@@ -30,13 +30,13 @@ def document(inner: str) -> bytes:
     ],
 )
 def test_a_header_is_a_query(header: str | None, tags: tuple[Tag, ...]) -> None:
-    assert of_header(header) == tags
+    assert parse_tagging_header(header) == tags
 
 
 @pytest.mark.parametrize("header", ["a=1&a=2", "%ff=1", "a=%80"])
 def test_a_header_that_is_none(header: str) -> None:
     with pytest.raises(S3Error) as refused:
-        of_header(header)
+        parse_tagging_header(header)
     assert refused.value.code == "InvalidArgument"
 
 
@@ -45,12 +45,12 @@ def test_a_header_that_is_none(header: str) -> None:
 )
 def test_tags_that_no_object_can_have(header: str) -> None:
     with pytest.raises(InvalidTag):
-        of_header(header)
+        parse_tagging_header(header)
 
 
 def test_a_document_is_read_as_it_is_written() -> None:
     tags = (Tag("a", " @ "), Tag("b", ""))
-    assert tagging(f"<Tagging>{tree_xml(tagging_tree(tags))}</Tagging>".encode(), 10) == tags
+    assert parse_tagging(f"<Tagging>{tree_xml(tagging_tree(tags))}</Tagging>".encode(), 10) == tags
     assert tree_xml(tagging_tree(())) == "<TagSet></TagSet>"
 
 
@@ -71,10 +71,10 @@ def test_a_document_is_read_as_it_is_written() -> None:
 )
 def test_what_is_no_document(body: bytes) -> None:
     with pytest.raises(S3Error) as refused:
-        tagging(body, OBJECT_TAGS_MAX)
+        parse_tagging(body, OBJECT_TAGS_MAX)
     assert refused.value.code == "MalformedXML"
 
 
 def test_documents_with_bad_tags() -> None:
     with pytest.raises(InvalidTag):
-        tagging(document(ONE * 2), OBJECT_TAGS_MAX)
+        parse_tagging(document(ONE * 2), OBJECT_TAGS_MAX)
