@@ -7,7 +7,7 @@ import { Toasts } from "./parts/toasts.js";
 import { Uploading } from "./parts/uploading.js";
 import { to, usePlace } from "./router.js";
 import { t } from "./texts.js";
-import { html, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
+import { html, useEffect, useErrorBoundary, useState } from "./view.js";
 
 const LOGO = `${new URL("./icon.svg", import.meta.url).pathname}#logo`;
 
@@ -47,16 +47,4 @@ function Loaded({ panel, parts, query }) {
   if (error) return html`<div class="page"><${Notice} kind="bad">${t("shell.broken")} ${said(error)}<//></div>`;
   if (!loaded.Panel) return html`<div class="page"><${Waiting} /></div>`;
   return html`<div class="page stack wide"><${loaded.Panel} parts=${parts} query=${query} /></div>`;
-}
-
-/** A panel's heading, which is also the window's title; it takes the focus when one arrives. */
-export function Title({ children, text = children }) {
-  const heading = useRef(null);
-  useEffect(() => {
-    document.title = `${text} · Garage Lite`;
-  }, [text]);
-  useEffect(() => {
-    if (document.activeElement === document.body || document.activeElement?.closest("main")) heading.current?.focus();
-  }, []);
-  return html`<h1 ref=${heading} tabindex="-1">${children}</h1>`;
 }

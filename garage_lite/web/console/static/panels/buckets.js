@@ -1,25 +1,20 @@
 // All buckets, and the way into each.
 import { change, read, useAsked } from "../api.js";
-import { FormDialog, Field } from "../parts/dialog.js";
+import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey, newKeyFor } from "../parts/key.js";
 import { Asked, Bar, Tag } from "../parts/telling.js";
+import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
-import { Title } from "../shell.js";
 import { bytes, number, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Bucket } from "./bucket/bucket.js";
+import { nameOf } from "./bucket/name.js";
 
 const SECONDS = 15;
 
 export const Panel = ({ parts, query }) =>
   parts[0] ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />` : html`<${Buckets} />`;
-
-/** The name for people among those that a bucket has for all: a website's domains come after it. */
-export const commonName = ({ globalAliases }) => globalAliases.find((name) => !name.includes(".")) ?? globalAliases[0];
-
-/** What a bucket is called: its first name, else the beginning of its id. */
-export const nameOf = (bucket) => commonName(bucket) ?? bucket.keys?.find((key) => key.bucketLocalAliases?.length)?.bucketLocalAliases[0] ?? bucket.id.slice(0, 16);
 
 function Buckets() {
   const asked = useAsked(() => read("ListBucketsInfo"), [], SECONDS);

@@ -3,19 +3,17 @@ import { change, read, useAsked } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
-import { Asked, Tag } from "../parts/telling.js";
+import { Asked } from "../parts/telling.js";
+import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { Title } from "../shell.js";
-import { date, plain, t } from "../texts.js";
+import { plain, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { commonName } from "./buckets.js";
+import { keyBucketName } from "./bucket/name.js";
+import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
 import { Tokens } from "./keys/tokens.js";
 
 export const Panel = ({ parts }) => (parts[0] ? html`<${Key} key=${parts[0]} id=${parts[0]} />` : html`<${Keys} />`);
-
-export const expiry = (item) => item.expired ? html`<${Tag} kind="bad">${t("key.expired")}<//>`
-  : item.expiration ? t("key.until", { when: date(item.expiration) }) : html`<span class="soft">${t("key.for_ever")}</span>`;
 
 function Keys() {
   const asked = useAsked(() => read("ListKeysInfo"), []);
@@ -40,17 +38,10 @@ function Keys() {
     ${made && html`<${NewKey} made=${made} close=${() => setMade(null)} />`}`;
 }
 
-/** How long something is valid: the field `days`, empty for ever. */
-export const Expires = () => html`
-  <${Field} label=${t("key.valid")} name="days">${(attributes) => html`<select ...${attributes}>
-    <option value="">${t("key.for_ever")}</option>${[7, 30, 90, 365].map((days) => html`<option key=${days} value=${days}>${t("key.days", { n: days })}</option>`)}</select>`}<//>`;
-
 const Table = ({ keys }) => html`
   <div class="table" tabindex="0" role="region" aria-label=${t("keys.title")}><table>
     <thead><tr><th>${t("keys.name")}</th><th>${t("keys.buckets")}</th><th class="wide-only">${t("key.valid")}</th></tr></thead>
     <tbody>${keys.map((key) => html`<tr key=${key.accessKeyId}>
       <th scope="row"><a class="row-link" href=${to("keys", key.accessKeyId)}>${plain(key.name)}</a><div class="soft small-text mono wide-only">${key.accessKeyId}</div></th>
-      <td>${key.buckets.length ? key.buckets.slice(0, 3).map(nameOf).join(", ") + (key.buckets.length > 3 ? " …" : "") : html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
+      <td>${key.buckets.length ? key.buckets.slice(0, 3).map(keyBucketName).join(", ") + (key.buckets.length > 3 ? " …" : "") : html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
       <td class="wide-only">${expiry(key)}</td></tr>`)}</tbody></table></div>`;
-
-export const nameOf = (bucket) => commonName(bucket) ?? bucket.localAliases[0] ?? bucket.id.slice(0, 8);

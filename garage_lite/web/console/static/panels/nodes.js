@@ -5,7 +5,7 @@ import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { placeOf, WorldMap } from "../parts/map.js";
 import { Asked, Bar } from "../parts/telling.js";
-import { Title } from "../shell.js";
+import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Inviting } from "./nodes/inviting.js";

@@ -2,8 +2,8 @@
 import { read, request, useAsked } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Asked, Tag } from "../parts/telling.js";
+import { Title } from "../parts/title.js";
 import { telling, toast } from "../parts/toasts.js";
-import { Title } from "../shell.js";
 import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";

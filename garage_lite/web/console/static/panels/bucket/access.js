@@ -8,7 +8,7 @@ import { telling } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { plain, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
-import { nameOf } from "../buckets.js";
+import { nameOf } from "./name.js";
 
 const RIGHTS = ["read", "write", "owner"];
 

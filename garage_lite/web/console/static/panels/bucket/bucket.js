@@ -2,11 +2,11 @@
 import { read, useAsked } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
 import { Asked, Waiting } from "../../parts/telling.js";
+import { Title } from "../../parts/title.js";
 import { to } from "../../router.js";
-import { Title } from "../../shell.js";
 import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
-import { nameOf } from "../buckets.js";
+import { nameOf } from "./name.js";
 
 const TABS = {
   files: () => import("./files.js"),

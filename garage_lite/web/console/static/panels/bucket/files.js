@@ -9,8 +9,8 @@ import { go, to } from "../../router.js";
 import { bytes, dateTime, plain, t } from "../../texts.js";
 import { upload, useUploads } from "../../uploads.js";
 import { html, useCallback, useEffect, useRef, useState } from "../../view.js";
-import { nameOf } from "../buckets.js";
 import { Deleting } from "./deleting.js";
+import { nameOf } from "./name.js";
 import { Preview } from "./preview.js";
 
 const PRESENT_MAX = 100;

@@ -5,7 +5,7 @@ import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { nameOf } from "../buckets.js";
+import { nameOf } from "./name.js";
 
 export function Remove({ bucket }) {
   const [asking, setAsking] = useState(false);

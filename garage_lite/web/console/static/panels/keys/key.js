@@ -4,12 +4,13 @@ import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyFacts } from "../../parts/key.js";
 import { Asked } from "../../parts/telling.js";
+import { Title } from "../../parts/title.js";
 import { telling, toast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
-import { Title } from "../../shell.js";
 import { plain, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { expiry, nameOf } from "../keys.js";
+import { keyBucketName } from "../bucket/name.js";
+import { expiry } from "./expiry.js";
 
 const RIGHTS = ["read", "write", "owner"];
 
@@ -29,7 +30,7 @@ export function Key({ id }) {
       <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyFacts} made=${key} /></section>
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
         ${key.buckets.length ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
-          <a href=${to("buckets", bucket.id, "access")}>${nameOf(bucket)}</a>
+          <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>
           <span class="soft">${RIGHTS.filter((right) => bucket.permissions[right]).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}</ul>`
           : html`<p class="soft">${t("keys.no_bucket")}</p><p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}
         <label class="check"><input type="checkbox" checked=${key.permissions.createBucket}

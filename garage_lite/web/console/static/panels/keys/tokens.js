@@ -6,7 +6,7 @@ import { Icon } from "../../parts/icon.js";
 import { Asked } from "../../parts/telling.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { Expires, expiry } from "../keys.js";
+import { Expires, expiry } from "./expiry.js";
 
 const SCOPES = {
   metrics: ["Metrics"],

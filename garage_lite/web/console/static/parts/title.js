@@ -1,0 +1,14 @@
+// The heading of a panel.
+import { html, useEffect, useRef } from "../view.js";
+
+/** A panel's heading, which is also the window's title; it takes the focus when one arrives. */
+export function Title({ children, text = children }) {
+  const heading = useRef(null);
+  useEffect(() => {
+    document.title = `${text} · Garage Lite`;
+  }, [text]);
+  useEffect(() => {
+    if (document.activeElement === document.body || document.activeElement?.closest("main")) heading.current?.focus();
+  }, []);
+  return html`<h1 ref=${heading} tabindex="-1">${children}</h1>`;
+}
