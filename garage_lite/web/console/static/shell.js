@@ -2,9 +2,9 @@
 import { said } from "./api.js";
 import { FIRST, PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
-import { Notice, Waiting } from "./parts/telling.js";
+import { Notice, Waiting } from "./parts/status.js";
 import { Toasts } from "./parts/toasts.js";
-import { Uploading } from "./parts/uploading.js";
+import { Uploading } from "./parts/upload-list.js";
 import { to, usePlace } from "./router.js";
 import { t } from "./texts.js";
 import { html, useEffect, useErrorBoundary, useState } from "./view.js";

@@ -3,7 +3,7 @@ import { change, read, useAsked } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey, newKeyFor } from "../parts/key.js";
-import { Asked, Bar, Tag } from "../parts/telling.js";
+import { Asked, Bar, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";

@@ -3,7 +3,7 @@ import { change, read, useAsked } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
-import { Asked } from "../parts/telling.js";
+import { Asked } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { plain, t } from "../texts.js";

@@ -1,16 +1,16 @@
 // The recovery kit, alerts, the line to the others, the password and who is logged in, this browser, about the node.
 import { read, request, useAsked } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
-import { Asked, Tag } from "../parts/telling.js";
+import { Asked, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { telling, toast } from "../parts/toasts.js";
 import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
-import { Box } from "./settings/box.js";
+import { Line } from "./settings/bandwidth.js";
+import { Box } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
-import { Line } from "./settings/line.js";
 import { Update } from "./settings/update.js";
 
 const THEMES = ["", "light", "dark"];

@@ -1,9 +1,9 @@
 // Who may do what with a bucket: a row for each key, a box for each right.
 import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, newKeyFor } from "../../parts/key.js";
-import { Asked } from "../../parts/telling.js";
+import { Asked } from "../../parts/status.js";
 import { telling } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { plain, t } from "../../texts.js";

@@ -1,7 +1,7 @@
 // One bucket: what it is called, how full it is, and its pages.
 import { read, useAsked } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { Asked, Waiting } from "../../parts/telling.js";
+import { Asked, Waiting } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";

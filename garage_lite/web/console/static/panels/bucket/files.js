@@ -1,15 +1,15 @@
 // The files of a bucket, folder by folder.
 import { request } from "../../api.js";
-import { chosenFiles, droppedFiles } from "../../dropped.js";
+import { chosenFiles, droppedFiles } from "../../file-input.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Failed, Waiting } from "../../parts/telling.js";
+import { Failed, Waiting } from "../../parts/status.js";
 import { telling, toast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
 import { bytes, dateTime, plain, t } from "../../texts.js";
 import { upload, useUploads } from "../../uploads.js";
 import { html, useCallback, useEffect, useRef, useState } from "../../view.js";
-import { Deleting } from "./deleting.js";
+import { Deleting } from "./delete-files.js";
 import { nameOf } from "./name.js";
 import { Preview } from "./preview.js";
 

@@ -3,10 +3,10 @@
 import { refused } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Failed, Waiting } from "../../parts/telling.js";
+import { Failed, Waiting } from "../../parts/status.js";
 import { bytes, dateTime, plain, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
-import { Deleting } from "./deleting.js";
+import { Deleting } from "./delete-files.js";
 import { Sharing } from "./sharing.js";
 
 const TEXT_BYTES = 64 * 1024;

@@ -1,10 +1,10 @@
 // The rest of a bucket's settings, each in a card of its own file.
 import { html } from "../../view.js";
+import { Names } from "./aliases.js";
 import { Cors } from "./cors.js";
+import { Remove } from "./delete-bucket.js";
 import { Lifecycle } from "./lifecycle.js";
-import { Names } from "./names.js";
 import { Quotas } from "./quotas.js";
-import { Remove } from "./remove.js";
 
 const CARDS = [Names, Quotas, Lifecycle, Cors, Remove];
 

@@ -1,10 +1,10 @@
 // A link that opens one file to anybody who has it, until it ends.
 import { change, request } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Copied } from "../../parts/copy.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
-import { Failed, Notice } from "../../parts/telling.js";
+import { Failed, Notice } from "../../parts/status.js";
 import { dateTime, plain, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 

@@ -1,8 +1,8 @@
 // A bucket as a website: on or off, its pages, and where it can be seen.
 import { change, request, useAsked } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Field } from "../../parts/dialog.js";
-import { Notice } from "../../parts/telling.js";
+import { Notice } from "../../parts/status.js";
 import { telling } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";

@@ -1,6 +1,6 @@
 // The expiration of an access key or admin token: its label and its form field.
 import { Field } from "../../parts/dialog.js";
-import { Tag } from "../../parts/telling.js";
+import { Tag } from "../../parts/status.js";
 import { date, t } from "../../texts.js";
 import { html } from "../../view.js";
 

@@ -3,7 +3,7 @@ import { change, read, useAsked } from "../../api.js";
 import { Copied } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Asked } from "../../parts/telling.js";
+import { Asked } from "../../parts/status.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Expires, expiry } from "./expiry.js";

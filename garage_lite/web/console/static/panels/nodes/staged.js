@@ -3,7 +3,7 @@
 import { change, read, useAsked } from "../../api.js";
 import { nodeName, PARTITIONS, spread, survives } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
-import { Asked, Notice } from "../../parts/telling.js";
+import { Asked, Notice } from "../../parts/status.js";
 import { telling } from "../../parts/toasts.js";
 import { bytes, duration, t } from "../../texts.js";
 import { html, useState } from "../../view.js";

@@ -1,8 +1,8 @@
 // Who is told when something breaks, and how.
 import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/telling.js";
+import { Asked } from "../../parts/status.js";
 import { telling, toast } from "../../parts/toasts.js";
 import { currentLanguage, t } from "../../texts.js";
 import { html, useState } from "../../view.js";

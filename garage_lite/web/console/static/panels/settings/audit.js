@@ -1,6 +1,6 @@
 // What was changed by way of this console, from where, and whether it worked.
 import { request, useAsked } from "../../api.js";
-import { Asked, Tag } from "../../parts/telling.js";
+import { Asked, Tag } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 

@@ -1,9 +1,9 @@
 // The recovery kit: a file to save, and six words to write down.
 import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Copied } from "../../parts/copy.js";
 import { Dialog } from "../../parts/dialog.js";
-import { Notice } from "../../parts/telling.js";
+import { Notice } from "../../parts/status.js";
 import { telling } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";

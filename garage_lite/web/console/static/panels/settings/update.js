@@ -1,7 +1,7 @@
 // A new version of the program: its signed file is uploaded and checked, then the password starts it.
 import { ApiError, refused, request, useAsked } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
-import { Asked, Notice } from "../../parts/telling.js";
+import { Asked, Notice } from "../../parts/status.js";
 import { telling, toast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";

@@ -1,7 +1,7 @@
 // How much of the home's line this node may take for what it sends to the others.
 import { onNode, read, useAsked } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/telling.js";
+import { Asked } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { number, t } from "../../texts.js";
 import { html, useState } from "../../view.js";

@@ -1,7 +1,7 @@
 // The machine below the node: its clock, its Wi-Fi and its power, for those who have no shell on it.
 import { request, useAsked } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/telling.js";
+import { Asked } from "../../parts/status.js";
 import { telling, toast } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";

@@ -1,7 +1,7 @@
 // Deleting files and whole folders, a thousand at a time, with how far it is.
 import { request } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
-import { Failed } from "../../parts/telling.js";
+import { Failed } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { plain, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";

@@ -1,7 +1,7 @@
 // While data moves to where a new layout wants them: how far that is.
 import { read, useAsked } from "../../api.js";
 import { nodeName } from "../../cluster.js";
-import { Bar } from "../../parts/telling.js";
+import { Bar } from "../../parts/status.js";
 import { inMinutes, t } from "../../texts.js";
 import { html, useRef } from "../../view.js";
 

@@ -1,12 +1,12 @@
 // Letting another node in: an invitation to paste there, those that are open, and whether others
 // reach this node at all.
 import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/act.js";
+import { Act } from "../../parts/async-button.js";
 import { Copied } from "../../parts/copy.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
-import { Failed, Notice, Waiting } from "../../parts/telling.js";
+import { Failed, Notice, Waiting } from "../../parts/status.js";
 import { telling } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";

@@ -3,7 +3,7 @@ import { said } from "../api.js";
 import { bytes, duration, plain, rate, t } from "../texts.js";
 import { cancel, isOpen, pause, resume, useUploads } from "../uploads.js";
 import { html, useRef } from "../view.js";
-import { Bar } from "./telling.js";
+import { Bar } from "./status.js";
 
 const SHOWN = 6;
 const WINDOW_MS = 8000;
