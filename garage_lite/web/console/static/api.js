@@ -12,51 +12,51 @@ export class ApiError extends Error {
     this.code = code;
   }
 
-  get said() {
+  get text() {
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : this.message;
   }
 }
 
 /** The sentence to show for anything that was thrown. */
-export const said = (error) => (error instanceof ApiError ? error.said : String(error?.message ?? error));
+export const errorText = (error) => (error instanceof ApiError ? error.text : String(error?.message ?? error));
 
 /** Operations that a session alone does not open: the password goes with them. */
-const BY_PASSWORD = ["ApplyClusterLayout", "ClusterLayoutSkipDeadNodes"];
-export const needsPassword = (operation) => BY_PASSWORD.includes(operation);
+const PASSWORD_PROTECTED = ["ApplyClusterLayout", "ClusterLayoutSkipDeadNodes"];
+export const needsPassword = (operation) => PASSWORD_PROTECTED.includes(operation);
 
 /** Ask `path`; a `body` makes it a POST unless `method` says otherwise. Returns JSON, or null. */
 export async function request(path, { method, query = {}, body, signal, password } = {}) {
   const known = Object.entries(query).filter(([, value]) => value !== undefined && value !== null);
   const address = known.length ? `${path}?${new URLSearchParams(known)}` : path;
-  const sent = { method: method ?? (body === undefined ? "GET" : "POST"), signal, headers: { "X-Garage-Lite": "1" } };
+  const init = { method: method ?? (body === undefined ? "GET" : "POST"), signal, headers: { "X-Garage-Lite": "1" } };
   if (body !== undefined) {
-    sent.headers["Content-Type"] = "application/json";
-    sent.body = JSON.stringify(body);
+    init.headers["Content-Type"] = "application/json";
+    init.body = JSON.stringify(body);
   }
-  if (password !== undefined) sent.headers["X-Garage-Lite-Password"] = encodeURIComponent(password);
+  if (password !== undefined) init.headers["X-Garage-Lite-Password"] = encodeURIComponent(password);
   let response;
   try {
-    response = await fetch(address, sent);
+    response = await fetch(address, init);
   } catch (error) {
     if (error.name === "AbortError") throw error;
     throw new ApiError(0, "Unreachable", error.message);
   }
   const text = await response.text();
   if (response.ok) return text ? JSON.parse(text) : null;
-  throw refused(response.status, text);
+  throw responseError(response.status, text);
 }
 
 /** The error that an answer tells of; the end of a session leads to the login page. */
-export function refused(status, text) {
+export function responseError(status, text) {
   if (status === 401) goToLogin();
-  let told = {};
+  let details = {};
   try {
-    told = JSON.parse(text) ?? {};
+    details = JSON.parse(text) ?? {};
   } catch {
     // Something between here and the node answered: its status is all there is.
   }
-  return new ApiError(status, told.code ?? `Status${status}`, told.message ?? t("error.status", { n: status }));
+  return new ApiError(status, details.code ?? `Status${status}`, details.message ?? t("error.status", { n: status }));
 }
 
 function goToLogin() {
@@ -72,44 +72,44 @@ export const change = (operation, body, query, password) =>
 
 /** An operation on one node ("self", an id); its answer, or the node's error. */
 export async function onNode(node, operation, body) {
-  const answer = await request(`/v2/${operation}`, { query: { node }, body });
-  const failed = Object.values(answer.error ?? {});
+  const response = await request(`/v2/${operation}`, { query: { node }, body });
+  const failed = Object.values(response.error ?? {});
   if (failed.length) throw new ApiError(502, "NodeFailed", failed[0]);
-  return Object.values(answer.success)[0];
+  return Object.values(response.success)[0];
 }
 
 /**
  * Ask now and, with `seconds`, again and again while the page is in view.
  * Returns {data, error, again}: the last good answer stays while a later one fails.
  */
-export function useAsked(ask, inputs, seconds = 0) {
+export function useQuery(fetchData, inputs, seconds = 0) {
   const [state, setState] = useState({});
-  const asking = useRef(0);
-  const again = useCallback(async () => {
-    const mine = ++asking.current;
+  const latestRequest = useRef(0);
+  const reload = useCallback(async () => {
+    const requestId = ++latestRequest.current;
     try {
-      const data = await ask();
-      if (mine === asking.current) setState({ data });
+      const data = await fetchData();
+      if (requestId === latestRequest.current) setState({ data });
     } catch (error) {
-      if (mine === asking.current) setState((before) => ({ data: before.data, error }));
+      if (requestId === latestRequest.current) setState((before) => ({ data: before.data, error }));
     }
   }, inputs);
   useEffect(() => {
     setState({});
     let timer;
-    const turn = async () => {
-      if (!document.hidden) await again();
-      if (seconds && timer !== null) timer = setTimeout(turn, seconds * 1000);
+    const poll = async () => {
+      if (!document.hidden) await reload();
+      if (seconds && timer !== null) timer = setTimeout(poll, seconds * 1000);
     };
-    const shown = () => document.hidden || again();
-    turn();
-    if (seconds) document.addEventListener("visibilitychange", shown);
+    const onVisibilityChange = () => document.hidden || reload();
+    poll();
+    if (seconds) document.addEventListener("visibilitychange", onVisibilityChange);
     return () => {
       clearTimeout(timer);
       timer = null;
-      asking.current += 1;
-      document.removeEventListener("visibilitychange", shown);
+      latestRequest.current += 1;
+      document.removeEventListener("visibilitychange", onVisibilityChange);
     };
   }, inputs);
-  return { ...state, again };
+  return { ...state, reload };
 }

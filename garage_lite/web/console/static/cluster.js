@@ -8,7 +8,7 @@ export const nodeName = (node) =>
   node.role?.tags.find((tag) => !tag.includes(":")) ?? node.hostname ?? node.id.slice(0, 8);
 
 /** {copies, places, zones} of a layout: how often data are kept, and over how many zones. */
-export function spread(layout) {
+export function redundancy(layout) {
   const holding = layout.roles.filter((role) => role.storedPartitions);
   const copies = Math.round(holding.reduce((sum, role) => sum + role.storedPartitions, 0) / PARTITIONS);
   const zones = new Set(holding.map((role) => role.zone)).size;
@@ -18,7 +18,7 @@ export function spread(layout) {
 }
 
 /** What a cluster so spread survives, in a sentence. */
-export function survives({ copies, places }) {
+export function durabilityText({ copies, places }) {
   if (!copies) return t("survives.nothing");
   if (copies === 1) return t("survives.single");
   const kind = places >= copies ? "all" : places > 1 ? "some" : "one_place";
@@ -26,7 +26,7 @@ export function survives({ copies, places }) {
 }
 
 /** The overview's first sentence: {kind, title, text}, and `whole` where all copies are there. */
-export function healthInWords(health, nodes, troubles) {
+export function healthSummary(health, nodes, problems) {
   const off = nodes.filter((node) => node.role && !node.isUp).map(nodeName);
   const names = off.join(", ");
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
@@ -36,7 +36,7 @@ export function healthInWords(health, nodes, troubles) {
     return { kind: "warn", title: t("health.copying"), text: `${text} ${t("health.copying_text")}` };
   }
   if (health.status === "healthy") {
-    const [kind, title] = troubles.length ? ["warn", t("health.troubled")] : ["good", t("health.good")];
+    const [kind, title] = problems.length ? ["warn", t("health.troubled")] : ["good", t("health.good")];
     return { kind, title, text: t("health.good_text"), whole: true };
   }
   const text = off.length ? t("health.off", { n: off.length, names }) : t("health.look");

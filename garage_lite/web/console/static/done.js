@@ -1,16 +1,16 @@
 // Makes a recovery kit: its file is saved, its words are shown once.
-import { change, said } from "./api.js";
+import { change, errorText } from "./api.js";
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
-const place = document.getElementById("kit");
+const container = document.getElementById("kit");
 
-function tell(text, tone) {
+function showNotice(text, tone) {
   const notice = document.createElement("div");
   notice.className = `notice ${tone}`;
   notice.role = tone === "bad" ? "alert" : "status";
   notice.append(Object.assign(document.createElement("p"), { textContent: text }));
-  place.replaceChildren(button, notice);
+  container.replaceChildren(button, notice);
   return notice;
 }
 
@@ -32,11 +32,11 @@ button.addEventListener("click", async () => {
     save(made.fileName, made.kit);
     const words = document.createElement("pre");
     words.textContent = made.phrase;
-    tell(t("done.words"), "good").after(words);
+    showNotice(t("done.words"), "good").after(words);
   } catch (error) {
-    tell(t("done.kit_failed", { why: said(error) }), "bad");
+    showNotice(t("done.kit_failed", { why: errorText(error) }), "bad");
   }
   button.disabled = false;
 });
-place.className = "stack";
-place.append(button);
+container.className = "stack";
+container.append(button);

@@ -8,4 +8,4 @@ export const PANELS = {
   nodes: { load: () => import("./panels/nodes.js"), icon: "nodes" },
   settings: { load: () => import("./panels/settings.js"), icon: "settings" },
 };
-export const FIRST = "overview";
+export const DEFAULT_PANEL = "overview";

@@ -2,7 +2,7 @@
 // {parts: ["buckets", "ab12", "files"], query: URLSearchParams}.
 import { useEffect, useState } from "./view.js";
 
-export function place(hash = location.hash) {
+export function parseRoute(hash = location.hash) {
   const [path, query = ""] = hash.replace(/^#\/?/, "").split("?", 2);
   const parts = path.split("/").filter(Boolean).map(decoded);
   return { parts, query: new URLSearchParams(query) };
@@ -20,20 +20,20 @@ function decoded(part) {
 export function to(...parts) {
   const query = typeof parts.at(-1) === "object" ? parts.pop() : {};
   const path = parts.map(encodeURIComponent).join("/");
-  const asked = new URLSearchParams(Object.entries(query).filter(([, value]) => value));
-  return `#/${path}${asked.size ? `?${asked}` : ""}`;
+  const params = new URLSearchParams(Object.entries(query).filter(([, value]) => value));
+  return `#/${path}${params.size ? `?${params}` : ""}`;
 }
 
 /** Go there, as if a link had been followed. */
 export const go = (...parts) => location.assign(to(...parts));
 
 /** Where one is, now and after each move. */
-export function usePlace() {
-  const [here, setHere] = useState(place);
+export function useRoute() {
+  const [route, setRoute] = useState(parseRoute);
   useEffect(() => {
-    const moved = () => setHere(place());
+    const moved = () => setRoute(parseRoute());
     addEventListener("hashchange", moved);
     return () => removeEventListener("hashchange", moved);
   }, []);
-  return here;
+  return route;
 }

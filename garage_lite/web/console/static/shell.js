@@ -1,24 +1,24 @@
 // The frame: navigation, and the panel that the address names.
-import { said } from "./api.js";
-import { FIRST, PANELS } from "./panels.js";
+import { errorText } from "./api.js";
+import { DEFAULT_PANEL, PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
-import { Notice, Waiting } from "./parts/status.js";
+import { Notice, Spinner } from "./parts/status.js";
 import { Toasts } from "./parts/toasts.js";
-import { Uploading } from "./parts/upload-list.js";
-import { to, usePlace } from "./router.js";
+import { UploadList } from "./parts/upload-list.js";
+import { to, useRoute } from "./router.js";
 import { t } from "./texts.js";
 import { html, useEffect, useErrorBoundary, useState } from "./view.js";
 
 const LOGO = `${new URL("./icon.svg", import.meta.url).pathname}#logo`;
 
 export function Shell() {
-  const { parts, query } = usePlace();
-  const name = Object.hasOwn(PANELS, parts[0]) ? parts[0] : FIRST;
+  const { parts, query } = useRoute();
+  const name = Object.hasOwn(PANELS, parts[0]) ? parts[0] : DEFAULT_PANEL;
   return html`
     <div class="frame">
       <a class="button skip" href="#main" onClick=${skip}>${t("shell.skip")}</a>
       <nav class="side" aria-label=${t("shell.navigation")}>
-        <a class="brand" href=${to(FIRST)}>
+        <a class="brand" href=${to(DEFAULT_PANEL)}>
           <svg viewBox="0 0 32 32" aria-hidden="true"><use href=${LOGO} /></svg>Garage Lite
         </a>
         <ul>${Object.entries(PANELS).map(([each, panel]) => html`
@@ -26,8 +26,8 @@ export function Shell() {
             <${Icon} name=${panel.icon} />${t(`shell.${each}`)}</a></li>`)}</ul>
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
-      <main id="main" tabindex="-1"><${Loaded} key=${name} panel=${PANELS[name]} parts=${parts.slice(1)} query=${query} /></main>
-      <div class="corner"><${Toasts} /><${Uploading} /></div>
+      <main id="main" tabindex="-1"><${LazyPanel} key=${name} panel=${PANELS[name]} parts=${parts.slice(1)} query=${query} /></main>
+      <div class="corner"><${Toasts} /><${UploadList} /></div>
     </div>`;
 }
 
@@ -37,14 +37,14 @@ function skip(event) {
 }
 
 /** A panel, once its file is here. What breaks in it leaves the frame standing. */
-function Loaded({ panel, parts, query }) {
+function LazyPanel({ panel, parts, query }) {
   const [loaded, setLoaded] = useState({});
   const [broken] = useErrorBoundary((error) => console.error(error));
   useEffect(() => {
     panel.load().then(({ Panel }) => setLoaded({ Panel }), (error) => setLoaded({ error }));
   }, []);
   const error = broken ?? loaded.error;
-  if (error) return html`<div class="page"><${Notice} kind="bad">${t("shell.broken")} ${said(error)}<//></div>`;
-  if (!loaded.Panel) return html`<div class="page"><${Waiting} /></div>`;
+  if (error) return html`<div class="page"><${Notice} kind="bad">${t("shell.broken")} ${errorText(error)}<//></div>`;
+  if (!loaded.Panel) return html`<div class="page"><${Spinner} /></div>`;
   return html`<div class="page stack wide"><${loaded.Panel} parts=${parts} query=${query} /></div>`;
 }

@@ -55,7 +55,7 @@ function pluralKey(key, n) {
 
 /** A name that somebody else chose, as it is: characters that would turn the order of the others
  * around ("exe.png" for "gnp.exe"), or that can't be seen, show as a box. */
-export const plain = (name) =>
+export const sanitizeName = (name) =>
   name.replace(/[\u0000-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069]/g, "\u25a1");
 
 /** Formats by language and options: to make one takes longer than to write a hundred numbers. */
@@ -111,15 +111,15 @@ export function relative(seconds) {
 
 /** A length of time in its two greatest units: "2 days, 3 hours". */
 export function duration(seconds) {
-  const said = [];
+  const parts = [];
   for (const [unit, size] of [...SPANS.slice(2), ["second", 1]]) {
     const count = Math.floor(seconds / size);
-    if (count && said.length < 2) {
-      said.push(t(`time.${unit}`, { n: count }));
+    if (count && parts.length < 2) {
+      parts.push(t(`time.${unit}`, { n: count }));
       seconds -= count * size;
-    } else if (said.length) break;
+    } else if (parts.length) break;
   }
-  return said.join(", ") || t("time.moment");
+  return parts.join(", ") || t("time.moment");
 }
 
 /** How long something will take, as far as that can be known: "12 minutes". */

@@ -4,35 +4,35 @@
 // A file up to a part's length is sent at once. A longer one goes in parts; what has arrived is
 // asked of the node, and which upload a file belongs to is kept in this browser by name, size and
 // time of change.
-import { ApiError, refused, request } from "./api.js";
+import { ApiError, request, responseError } from "./api.js";
 import { useEffect, useState } from "./view.js";
 
-const LANES = 3; // requests under way; browsers allow six to a host, and pages need some
-const WHOLE_BYTES = 8 * 1024 * 1024;
+const CONCURRENCY = 3; // requests under way; browsers allow six to a host, and pages need some
+const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
 const RETRY_SECONDS = [1, 2, 4, 8, 15];
-const LASTING = new Set([0, 429, 502, 503, 504]); // statuses that pass by themselves
+const RETRYABLE_STATUSES = new Set([0, 429, 502, 503, 504]); // statuses that pass by themselves
 
 /** Every file given so far: {id, bucket, key, file, sent, state, error}. States: waiting, sending,
  * away (the node does not answer), paused, done, failed. */
 let items = [];
-let free = LANES;
+let freeSlots = CONCURRENCY;
 let last = 0;
 const queue = [];
 const listeners = new Set();
-let telling = null;
+let notifyTimer = null;
 
-function tell() {
-  telling ??= setTimeout(() => {
-    telling = null;
+function notify() {
+  notifyTimer ??= setTimeout(() => {
+    notifyTimer = null;
     for (const listener of listeners) listener();
   }, 150);
 }
 
 /** The items, and a new look at them whenever something has moved. */
 export function useUploads() {
-  const [, turn] = useState(0);
+  const [, rerender] = useState(0);
   useEffect(() => {
-    const listener = () => turn((n) => n + 1);
+    const listener = () => rerender((n) => n + 1);
     listeners.add(listener);
     return () => listeners.delete(listener);
   }, []);
@@ -50,16 +50,16 @@ const active = (item) => item.state === "sending" || item.state === "away";
 export const isOpen = (item) => active(item) || item.state === "waiting" || item.state === "paused";
 
 function next() {
-  tell();
-  while (items.filter(active).length < LANES) {
+  notify();
+  while (items.filter(active).length < CONCURRENCY) {
     const item = items.find(({ state }) => state === "waiting");
     if (!item) return;
     item.state = "sending";
-    send(item).catch((error) => ended(item, error)).finally(next);
+    send(item).catch((error) => markFailed(item, error)).finally(next);
   }
 }
 
-function ended(item, error) {
+function markFailed(item, error) {
   if (error?.name === "AbortError") return;
   Object.assign(item, { state: "failed", error });
 }
@@ -70,7 +70,7 @@ export function pause() {
     item.state = "paused";
     item.stop?.abort();
   }
-  tell();
+  notify();
 }
 
 export function resume() {
@@ -82,17 +82,17 @@ export function resume() {
 export function cancel() {
   for (const item of items.filter(({ state }) => state !== "done")) {
     item.stop?.abort();
-    const known = localStorage.getItem(memory(item));
+    const known = localStorage.getItem(storageKey(item));
     if (known) {
-      localStorage.removeItem(memory(item));
+      localStorage.removeItem(storageKey(item));
       request(address(item, `/uploads/${JSON.parse(known).id}`), { method: "DELETE" }).catch(() => {});
     }
   }
   items = [];
-  tell();
+  notify();
 }
 
-const memory = ({ bucket, key, file }) => `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
+const storageKey = ({ bucket, key, file }) => `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
 
 function address({ bucket, key, file }, path) {
   return `/api/objects/${bucket}${path}?${new URLSearchParams({ key, type: file.type })}`;
@@ -101,42 +101,42 @@ function address({ bucket, key, file }, path) {
 async function send(item) {
   item.stop = new AbortController();
   item.sent = 0;
-  if (item.file.size <= WHOLE_BYTES) await lasting(item, () => put(item, address(item, "/content"), item.file, {}));
+  if (item.file.size <= SINGLE_PUT_BYTES) await withRetry(item, () => put(item, address(item, "/content"), item.file, {}));
   else await sendParts(item);
   Object.assign(item, { state: "done", sent: item.file.size, file: { size: item.file.size } });
-  tell();
+  notify();
 }
 
 async function sendParts(item) {
-  const { id, partBytes, arrived } = await lasting(item, () => begun(item));
+  const { id, partBytes, arrived } = await withRetry(item, () => startOrResume(item));
   const count = Math.ceil(item.file.size / partBytes);
   const etags = [];
-  const moving = {};
+  const sentByPart = {};
   const left = [];
   for (let number = 1; number <= count; number++) {
     const part = item.file.slice((number - 1) * partBytes, number * partBytes);
     const [etag, size] = arrived[number] ?? [];
     if (size === part.size) {
       etags[number - 1] = etag;
-      moving[number] = size;
+      sentByPart[number] = size;
     } else left.push([number, part]);
   }
-  const lane = async () => {
+  const worker = async () => {
     for (let job = left.shift(); job; job = left.shift()) {
       const [number, part] = job;
       const path = address(item, `/uploads/${id}/parts/${number}`);
-      etags[number - 1] = (await lasting(item, () => put(item, path, part, moving, number))).etag;
+      etags[number - 1] = (await withRetry(item, () => put(item, path, part, sentByPart, number))).etag;
     }
   };
-  await Promise.all(Array.from({ length: LANES }, lane));
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
   const body = { etags, size: item.file.size };
-  await lasting(item, () => request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }));
-  localStorage.removeItem(memory(item));
+  await withRetry(item, () => request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }));
+  localStorage.removeItem(storageKey(item));
 }
 
 /** The upload that this file belongs to: the one that was begun for it if the node still has it. */
-async function begun(item) {
-  const known = JSON.parse(localStorage.getItem(memory(item)) ?? "null");
+async function startOrResume(item) {
+  const known = JSON.parse(localStorage.getItem(storageKey(item)) ?? "null");
   const { signal } = item.stop;
   if (known) {
     try {
@@ -146,25 +146,25 @@ async function begun(item) {
     }
   }
   const made = await request(address(item, "/uploads"), { body: { size: item.file.size }, signal });
-  localStorage.setItem(memory(item), JSON.stringify(made));
+  localStorage.setItem(storageKey(item), JSON.stringify(made));
   return { ...made, arrived: {} };
 }
 
 /** Do it again while the node is away or busy, with growing pauses. */
-async function lasting(item, doing) {
+async function withRetry(item, attempt) {
   const { stop } = item;
   for (let tries = 0; ; tries++) {
     try {
-      const done = await doing();
+      const done = await attempt();
       if (item.state === "away") item.state = "sending";
       return done;
     } catch (error) {
-      if (!(error instanceof ApiError) || !LASTING.has(error.status)) {
+      if (!(error instanceof ApiError) || !RETRYABLE_STATUSES.has(error.status)) {
         stop.abort();
         throw error;
       }
       Object.assign(item, { state: "away", error });
-      tell();
+      notify();
       await wait(RETRY_SECONDS[Math.min(tries, RETRY_SECONDS.length - 1)], stop.signal);
     }
   }
@@ -179,30 +179,30 @@ function wait(seconds, signal) {
   });
 }
 
-async function lane() {
-  if (free > 0) free -= 1;
+async function acquireSlot() {
+  if (freeSlots > 0) freeSlots -= 1;
   else await new Promise((resolve) => queue.push(resolve));
 }
 
-function leave() {
+function releaseSlot() {
   const waiting = queue.shift();
   if (waiting) waiting();
-  else free += 1;
+  else freeSlots += 1;
 }
 
 /** PUT a body, telling how far it is: fetch can't. `moving`: bytes under way, by part. */
-async function put(item, path, body, moving, part = 1) {
+async function put(item, path, body, sentByPart, part = 1) {
   const { signal } = item.stop;
-  await lane();
+  await acquireSlot();
   try {
     return await new Promise((resolve, reject) => {
       const stopped = () => reject(new DOMException("stopped", "AbortError"));
       if (signal.aborted) return stopped();
       const sending = new XMLHttpRequest();
       const moved = (bytes) => {
-        moving[part] = bytes;
-        item.sent = Object.values(moving).reduce((sum, each) => sum + each, 0);
-        tell();
+        sentByPart[part] = bytes;
+        item.sent = Object.values(sentByPart).reduce((sum, each) => sum + each, 0);
+        notify();
       };
       sending.open("PUT", path);
       sending.setRequestHeader("X-Garage-Lite", "1");
@@ -211,7 +211,7 @@ async function put(item, path, body, moving, part = 1) {
         if (sending.status < 300) {
           moved(body.size);
           resolve(JSON.parse(sending.responseText));
-        } else reject(refused(sending.status, sending.responseText));
+        } else reject(responseError(sending.status, sending.responseText));
       };
       sending.onerror = () => {
         moved(0);
@@ -222,7 +222,7 @@ async function put(item, path, body, moving, part = 1) {
       sending.send(body);
     });
   } finally {
-    leave();
+    releaseSlot();
   }
 }
 

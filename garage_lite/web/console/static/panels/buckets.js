@@ -1,9 +1,9 @@
 // All buckets, and the way into each.
-import { change, read, useAsked } from "../api.js";
+import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey, newKeyFor } from "../parts/key.js";
-import { Asked, Bar, Tag } from "../parts/status.js";
+import { ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
@@ -17,13 +17,13 @@ export const Panel = ({ parts, query }) =>
   parts[0] ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />` : html`<${Buckets} />`;
 
 function Buckets() {
-  const asked = useAsked(() => read("ListBucketsInfo"), [], SECONDS);
+  const result = useQuery(() => read("ListBucketsInfo"), [], SECONDS);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
   return html`
-    <header class="spread"><${Title}>${t("shell.buckets")}<//>${asked.data?.length > 0 && create}</header>
-    <${Asked} asked=${asked}>${(buckets) => buckets.length
+    <header class="spread"><${Title}>${t("shell.buckets")}<//>${result.data?.length > 0 && create}</header>
+    <${QueryResult} result=${result}>${(buckets) => buckets.length
       ? html`<${Table} buckets=${buckets} />`
       : html`<div class="card empty"><h2>${t("buckets.none")}</h2><p>${t("buckets.what")}</p>${create}</div>`}<//>
     ${creating && html`<${Create} close=${() => setCreating(false)} done=${setMade} />`}
@@ -54,7 +54,7 @@ function Limit({ bucket }) {
   const kind = full >= 0.95 ? "bad" : full >= 0.8 ? "warn" : "";
   return html`<div class="stack tight"><span class="small-text">${maxSize === null
     ? t("buckets.of_objects", { n: maxObjects }) : t("buckets.of_size", { size: bytes(maxSize) })}</span>
-    <${Bar} value=${full} kind=${kind} label=${t("buckets.limit")} /></div>`;
+    <${ProgressBar} value=${full} kind=${kind} label=${t("buckets.limit")} /></div>`;
 }
 
 function Create({ close, done }) {

@@ -1,12 +1,12 @@
 // Access keys, with which applications use S3, and tokens, with which programs manage the cluster.
-import { change, read, useAsked } from "../api.js";
+import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
-import { Asked } from "../parts/status.js";
+import { QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { plain, t } from "../texts.js";
+import { sanitizeName, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { keyBucketName } from "./bucket/name.js";
 import { Expires, expiry } from "./keys/expiry.js";
@@ -16,20 +16,20 @@ import { Tokens } from "./keys/tokens.js";
 export const Panel = ({ parts }) => (parts[0] ? html`<${Key} key=${parts[0]} id=${parts[0]} />` : html`<${Keys} />`);
 
 function Keys() {
-  const asked = useAsked(() => read("ListKeysInfo"), []);
+  const result = useQuery(() => read("ListKeysInfo"), []);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("keys.create")}</button>`;
   const submit = async ({ name, days }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     setMade(await change("CreateKey", { name, expiration }));
-    await asked.again();
+    await result.reload();
   };
   return html`
     <${Title}>${t("shell.keys")}<//>
-    <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2>${asked.data?.length > 0 && create}</div>
+    <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2>${result.data?.length > 0 && create}</div>
       <p class="soft">${t("keys.what")}</p>
-      <${Asked} asked=${asked}>${(keys) => keys.length ? html`<${Table} keys=${keys} />`
+      <${QueryResult} result=${result}>${(keys) => keys.length ? html`<${Table} keys=${keys} />`
         : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
     <${Tokens} />
     ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
@@ -42,6 +42,6 @@ const Table = ({ keys }) => html`
   <div class="table" tabindex="0" role="region" aria-label=${t("keys.title")}><table>
     <thead><tr><th>${t("keys.name")}</th><th>${t("keys.buckets")}</th><th class="wide-only">${t("key.valid")}</th></tr></thead>
     <tbody>${keys.map((key) => html`<tr key=${key.accessKeyId}>
-      <th scope="row"><a class="row-link" href=${to("keys", key.accessKeyId)}>${plain(key.name)}</a><div class="soft small-text mono wide-only">${key.accessKeyId}</div></th>
+      <th scope="row"><a class="row-link" href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a><div class="soft small-text mono wide-only">${key.accessKeyId}</div></th>
       <td>${key.buckets.length ? key.buckets.slice(0, 3).map(keyBucketName).join(", ") + (key.buckets.length > 3 ? " …" : "") : html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
       <td class="wide-only">${expiry(key)}</td></tr>`)}</tbody></table></div>`;

@@ -1,49 +1,49 @@
 // The nodes: how each is doing, what part it has, and what changing that would mean.
-import { change, read, useAsked } from "../api.js";
-import { nodeName, spread, survives } from "../cluster.js";
+import { change, read, useQuery } from "../api.js";
+import { durabilityText, nodeName, redundancy } from "../cluster.js";
 import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
-import { placeOf, WorldMap } from "../parts/map.js";
-import { Asked, Bar } from "../parts/status.js";
+import { positionOf, WorldMap } from "../parts/map.js";
+import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { Inviting } from "./nodes/invitations.js";
-import { Moving } from "./nodes/rebalance.js";
+import { Invitations } from "./nodes/invitations.js";
+import { RebalanceProgress } from "./nodes/rebalance.js";
 import { Role } from "./nodes/role.js";
 import { Staged } from "./nodes/staged.js";
-import { State } from "./overview.js";
+import { NodeState } from "./overview.js";
 
-const ask = async () => {
-  const asked = [read("GetClusterStatus", { details: true }), read("GetClusterLayout")];
-  const [status, layout] = await Promise.all(asked);
+const fetchNodes = async () => {
+  const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout")];
+  const [status, layout] = await Promise.all(requests);
   return { nodes: status.nodes, layout };
 };
 
 export function Panel() {
-  const asked = useAsked(ask, [], 5);
+  const result = useQuery(fetchNodes, [], 5);
   const [editing, setEditing] = useState(null);
   const [leaving, setLeaving] = useState(null);
   return html`
-    <header class="stack"><${Title}>${t("shell.nodes")}<//><${Inviting} /></header>
-    <${Asked} asked=${asked}>${({ nodes, layout }) => {
-      const shown = nodes.map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: placeOf(node.role?.tags) }));
+    <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
+    <${QueryResult} result=${result}>${({ nodes, layout }) => {
+      const shown = nodes.map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;
       return html`
-        ${staged && html`<${Staged} nodes=${nodes} layout=${layout} again=${asked.again} />`}
-        <${Moving} layout=${layout} nodes=${nodes} />
-        ${nodes.every((node) => node.isUp || !node.role) && html`<p class="soft">${survives(spread(layout))}</p>`}
+        ${staged && html`<${Staged} nodes=${nodes} layout=${layout} reload=${result.reload} />`}
+        <${RebalanceProgress} layout=${layout} nodes=${nodes} />
+        ${nodes.every((node) => node.isUp || !node.role) && html`<p class="soft">${durabilityText(redundancy(layout))}</p>`}
         ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
         <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} leave=${() => setLeaving(node)} />`)}</ul>
-        ${leaving && html`<${Leaving} node=${leaving} close=${() => setLeaving(null)} again=${asked.again} />`}
-        ${editing && html`<${Role} node=${editing} nodes=${nodes} layout=${layout} close=${() => setEditing(null)} again=${asked.again} />`}`;
+        ${leaving && html`<${RemoveNodeDialog} node=${leaving} close=${() => setLeaving(null)} reload=${result.reload} />`}
+        ${editing && html`<${Role} node=${editing} nodes=${nodes} layout=${layout} close=${() => setEditing(null)} reload=${result.reload} />`}`;
     }}<//>`;
 }
 
-function Leaving({ node, close, again }) {
+function RemoveNodeDialog({ node, close, reload }) {
   const submit = async () => {
     await change("RemoveClusterNode", { id: node.id });
-    await again();
+    await reload();
   };
   return html`<${FormDialog} title=${t("nodes.leave_sure", { name: nodeName(node) })} action=${t("remove")} danger close=${close} submit=${submit}>
     <p>${t("nodes.leave_hint")}</p><//>`;
@@ -55,8 +55,8 @@ function Node({ node, layout, edit, leave }) {
   const used = disk ? 1 - disk.available / disk.total : 0;
   return html`
     <li class="card stack">
-      <div class="spread"><h2>${nodeName(node)}</h2><${State} node=${node} /></div>
-      ${disk && html`<div class="stack tight"><${Bar} value=${used} kind=${used >= 0.95 ? "bad" : used >= 0.85 ? "warn" : ""} label=${t("capacity.used", { share: percent(used) })} />
+      <div class="spread"><h2>${nodeName(node)}</h2><${NodeState} node=${node} /></div>
+      ${disk && html`<div class="stack tight"><${ProgressBar} value=${used} kind=${used >= 0.95 ? "bad" : used >= 0.85 ? "warn" : ""} label=${t("capacity.used", { share: percent(used) })} />
         <p class="soft small-text">${t("nodes.disk", { free: bytes(disk.available), total: bytes(disk.total) })}</p></div>`}
       <dl class="facts small-text">
         <dt>${t("nodes.zone")}</dt><dd>${role?.zone ?? "–"}</dd>

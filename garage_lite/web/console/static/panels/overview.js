@@ -1,11 +1,11 @@
 // Is all well? Then: how full it is, who is there, what goes on.
-import { onNode, read, request, useAsked } from "../api.js";
-import { healthInWords, nodeName, spread, survives } from "../cluster.js";
+import { onNode, read, request, useQuery } from "../api.js";
+import { durabilityText, healthSummary, nodeName, redundancy } from "../cluster.js";
 import { Icon } from "../parts/icon.js";
-import { placeOf, WorldMap } from "../parts/map.js";
+import { positionOf, WorldMap } from "../parts/map.js";
 import { Plot } from "../parts/plot.js";
-import { Events, Troubles } from "../parts/problems.js";
-import { Asked, Bar, Notice, Tag } from "../parts/status.js";
+import { Events, Problems } from "../parts/problems.js";
+import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, inMinutes, number, percent, rate, relative, t } from "../texts.js";
@@ -14,18 +14,18 @@ import { kitState } from "./settings/kit.js";
 
 const SPANS = ["hour", "day", "month"];
 
-async function ask() {
-  const [health, status, layout, statistics, workers, wrong, events] = await Promise.all([
-    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("GetClusterLayout"), statisticsNow(),
+async function fetchOverview() {
+  const [health, status, layout, statistics, workers, current, events] = await Promise.all([
+    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("GetClusterLayout"), fetchStatistics(),
     onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterTroubles"), read("ListClusterEvents"),
   ]);
   // Nodes may be on and unable to answer yet, as one that gets its data back: what was just tried counts more.
   if (!statistics) health.status = "unavailable";
-  return { health, nodes: status.nodes, layout, statistics, workers, troubles: wrong.troubles, events };
+  return { health, nodes: status.nodes, layout, statistics, workers, problems: current.troubles, events };
 }
 
 /** Null while too few nodes answer to count: just then the rest must be seen. */
-async function statisticsNow() {
+async function fetchStatistics() {
   try {
     return await read("GetClusterStatistics");
   } catch (error) {
@@ -35,16 +35,16 @@ async function statisticsNow() {
 }
 
 export function Panel() {
-  const asked = useAsked(ask, [], 5);
+  const result = useQuery(fetchOverview, [], 5);
   return html`
     <${Title}>${t("shell.overview")}<//>
-    <${Asked} asked=${asked}>${({ health, nodes, layout, statistics, workers, troubles, events }) => html`
-      <${Health} ...${healthInWords(health, nodes, troubles)} more=${survives(spread(layout))} />
-      <${Troubles} troubles=${troubles} again=${asked.again} />
-      <${Reminder} />
+    <${QueryResult} result=${result}>${({ health, nodes, layout, statistics, workers, problems, events }) => html`
+      <${Health} ...${healthSummary(health, nodes, problems)} more=${durabilityText(redundancy(layout))} />
+      <${Problems} problems=${problems} reload=${result.reload} />
+      <${KitReminder} />
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
       <${Nodes} nodes=${nodes} />
-      ${workers.length > 0 && html`<${Work} workers=${workers} />`}
+      ${workers.length > 0 && html`<${Workers} workers=${workers} />`}
       <${Events} events=${events} />`}<//>
     <${Traffic} />`;
 }
@@ -54,8 +54,8 @@ const Health = ({ kind, title, text, whole, more }) => html`
     <div><h2>${title}</h2><p>${text} ${whole && more}</p></div></section>`;
 
 /** Of the recovery kit, as long as there is no fresh one. */
-function Reminder() {
-  const { data } = useAsked(kitState, []);
+function KitReminder() {
+  const { data } = useQuery(kitState, []);
   return data && data !== "current" && html`<${Notice} kind="warn" action=${html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`}>
     ${t(`kit.${data}`)}<//>`;
 }
@@ -70,7 +70,7 @@ function Capacity({ statistics, nodes }) {
   return html`<section class="card stack tight"><h2>${t("capacity.title")}</h2>
     <p class="big">${statistics.dataAvail === null ? "–" : bytes(statistics.dataAvail)}</p>
     <p class="soft">${t("capacity.free")}</p>
-    <${Bar} value=${share} kind=${kind} label=${t("capacity.used", { share: percent(share) })} />
+    <${ProgressBar} value=${share} kind=${kind} label=${t("capacity.used", { share: percent(share) })} />
     <p class="soft small-text">${t("capacity.used", { share: percent(share) })}</p></section>`;
 }
 
@@ -81,20 +81,20 @@ const Contents = ({ statistics }) => html`
     <p><a href=${to("buckets")}>${t("contents.buckets", { n: statistics.bucketCount ?? 0 })}</a></p></section>`;
 
 function Nodes({ nodes }) {
-  const shown = nodes.map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: placeOf(node.role?.tags) }));
+  const shown = nodes.map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
   return html`
     <section class="stack"><div class="spread"><h2>${t("shell.nodes")}</h2><a href=${to("nodes")}>${t("nodes.manage")}</a></div>
       <div class="card nodes">
         ${shown.some(({ place }) => place) && html`<${WorldMap} nodes=${shown} />`}
         <table><thead><tr><th>${t("nodes.name")}</th><th>${t("nodes.state")}</th><th class="wide-only">${t("nodes.zone")}</th>
           <th class="number wide-only">${t("nodes.free")}</th></tr></thead>
-        <tbody>${nodes.map((node) => html`<tr key=${node.id}><th scope="row">${nodeName(node)}</th><td><${State} node=${node} /></td>
+        <tbody>${nodes.map((node) => html`<tr key=${node.id}><th scope="row">${nodeName(node)}</th><td><${NodeState} node=${node} /></td>
           <td class="wide-only">${node.role?.zone ?? "–"}</td>
           <td class="number wide-only">${node.dataPartition ? bytes(node.dataPartition.available) : "–"}</td></tr>`)}</tbody></table>
       </div></section>`;
 }
 
-export function State({ node }) {
+export function NodeState({ node }) {
   if (!node.isUp) {
     const ago = node.lastSeenSecsAgo;
     return html`<${Tag} kind="bad">${ago === null ? t("nodes.off") : t("nodes.off_since", { when: relative(-ago) })}<//>`;
@@ -105,7 +105,7 @@ export function State({ node }) {
   return html`<${Tag} kind="good">${t(node.catchingUp || node.resyncQueueLen > 0 ? "nodes.syncing" : "nodes.on")}<//>`;
 }
 
-const Work = ({ workers }) => html`
+const Workers = ({ workers }) => html`
   <section class="stack"><h2>${t("work.title")}</h2><ul class="card work">${workers.map((worker) => html`
     <li key=${worker.id}><span>${worker.name}</span><span class="soft">${worker.progress ?? ""}
       ${worker.queueLength > 0 && ` ${t("work.left", { n: worker.queueLength })}`}</span></li>`)}</ul></section>`;
@@ -113,17 +113,17 @@ const Work = ({ workers }) => html`
 /** What this node has served, from its own memory. */
 function Traffic() {
   const [span, setSpan] = useState("hour");
-  const asked = useAsked(() => request("/api/history", { query: { span } }), [span], span === "hour" ? 10 : 60);
+  const result = useQuery(() => request("/api/history", { query: { span } }), [span], span === "hour" ? 10 : 60);
   return html`
     <section class="stack"><div class="spread"><h2>${t("traffic.title")}</h2>
       <div class="segments" role="group" aria-label=${t("traffic.span")}>${SPANS.map((each) => html`
         <button key=${each} aria-pressed=${each === span} onClick=${() => setSpan(each)}>${t(`traffic.${each}`)}</button>`)}</div></div>
-      <${Asked} asked=${asked}>${({ times, received, sent, requests, errors, slowest }) => html`<div class="grid plots">
-        <${Plot} title=${t("traffic.bytes")} times=${times} said=${rate} least=${10e3}
+      <${QueryResult} result=${result}>${({ times, received, sent, requests, errors, slowest }) => html`<div class="grid plots">
+        <${Plot} title=${t("traffic.bytes")} times=${times} format=${rate} least=${10e3}
           series=${[{ name: t("traffic.received"), values: received }, { name: t("traffic.sent"), values: sent }]} />
-        <${Plot} title=${t("traffic.requests")} times=${times} said=${(value) => t("traffic.per_minute", { n: Math.round(value * 60) })}
+        <${Plot} title=${t("traffic.requests")} times=${times} format=${(value) => t("traffic.per_minute", { n: Math.round(value * 60) })}
           series=${[{ name: t("traffic.all"), values: requests }, { name: t("traffic.errors"), values: errors }]} />
-        <${Plot} title=${t("traffic.latency")} times=${times} least=${10} said=${(value) => `${number(value, value < 10 ? 1 : 0)} ms`}
+        <${Plot} title=${t("traffic.latency")} times=${times} least=${10} format=${(value) => `${number(value, value < 10 ? 1 : 0)} ms`}
           series=${[{ name: t("traffic.slowest"), values: slowest }]} /></div>`}<//>
     </section>`;
 }

@@ -1,15 +1,15 @@
 // The recovery kit, alerts, the line to the others, the password and who is logged in, this browser, about the node.
-import { read, request, useAsked } from "../api.js";
+import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
-import { Asked, Tag } from "../parts/status.js";
+import { QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
-import { telling, toast } from "../parts/toasts.js";
+import { toast, withToast } from "../parts/toasts.js";
 import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
-import { Line } from "./settings/bandwidth.js";
-import { Box } from "./settings/host.js";
+import { Bandwidth } from "./settings/bandwidth.js";
+import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
 import { Update } from "./settings/update.js";
 
@@ -17,7 +17,7 @@ const THEMES = ["", "light", "dark"];
 
 export const Panel = () => html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Kit} /><${Alerts} /><${Line} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Box} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Kit} /><${Alerts} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");
@@ -28,12 +28,12 @@ function Appearance() {
     else localStorage.removeItem("theme");
     document.documentElement.dataset.theme = chosen;
   };
-  const speak = (event) => {
+  const switchLanguage = (event) => {
     chooseLanguage(event.target.value);
     location.reload();
   };
   return html`<section class="card stack"><h2>${t("settings.look")}</h2><div class="grid">
-    <${Field} label=${t("settings.language")} name="language">${(attributes) => html`<select ...${attributes} value=${currentLanguage()} onChange=${speak}>
+    <${Field} label=${t("settings.language")} name="language">${(attributes) => html`<select ...${attributes} value=${currentLanguage()} onChange=${switchLanguage}>
       ${Object.entries(LANGUAGES).map(([code, name]) => html`<option key=${code} value=${code} lang=${code} selected=${code === currentLanguage()}>${name}</option>`)}</select>`}<//>
     <${Field} label=${t("settings.theme")} name="theme">${(attributes) => html`<select ...${attributes} onChange=${chooseTheme}>
       ${THEMES.map((each) => html`<option key=${each} value=${each} selected=${each === theme}>${t(`settings.theme_${each || "system"}`)}</option>`)}</select>`}<//></div></section>`;
@@ -53,13 +53,13 @@ function Password() {
 }
 
 function Sessions() {
-  const asked = useAsked(() => request("/api/sessions"), []);
-  const end = (id) => telling(async () => {
+  const result = useQuery(() => request("/api/sessions"), []);
+  const end = (id) => withToast(async () => {
     await request(`/api/sessions/${id}`, { method: "DELETE" });
-    await asked.again();
+    await result.reload();
   }, t("sessions.ended"));
   return html`<section class="card stack"><div><h2>${t("sessions.title")}</h2><p class="hint">${t("sessions.hint")}</p></div>
-    <${Asked} asked=${asked}>${(sessions) => html`<ul class="names">${sessions.map((session) => html`<li key=${session.id}>
+    <${QueryResult} result=${result}>${(sessions) => html`<ul class="names">${sessions.map((session) => html`<li key=${session.id}>
       <span><strong>${browserOf(session.browser)}</strong> ${session.current && html`<${Tag} kind="good">${t("sessions.this")}<//>`}<br />
         <span class="soft small-text">${session.address} · ${relative(session.seen - Date.now() / 1000)}</span></span>
       ${!session.current && html`<button class="button small" onClick=${() => end(session.id)}>${t("sessions.end")}</button>`}</li>`)}</ul>`}<//>
@@ -75,9 +75,9 @@ export function browserOf(agent) {
 }
 
 function About() {
-  const asked = useAsked(() => read("GetNodeInfo", { node: "self" }), []);
+  const result = useQuery(() => read("GetNodeInfo", { node: "self" }), []);
   return html`<section class="card stack"><h2>${t("about.title")}</h2>
-    <${Asked} asked=${asked}>${({ success: { [Object.keys(asked.data.success)[0]]: node } }) => html`<dl class="facts"><dt>${t("about.version")}</dt><dd>Garage Lite ${node.garageVersion}</dd>
+    <${QueryResult} result=${result}>${({ success: { [Object.keys(result.data.success)[0]]: node } }) => html`<dl class="facts"><dt>${t("about.version")}</dt><dd>Garage Lite ${node.garageVersion}</dd>
       <dt>${t("about.host")}</dt><dd>${node.hostname}</dd><dt>${t("nodes.id")}</dt><dd class="mono">${node.nodeId}</dd>
       <dt>${t("key.region")}</dt><dd>${node.connectionParameters.region}</dd></dl>`}<//>
     <p><a href="/manual/" target="_blank">${t("shell.manual")}</a></p><p class="hint">${t("about.licence")}</p></section>`;

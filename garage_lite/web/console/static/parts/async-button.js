@@ -2,11 +2,11 @@
 import { html, useState } from "../view.js";
 
 /** `act()` must not throw; see `telling`. */
-export function Act({ act, children, ...attributes }) {
+export function AsyncButton({ run, children, ...attributes }) {
   const [busy, setBusy] = useState(false);
   const press = () => {
     setBusy(true);
-    act().finally(() => setBusy(false));
+    run().finally(() => setBusy(false));
   };
   return html`<button type="button" ...${attributes} disabled=${busy} onClick=${press}>${children}</button>`;
 }

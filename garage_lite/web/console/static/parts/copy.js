@@ -23,7 +23,7 @@ function copyBySelection(text) {
 }
 
 /** A value to copy; a `secret` one is hidden until asked for. */
-export function Copied({ text, label, secret }) {
+export function Copyable({ text, label, secret }) {
   const [shown, setShown] = useState(!secret);
   return html`
     <div class="secret">

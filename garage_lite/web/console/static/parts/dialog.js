@@ -1,5 +1,5 @@
 // Dialogs: the browser's own, so that Escape, focus and what lies behind are as people know them.
-import { said } from "../api.js";
+import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useRef, useState } from "../view.js";
 
@@ -37,7 +37,7 @@ export function FormDialog({ title, close, submit, action, danger, wide, childre
     <${Dialog} title=${title} close=${close} wide=${wide}>
       <form class="stack" onSubmit=${sent}>
         ${children}
-        ${error && html`<p class="error" role="alert">${said(error)}</p>`}
+        ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
         <div class="actions">
           <button type="button" class="button" onClick=${close}>${t("cancel")}</button>
           <button class="button primary ${danger ? "danger" : ""}" disabled=${busy}>${action}</button>

@@ -2,7 +2,7 @@
 import { change, request } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
-import { Copied } from "./copy.js";
+import { Copyable } from "./copy.js";
 import { Dialog } from "./dialog.js";
 
 /** A new key that may read and write the bucket. */
@@ -13,24 +13,24 @@ export async function newKeyFor(bucketId, name) {
   return key;
 }
 
-export function KeyFacts({ made, bucket }) {
+export function KeyDetails({ made, bucket }) {
   const [address, setAddress] = useState(null);
   useEffect(() => {
     request("/api/endpoints").then(setAddress, () => setAddress({}));
   }, []);
   return html`<dl class="facts">
-    <dt>${t("key.id")}</dt><dd><${Copied} text=${made.accessKeyId} label=${t("key.id")} /></dd>
-    <dt>${t("key.secret")}</dt><dd><${Copied} text=${made.secretAccessKey} label=${t("key.secret")} secret /></dd>
+    <dt>${t("key.id")}</dt><dd><${Copyable} text=${made.accessKeyId} label=${t("key.id")} /></dd>
+    <dt>${t("key.secret")}</dt><dd><${Copyable} text=${made.secretAccessKey} label=${t("key.secret")} secret /></dd>
     ${address?.s3 && html`
-      <dt>${t("key.endpoint")}</dt><dd><${Copied} text=${address.s3} label=${t("key.endpoint")} /></dd>
-      <dt>${t("key.region")}</dt><dd><${Copied} text=${address.region} label=${t("key.region")} /></dd>`}
-    ${bucket && html`<dt>${t("key.bucket")}</dt><dd><${Copied} text=${bucket} label=${t("key.bucket")} /></dd>`}
+      <dt>${t("key.endpoint")}</dt><dd><${Copyable} text=${address.s3} label=${t("key.endpoint")} /></dd>
+      <dt>${t("key.region")}</dt><dd><${Copyable} text=${address.region} label=${t("key.region")} /></dd>`}
+    ${bucket && html`<dt>${t("key.bucket")}</dt><dd><${Copyable} text=${bucket} label=${t("key.bucket")} /></dd>`}
   </dl>`;
 }
 
 export const NewKey = ({ made, bucket, close }) => html`
   <${Dialog} title=${t("key.made", { name: made.name })} close=${close}>
     <p>${t("key.made_hint")}</p>
-    <${KeyFacts} made=${made} bucket=${bucket} />
+    <${KeyDetails} made=${made} bucket=${bucket} />
     <div class="actions"><button class="button primary" autofocus onClick=${close}>${t("done")}</button></div>
   <//>`;

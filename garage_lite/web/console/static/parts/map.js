@@ -8,15 +8,15 @@ const GRID = 2;
 const WIDTH = 720;
 const HEIGHT = 284;
 const NORTH = 84;
-const LEAST = 130; // units across: a region is known by its coasts
+const MIN_VIEW_WIDTH = 130; // units across: a region is known by its coasts
 
 /** {latitude, longitude} of a node's tags, or null. */
-export function placeOf(tags = []) {
+export function positionOf(tags = []) {
   const found = tags.map((tag) => /^geo:(-?[\d.]+),(-?[\d.]+)$/.exec(tag)).find(Boolean);
   return found ? { latitude: Number(found[1]), longitude: Number(found[2]) } : null;
 }
 
-export const placeTag = ({ latitude, longitude }) => `geo:${latitude.toFixed(2)},${longitude.toFixed(2)}`;
+export const geoTag = ({ latitude, longitude }) => `geo:${latitude.toFixed(2)},${longitude.toFixed(2)}`;
 
 const pointOf = ({ latitude, longitude }) => ({ x: (longitude + 180) * GRID, y: (NORTH - latitude) * GRID });
 
@@ -27,14 +27,14 @@ function frame(points) {
   const ys = points.map(({ y }) => y);
   const [left, top] = [Math.min(...xs), Math.min(...ys)];
   const [across, down] = [Math.max(...xs) - left, Math.max(...ys) - top];
-  const width = Math.min(WIDTH, Math.max(LEAST, across * 1.7, down * 1.7 * (WIDTH / HEIGHT)));
+  const width = Math.min(WIDTH, Math.max(MIN_VIEW_WIDTH, across * 1.7, down * 1.7 * (WIDTH / HEIGHT)));
   const height = (width * HEIGHT) / WIDTH;
   const middle = (low, size, whole, room) => Math.max(0, Math.min(whole - room, low + size / 2 - room / 2));
   return [middle(left, across, WIDTH, width), middle(top, down, HEIGHT, height), width, height];
 }
 
 /** Where each name is written: the first place around its dot that no dot and no other name takes. */
-function labelled(placed, unit) {
+function placeLabels(placed, unit) {
   const taken = placed.map(({ x, y }) => [x - 8 * unit, y - 8 * unit, 16 * unit, 16 * unit]);
   const free = ([x, y, width, height]) =>
     taken.every(([left, top, across, down]) => x + width < left || left + across < x || y + height < top || top + down < y);
@@ -62,7 +62,7 @@ export function WorldMap({ nodes, pick }) {
   const view = frame(pick ? [] : placed);
   // A unit is a pixel where the map is as wide as its drawing; on a telephone it is half of that.
   const unit = (view[2] / WIDTH) * (innerWidth < 640 ? 2 : 1);
-  const labels = labelled(placed, unit);
+  const labels = placeLabels(placed, unit);
   const clicked = (event) => {
     const { left, top, width, height } = event.currentTarget.getBoundingClientRect();
     const x = ((event.clientX - left) / width) * WIDTH;

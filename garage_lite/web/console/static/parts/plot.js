@@ -30,7 +30,7 @@ function line(values, top) {
 
 /** `series`: [{name, values}], two at the most; `said(value)`: a value in words; `times`: when; the
  * scale goes up to `least` at least. */
-export function Plot({ title, series, said, times, least = 1 }) {
+export function Plot({ title, series, format, times, least = 1 }) {
   const known = series.flatMap(({ values }) => values.filter((value) => value !== null));
   const top = ceiling(Math.max(...known, least));
   const when = times.at(-1) - times[0] > 2 * 86400e3 ? date : clock;
@@ -38,8 +38,8 @@ export function Plot({ title, series, said, times, least = 1 }) {
   return html`
     <figure class="plot card">
       <figcaption class="spread"><h3>${title}</h3><div class="row">${series.map(({ name, values }, at) => html`
-        <span key=${name} class="legend legend-${at}">${name} <strong>${latest(values) === undefined ? "–" : said(latest(values))}</strong></span>`)}</div></figcaption>
-      <div class="plot-area"><span class="scale">${said(top)}</span>
+        <span key=${name} class="legend legend-${at}">${name} <strong>${latest(values) === undefined ? "–" : format(latest(values))}</strong></span>`)}</div></figcaption>
+      <div class="plot-area"><span class="scale">${format(top)}</span>
         <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" aria-hidden="true">
           <path class="rule" d="M0 .5H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT - 0.5}H${WIDTH}" />
           ${series.map(({ name, values }, at) => html`<path key=${name} class="line line-${at}" d=${line(values, top)} />`)}
@@ -48,7 +48,7 @@ export function Plot({ title, series, said, times, least = 1 }) {
       <details><summary>${t("plot.table")}</summary><div class="table short" tabindex="0" role="region" aria-label=${title}><table>
         <thead><tr><th>${t("plot.time")}</th>${series.map(({ name }) => html`<th key=${name} class="number">${name}</th>`)}</tr></thead>
         <tbody>${sampled(times).map((at) => html`<tr key=${at}><th scope="row">${when(times[at])}</th>
-          ${series.map(({ name, values }) => html`<td key=${name} class="number">${values[at] === null ? "–" : said(values[at])}</td>`)}</tr>`)}</tbody>
+          ${series.map(({ name, values }) => html`<td key=${name} class="number">${values[at] === null ? "–" : format(values[at])}</td>`)}</tr>`)}</tbody>
       </table></div></details>
     </figure>`;
 }

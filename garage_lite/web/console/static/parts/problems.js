@@ -8,26 +8,26 @@ import { html, useState } from "../view.js";
 import { Field, FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
 
-const PLACES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], set_clock: ["settings"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], set_clock: ["settings"] };
 
-export const Troubles = ({ troubles, again }) => troubles.length > 0 && html`
-  <section class="stack">${troubles.map((trouble) => html`<${Trouble} key=${trouble.kind + trouble.node} trouble=${trouble} again=${again} />`)}</section>`;
+export const Problems = ({ problems, reload }) => problems.length > 0 && html`
+  <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node} problem=${problem} reload=${reload} />`)}</section>`;
 
-function Trouble({ trouble, again }) {
-  const [doing, setDoing] = useState(null);
+function Problem({ problem, reload }) {
+  const [remedy, setRemedy] = useState(null);
   return html`
     <article class="health warn"><${Icon} name="warn" /><div class="stack grow">
-      <div><h2>${t(`alert.${trouble.kind}.text`, trouble.detail)}</h2>
-        <p>${t(`alert.${trouble.kind}.safe`)} ${t("trouble.since", { when: dateTime(trouble.since) })}</p></div>
-      ${trouble.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${trouble.actions.map((action) => html`
+      <div><h2>${t(`alert.${problem.kind}.text`, problem.detail)}</h2>
+        <p>${t(`alert.${problem.kind}.safe`)} ${t("trouble.since", { when: dateTime(problem.since) })}</p></div>
+      ${problem.actions.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${problem.actions.map((action) => html`
         <li key=${action.name + action.by}><span>${t(`action.${action.name}`, { by: action.by })}
           ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
-          ${action.calls.length > 0 ? html`<button class="button small" onClick=${() => setDoing(action)}>${t("trouble.do")}</button>`
-            : PLACES[action.name] && html`<a class="button small" href=${to(...PLACES[action.name])}>${t("trouble.do")}</a>`}</li>`)}</ul></details>`}
-    </div>${doing && html`<${Doing} action=${doing} close=${() => setDoing(null)} again=${again} />`}</article>`;
+          ${action.calls.length > 0 ? html`<button class="button small" onClick=${() => setRemedy(action)}>${t("trouble.do")}</button>`
+            : ROUTES[action.name] && html`<a class="button small" href=${to(...ROUTES[action.name])}>${t("trouble.do")}</a>`}</li>`)}</ul></details>`}
+    </div>${remedy && html`<${RemedyDialog} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
-function Doing({ action, close, again }) {
+function RemedyDialog({ action, close, reload }) {
   const submit = async (fields) => {
     const [first] = action.calls;
     const staged = first.operation === "UpdateClusterLayout";
@@ -37,7 +37,7 @@ function Doing({ action, close, again }) {
       await change(operation, filled, query, fields.password);
     }
     if (staged) go("nodes");
-    else await again();
+    else await reload();
   };
   return html`
     <${FormDialog} title=${t("trouble.sure")} action=${t("trouble.do")} danger=${action.isFinal} close=${close} submit=${submit}>

@@ -1,5 +1,5 @@
 // How a panel says that it waits, that something went wrong, or that there is nothing yet.
-import { said } from "../api.js";
+import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html } from "../view.js";
 
@@ -7,22 +7,22 @@ import { html } from "../view.js";
 export const Notice = ({ kind = "", action, children }) => html`
   <div class="notice ${kind}" role=${kind === "bad" ? "alert" : "status"}><div>${children}</div>${action}</div>`;
 
-export const Waiting = ({ text = t("wait") }) => html`
+export const Spinner = ({ text = t("wait") }) => html`
   <div class="row soft" role="status"><span class="spinner"></span>${text}</div>`;
 
-export const Failed = ({ error, again }) => error && html`
-  <${Notice} kind="bad" action=${again && html`<button class="button small" onClick=${again}>${t("again")}</button>`}>
-    ${said(error)}<//>`;
+export const ErrorNotice = ({ error, reload }) => error && html`
+  <${Notice} kind="bad" action=${reload && html`<button class="button small" onClick=${reload}>${t("again")}</button>`}>
+    ${errorText(error)}<//>`;
 
 /** What `useAsked` gave, handed to `children(data)` once it is there. */
-export function Asked({ asked, children }) {
-  const { data, error, again } = asked;
-  const failed = error && html`<${Failed} error=${error} again=${again} />`;
+export function QueryResult({ result, children }) {
+  const { data, error, reload } = result;
+  const failed = error && html`<${ErrorNotice} error=${error} reload=${reload} />`;
   // One element around it all, whatever is in it: what follows keeps its place.
-  return html`<div class="stack wide">${failed}${data === undefined ? !error && html`<${Waiting} />` : children(data)}</div>`;
+  return html`<div class="stack wide">${failed}${data === undefined ? !error && html`<${Spinner} />` : children(data)}</div>`;
 }
 
-export const Bar = ({ value, label, kind = "" }) => html`
+export const ProgressBar = ({ value, label, kind = "" }) => html`
   <progress class="bar ${kind}" max="1" value=${Math.min(1, value)} aria-label=${label}></progress>`;
 
 export const Tag = ({ kind = "", children }) => html`<span class="tag ${kind}">${children}</span>`;

@@ -1,5 +1,5 @@
 // Short words about what was just done, in a corner, read out and gone after a while.
-import { said } from "../api.js";
+import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
 import { Icon } from "./icon.js";
@@ -15,13 +15,13 @@ export function toast(text, kind = "good") {
 }
 
 /** Do it, and tell: `done` when it went well, the reason when not. Returns whether it did. */
-export async function telling(doing, done) {
+export async function withToast(action, done) {
   try {
-    await doing();
+    await action();
     if (done) toast(done);
     return true;
   } catch (error) {
-    toast(said(error), "bad");
+    toast(errorText(error), "bad");
     return false;
   }
 }

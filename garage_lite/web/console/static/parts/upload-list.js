@@ -1,14 +1,14 @@
 // The list of uploads in the corner: how far they are, and how to hold or end them.
-import { said } from "../api.js";
-import { bytes, duration, plain, rate, t } from "../texts.js";
+import { errorText } from "../api.js";
+import { bytes, duration, rate, sanitizeName, t } from "../texts.js";
 import { cancel, isOpen, pause, resume, useUploads } from "../uploads.js";
 import { html, useRef } from "../view.js";
-import { Bar } from "./status.js";
+import { ProgressBar } from "./status.js";
 
 const SHOWN = 6;
 const WINDOW_MS = 8000;
 
-export function Uploading() {
+export function UploadList() {
   const items = useUploads();
   const speed = useSpeed(items);
   if (!items.length) return null;
@@ -27,18 +27,18 @@ export function Uploading() {
         ${held || (!open.length && failed.length) ? html`<button class="button small" onClick=${resume}>${t("uploads.resume")}</button>`
           : open.length > 0 && html`<button class="button small" onClick=${pause}>${t("uploads.pause")}</button>`}
         <button class="button quiet small" onClick=${cancel}>${open.length ? t("cancel") : t("close")}</button></div></div>
-      ${open.length > 0 && html`<${Bar} value=${total ? sent / total : 0} label=${t("uploads.title")} />
-        <p class="soft small-text">${away ? waiting(away.error) : t("uploads.sent", { sent: bytes(sent), total: bytes(total) })}
+      ${open.length > 0 && html`<${ProgressBar} value=${total ? sent / total : 0} label=${t("uploads.title")} />
+        <p class="soft small-text">${away ? retryText(away.error) : t("uploads.sent", { sent: bytes(sent), total: bytes(total) })}
           ${!held && !away && speed > 0 && ` · ${rate(speed)} · ${t("uploads.left", { time: duration((total - sent) / speed) })}`}</p>`}
-      <ul>${shown.map((item) => html`<li key=${item.id}><span class="one-line">${plain(item.key.split("/").pop())}</span>
-        ${item.state === "failed" ? html`<span class="error small-text">${said(item.error)}</span>`
+      <ul>${shown.map((item) => html`<li key=${item.id}><span class="one-line">${sanitizeName(item.key.split("/").pop())}</span>
+        ${item.state === "failed" ? html`<span class="error small-text">${errorText(item.error)}</span>`
           : html`<span class="soft small-text">${bytes(item.sent)} / ${bytes(item.file.size)}</span>`}</li>`)}</ul>
       ${open.length + failed.length > SHOWN && html`<p class="soft small-text">${t("uploads.more", { n: open.length + failed.length - SHOWN })}</p>`}
     </section>`;
 }
 
 /** What holds an upload up that goes on by itself: no answer, or one that says why not now. */
-const waiting = (error) => (error.status ? `${said(error)} ${t("uploads.later")}` : t("uploads.away"));
+const retryText = (error) => (error.status ? `${errorText(error)} ${t("uploads.later")}` : t("uploads.away"));
 
 /** Bytes a second over the last few seconds. */
 function useSpeed(items) {

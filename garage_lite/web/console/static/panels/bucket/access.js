@@ -1,35 +1,35 @@
 // Who may do what with a bucket: a row for each key, a box for each right.
-import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/async-button.js";
+import { change, read, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, newKeyFor } from "../../parts/key.js";
-import { Asked } from "../../parts/status.js";
-import { telling } from "../../parts/toasts.js";
+import { QueryResult } from "../../parts/status.js";
+import { withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
-import { plain, t } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 
 const RIGHTS = ["read", "write", "owner"];
 
-export function Tab({ bucket, again }) {
-  const keys = useAsked(() => read("ListKeys"), []);
+export function Tab({ bucket, reload }) {
+  const keys = useQuery(() => read("ListKeys"), []);
   const [made, setMade] = useState(null);
-  const renew = () => Promise.all([again(), keys.again()]);
-  const create = () => telling(async () => {
+  const renew = () => Promise.all([reload(), keys.reload()]);
+  const create = () => withToast(async () => {
     setMade(await newKeyFor(bucket.id, nameOf(bucket)));
     await renew();
   });
   return html`
     <div class="spread"><p class="soft grow">${t("access.hint")}</p>
-      <${Act} class="button" act=${create}><${Icon} name="plus" />${t("access.new_key")}<//></div>
-    <${Asked} asked=${keys}>${(all) => all.length
-      ? html`<${Matrix} all=${all} bucket=${bucket} again=${again} />`
+      <${AsyncButton} class="button" run=${create}><${Icon} name="plus" />${t("access.new_key")}<//></div>
+    <${QueryResult} result=${keys}>${(all) => all.length
+      ? html`<${Matrix} all=${all} bucket=${bucket} reload=${reload} />`
       : html`<div class="card empty"><h2>${t("keys.none")}</h2><p>${t("keys.what")}</p></div>`}<//>
     ${made && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}`;
 }
 
-function Matrix({ all, bucket, again }) {
+function Matrix({ all, bucket, reload }) {
   const held = Object.fromEntries(bucket.keys.map((key) => [key.accessKeyId, key.permissions]));
   // What was ticked and not answered yet, by key and right: a box shows that until it is.
   const [wanted, setWanted] = useState({});
@@ -38,9 +38,9 @@ function Matrix({ all, bucket, again }) {
     const box = `${accessKeyId} ${right}`;
     setWanted((now) => ({ ...now, [box]: on }));
     last.current = last.current.then(async () => {
-      await telling(async () => {
+      await withToast(async () => {
         await change(on ? "AllowBucketKey" : "DenyBucketKey", { bucketId: bucket.id, accessKeyId, permissions: { [right]: true } });
-        await again();
+        await reload();
       });
       setWanted(({ [box]: _, ...others }) => others);
     });
@@ -51,7 +51,7 @@ function Matrix({ all, bucket, again }) {
       <thead><tr><th>${t("access.key")}</th>${RIGHTS.map((right) => html`
         <th key=${right} class="middle" title=${t(`access.${right}_hint`)}>${t(`access.${right}`)}</th>`)}</tr></thead>
       <tbody>${all.map((key) => html`
-        <tr key=${key.id}><th scope="row"><a class="row-link" href=${to("keys", key.id)}>${plain(key.name)}</a>
+        <tr key=${key.id}><th scope="row"><a class="row-link" href=${to("keys", key.id)}>${sanitizeName(key.name)}</a>
           <div class="soft small-text mono wide-only">${key.id}</div></th>
           ${RIGHTS.map((right) => html`<td key=${right} class="middle">
             <input type="checkbox" class="box" checked=${isOn(key.id, right)}

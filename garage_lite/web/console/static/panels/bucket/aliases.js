@@ -1,14 +1,14 @@
 // The names by which everybody finds a bucket; a website's are its domains.
 import { change } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
 
-export function Names({ bucket, again }) {
-  const set = (operation, globalAlias) => telling(async () => {
+export function Aliases({ bucket, reload }) {
+  const set = (operation, globalAlias) => withToast(async () => {
     await change(operation, { bucketId: bucket.id, globalAlias });
-    await again();
+    await reload();
   }, t("saved"));
   const add = async (event) => {
     event.preventDefault();

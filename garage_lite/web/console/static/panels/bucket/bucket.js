@@ -1,7 +1,7 @@
 // One bucket: what it is called, how full it is, and its pages.
-import { read, useAsked } from "../../api.js";
+import { read, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { Asked, Waiting } from "../../parts/status.js";
+import { QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";
@@ -16,9 +16,9 @@ const TABS = {
 };
 
 export function Bucket({ id, tab, query }) {
-  const asked = useAsked(() => read("GetBucketInfo", { id }), [id], 30);
+  const result = useQuery(() => read("GetBucketInfo", { id }), [id], 30);
   const current = Object.hasOwn(TABS, tab) ? tab : "files";
-  return html`<${Asked} asked=${asked}>${(bucket) => html`
+  return html`<${QueryResult} result=${result}>${(bucket) => html`
     <header class="stack">
       <a class="row back" href=${to("buckets")}><${Icon} name="back" />${t("shell.buckets")}</a>
       <div class="spread"><${Title}>${nameOf(bucket)}<//>
@@ -26,7 +26,7 @@ export function Bucket({ id, tab, query }) {
       <nav class="tabs" aria-label=${nameOf(bucket)}>${Object.keys(TABS).map((name) => html`
         <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`)}</nav>
     </header>
-    <${Tab} key=${current} load=${TABS[current]} bucket=${bucket} query=${query} again=${asked.again} />`}<//>`;
+    <${Tab} key=${current} load=${TABS[current]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
 }
 
 function Tab({ load, ...rest }) {
@@ -34,5 +34,5 @@ function Tab({ load, ...rest }) {
   useEffect(() => {
     load().then(setLoaded);
   }, []);
-  return loaded ? html`<${loaded.Tab} ...${rest} />` : html`<${Waiting} />`;
+  return loaded ? html`<${loaded.Tab} ...${rest} />` : html`<${Spinner} />`;
 }

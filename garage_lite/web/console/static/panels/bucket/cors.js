@@ -1,7 +1,7 @@
 // Which websites' pages may use a bucket from a browser: nobody's, everybody's, or some.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -19,16 +19,16 @@ export function presetOf(rules) {
   return !origins.includes("*") && methods.join() === METHODS.join() ? "mine" : "own";
 }
 
-export function Cors({ bucket, again }) {
+export function Cors({ bucket, reload }) {
   const now = presetOf(bucket.corsRules);
   const [preset, setPreset] = useState(now);
   const submit = (event) => {
     event.preventDefault();
     const origins = (new FormData(event.target).get("origins") ?? "").split(/[\s,]+/).filter(Boolean);
     const corsRules = { off: [], read: [rule(["*"], ["GET", "HEAD"])], mine: [rule(origins, METHODS)] }[preset];
-    return telling(async () => {
+    return withToast(async () => {
       await change("UpdateBucket", { corsRules }, { id: bucket.id });
-      await again();
+      await reload();
     }, t("saved"));
   };
   return html`

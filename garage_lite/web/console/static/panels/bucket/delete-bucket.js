@@ -7,11 +7,11 @@ import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 
-export function Remove({ bucket }) {
-  const [asking, setAsking] = useState(false);
+export function DeleteBucket({ bucket }) {
+  const [confirming, setConfirming] = useState(false);
   const name = nameOf(bucket);
-  const submit = async ({ again }) => {
-    if (again !== name) throw new Error(t("remove.other_name"));
+  const submit = async ({ again: typedName }) => {
+    if (typedName !== name) throw new Error(t("remove.other_name"));
     await change("DeleteBucket", undefined, { id: bucket.id });
     toast(t("remove.done", { name }));
     go("buckets");
@@ -19,8 +19,8 @@ export function Remove({ bucket }) {
   return html`
     <section class="card stack"><div><h2>${t("remove.title")}</h2>
       <p class="hint">${t(bucket.objects ? "remove.not_empty" : "remove.hint", { n: bucket.objects })}</p></div>
-      <div class="actions"><button class="button danger" disabled=${bucket.objects > 0} onClick=${() => setAsking(true)}>${t("remove.title")}</button></div>
-      ${asking && html`<${FormDialog} title=${t("remove.sure", { name })} action=${t("delete")} danger close=${() => setAsking(false)} submit=${submit}>
+      <div class="actions"><button class="button danger" disabled=${bucket.objects > 0} onClick=${() => setConfirming(true)}>${t("remove.title")}</button></div>
+      ${confirming && html`<${FormDialog} title=${t("remove.sure", { name })} action=${t("delete")} danger close=${() => setConfirming(false)} submit=${submit}>
         <${Field} label=${t("remove.type", { name })} name="again" required autocomplete="off" autocapitalize="none" /><//>`}
     </section>`;
 }

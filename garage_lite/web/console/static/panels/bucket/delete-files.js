@@ -1,14 +1,14 @@
 // Deleting files and whole folders, a thousand at a time, with how far it is.
 import { request } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
-import { Failed } from "../../parts/status.js";
+import { ErrorNotice } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
-import { plain, t } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
 
 const KEYS = 100;
 
-export function Deleting({ bucket, names, close, changed }) {
+export function DeleteDialog({ bucket, names, close, changed }) {
   const [gone, setGone] = useState(null);
   const [error, setError] = useState(null);
   const stopped = useRef(false);
@@ -20,17 +20,17 @@ export function Deleting({ bucket, names, close, changed }) {
   };
   const run = async () => {
     let deleted = 0;
-    const ask = async (body) => {
-      const answer = await request(`/api/objects/${bucket.id}/delete`, { body });
-      if (answer.failed.length) throw new Error(`${answer.failed[0].key}: ${answer.failed[0].message}`);
-      setGone((deleted += answer.deleted));
-      return answer.more && !stopped.current;
+    const deleteBatch = async (body) => {
+      const response = await request(`/api/objects/${bucket.id}/delete`, { body });
+      if (response.failed.length) throw new Error(`${response.failed[0].key}: ${response.failed[0].message}`);
+      setGone((deleted += response.deleted));
+      return response.more && !stopped.current;
     };
     setGone(0);
     setError(null);
     try {
-      for (let from = 0; from < files.length && !stopped.current; from += KEYS) await ask({ keys: files.slice(from, from + KEYS) });
-      for (const folder of folders) while (!stopped.current && (await ask({ folder })));
+      for (let from = 0; from < files.length && !stopped.current; from += KEYS) await deleteBatch({ keys: files.slice(from, from + KEYS) });
+      for (const folder of folders) while (!stopped.current && (await deleteBatch({ folder })));
       toast(t("deleting.done", { n: deleted }));
       leave();
     } catch (failed) {
@@ -43,9 +43,9 @@ export function Deleting({ bucket, names, close, changed }) {
   return html`
     <${Dialog} title=${t("deleting.title")} close=${leave}>
       <p>${what.filter(Boolean).join(" ")} ${t("deleting.forever")}</p>
-      <ul class="names">${names.slice(0, 6).map((name) => html`<li key=${name}>${plain(name)}</li>`)}</ul>
+      <ul class="names">${names.slice(0, 6).map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>
       ${names.length > 6 && html`<p class="soft">${t("uploads.more", { n: names.length - 6 })}</p>`}
-      <${Failed} error=${error} />
+      <${ErrorNotice} error=${error} />
       <div class="actions"><button class="button" autofocus onClick=${leave}>${t("cancel")}</button>
         <button class="button primary danger" disabled=${gone !== null} onClick=${run}>
           ${gone === null ? t("delete") : t("deleting.gone", { n: gone })}</button></div>

@@ -3,13 +3,13 @@ import { request } from "../../api.js";
 import { chosenFiles, droppedFiles } from "../../file-input.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Failed, Waiting } from "../../parts/status.js";
-import { telling, toast } from "../../parts/toasts.js";
+import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
-import { bytes, dateTime, plain, t } from "../../texts.js";
+import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { upload, useUploads } from "../../uploads.js";
 import { html, useCallback, useEffect, useRef, useState } from "../../view.js";
-import { Deleting } from "./delete-files.js";
+import { DeleteDialog } from "./delete-files.js";
 import { nameOf } from "./name.js";
 import { Preview } from "./preview.js";
 
@@ -18,15 +18,15 @@ const PRESENT_MAX = 100;
 /** What stands below a folder, page by page: {folders, objects, next, error, more, again}. */
 function useFolder(bucket, prefix) {
   const [state, setState] = useState({});
-  const turn = useRef(0);
+  const latestRequest = useRef(0);
   /** Put so many pages below those `before`. */
   const load = useCallback(async (pages, before = { folders: [], objects: [], pages: 0 }) => {
-    const mine = ++turn.current;
+    const requestId = ++latestRequest.current;
     let shown = before;
     try {
       do {
         const page = await request(`/api/objects/${bucket}`, { query: { prefix, after: shown.next } });
-        if (mine !== turn.current) return;
+        if (requestId !== latestRequest.current) return;
         shown = {
           folders: [...shown.folders, ...page.folders], objects: [...shown.objects, ...page.objects],
           next: page.next, pages: shown.pages + 1,
@@ -34,36 +34,36 @@ function useFolder(bucket, prefix) {
       } while (shown.next && shown.pages < before.pages + pages);
       setState(shown);
     } catch (error) {
-      if (mine === turn.current) setState((now) => ({ ...now, error }));
+      if (requestId === latestRequest.current) setState((now) => ({ ...now, error }));
     }
   }, [bucket, prefix]);
   useEffect(() => {
     setState({});
     load(1);
   }, [load]);
-  return { ...state, again: () => load(state.pages ?? 1), more: () => load(1, state) };
+  return { ...state, reload: () => load(state.pages ?? 1), more: () => load(1, state) };
 }
 
-export function Tab({ bucket, query, again }) {
+export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
   const [search, setSearch] = useState("");
   const folder = useFolder(bucket.id, at + search);
   const [chosen, setChosen] = useState(new Set());
   const [open, setOpen] = useState(null);
-  const [doing, setDoing] = useState(null);
-  const [asking, setAsking] = useState(null);
+  const [dialog, setDialog] = useState(null);
+  const [conflict, setConflict] = useState(null);
   useEffect(() => {
     setChosen(new Set());
     setSearch("");
   }, [at]);
   const renew = () => {
-    folder.again();
-    again();
+    folder.reload();
+    reload();
   };
-  const add = (found) => telling(async () => {
+  const add = (found) => withToast(async () => {
     const files = found.map(({ path, file }) => ({ key: at + path, file }));
-    const there = await present(bucket.id, files);
-    if (there.size) setAsking({ files, there });
+    const there = await existingKeys(bucket.id, files);
+    if (there.size) setConflict({ files, there });
     else upload(bucket.id, files);
   });
   const objects = (folder.objects ?? []).filter(({ key }) => key !== at);
@@ -73,8 +73,8 @@ export function Tab({ bucket, query, again }) {
       <div class="files-head">
         ${at && html`<${Path} bucket=${bucket} at=${at} />`}
         <div class="row">
-          <${Choose} add=${add} />
-          <button class="button" onClick=${() => setDoing("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>
+          <${UploadButtons} add=${add} />
+          <button class="button" onClick=${() => setDialog("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>
           ${(folders.length > 0 || objects.length > 0) && html`<a class="button" href=${zipOf(bucket.id, at)} download><${Icon} name="down" />${t("files.zip")}</a>`}
         </div>
         <label class="search"><span class="hidden-text">${t("files.search")}</span><${Icon} name="search" />
@@ -82,25 +82,25 @@ export function Tab({ bucket, query, again }) {
       </div>
       ${chosen.size > 0 && html`<div class="chosen" role="status"><span>${t("files.chosen", { n: chosen.size })}</span><div class="row">
         <button class="button small" onClick=${() => setChosen(new Set())}>${t("files.choose_none")}</button>
-        <button class="button small danger" onClick=${() => setDoing("delete")}><${Icon} name="trash" />${t("delete")}</button></div></div>`}
-      <${Failed} error=${folder.error} again=${folder.again} />
+        <button class="button small danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("delete")}</button></div></div>`}
+      <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
       ${folder.objects ? objects.length + folders.length
         ? html`<${Listing} ...${{ bucket, at, folders, objects, chosen, setChosen, setOpen }} />`
-        : html`<${Empty} search=${search} />` : !folder.error && html`<${Waiting} />`}
+        : html`<${Empty} search=${search} />` : !folder.error && html`<${Spinner} />`}
       ${folder.next && html`<div class="actions middle"><button class="button" onClick=${folder.more}>${t("files.more")}</button></div>`}
     <//>
-    <${Uploaded} bucket=${bucket.id} changed=${renew} />
+    <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
     ${open && html`<${Preview} bucket=${bucket} object=${open} close=${() => setOpen(null)} changed=${renew} />`}
-    ${doing === "delete" && html`<${Deleting} bucket=${bucket} names=${[...chosen]} close=${() => setDoing(null)}
+    ${dialog === "delete" && html`<${DeleteDialog} bucket=${bucket} names=${[...chosen]} close=${() => setDialog(null)}
       changed=${() => { setChosen(new Set()); renew(); }} />`}
-    ${doing === "folder" && html`<${NewFolder} bucket=${bucket} at=${at} close=${() => setDoing(null)} />`}
-    ${asking && html`<${Replace} ...${asking} bucket=${bucket} close=${() => setAsking(null)} />`}`;
+    ${dialog === "folder" && html`<${NewFolder} bucket=${bucket} at=${at} close=${() => setDialog(null)} />`}
+    ${conflict && html`<${Replace} ...${conflict} bucket=${bucket} close=${() => setConflict(null)} />`}`;
 }
 
 const zipOf = (bucket, key) => `/api/objects/${bucket}/zip?${new URLSearchParams({ key })}`;
 
 /** Which of the files there are already. Of very many only the first are looked at. */
-async function present(bucket, files) {
+async function existingKeys(bucket, files) {
   const found = new Set();
   for (let from = 0; from < Math.min(files.length, 10 * PRESENT_MAX); from += PRESENT_MAX) {
     const keys = files.slice(from, from + PRESENT_MAX).map(({ key }) => key);
@@ -111,7 +111,7 @@ async function present(bucket, files) {
 
 /** Calls `changed` whenever more uploads to this bucket are done. Shows nothing: what looks at the
  * uploads is drawn again at each of their steps, which would be too much for a long list of files. */
-function Uploaded({ bucket, changed }) {
+function UploadWatcher({ bucket, changed }) {
   const done = useUploads().filter((item) => item.bucket === bucket && item.state === "done").length;
   const before = useRef(done);
   const latest = useRef(changed); // by then another folder may be open, or a search
@@ -132,10 +132,10 @@ function Path({ bucket, at }) {
   const steps = names.map((name, index) => ({ name, at: `${names.slice(0, index + 1).join("/")}/` }));
   return html`<nav class="path" aria-label=${t("files.path")}>
     <a href=${to("buckets", bucket.id, "files")}>${nameOf(bucket)}</a>
-    ${steps.map((step) => html`<span key=${step.at}><span aria-hidden="true"> / </span><a href=${to("buckets", bucket.id, "files", { at: step.at })}>${plain(step.name)}</a></span>`)}</nav>`;
+    ${steps.map((step) => html`<span key=${step.at}><span aria-hidden="true"> / </span><a href=${to("buckets", bucket.id, "files", { at: step.at })}>${sanitizeName(step.name)}</a></span>`)}</nav>`;
 }
 
-function Choose({ add }) {
+function UploadButtons({ add }) {
   const files = useRef(null);
   const folder = useRef(null);
   const chosen = (event) => {
@@ -184,9 +184,9 @@ function Listing({ bucket, at, folders, objects, chosen, setChosen, setOpen }) {
       <tbody>
         ${folders.map((folder) => html`<tr key=${folder}>${box(folder, folder.slice(at.length))}
           <td colspan="3"><a class="row-link file" href=${to("buckets", bucket.id, "files", { at: folder })}><${Icon} name="folder" />
-            <span>${plain(folder.slice(at.length, -1)) || "/"}</span></a></td></tr>`)}
+            <span>${sanitizeName(folder.slice(at.length, -1)) || "/"}</span></a></td></tr>`)}
         ${objects.map((object) => html`<tr key=${object.key}>${box(object.key, object.key.slice(at.length))}
-          <td><button class="row-link file" onClick=${() => setOpen(object)}><${Icon} name="file" /><span>${plain(object.key.slice(at.length))}</span></button></td>
+          <td><button class="row-link file" onClick=${() => setOpen(object)}><${Icon} name="file" /><span>${sanitizeName(object.key.slice(at.length))}</span></button></td>
           <td class="number">${bytes(object.size)}</td><td class="wide-only soft">${dateTime(object.modified)}</td></tr>`)}
       </tbody></table></div>`;
 }
@@ -211,7 +211,7 @@ function Replace({ bucket, files, there, close }) {
     else toast(t("files.nothing_left"));
   };
   return html`<${FormDialog} title=${t("files.replace", { n: there.size })} action=${t("files.replace_them")} close=${close} submit=${() => start(files)}>
-    <ul class="names">${[...there].slice(0, 8).map((key) => html`<li key=${key}>${plain(key)}</li>`)}</ul>
+    <ul class="names">${[...there].slice(0, 8).map((key) => html`<li key=${key}>${sanitizeName(key)}</li>`)}</ul>
     ${there.size > 8 && html`<p class="soft">${t("uploads.more", { n: there.size - 8 })}</p>`}
     <button type="button" class="button" onClick=${() => start(files.filter(({ key }) => !there.has(key)))}>${t("files.skip_them")}</button><//>`;
 }

@@ -3,32 +3,32 @@
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const prefixOf = (rule) => rule.Filter?.Prefix ?? rule.Prefix ?? "";
 
 /** A rule in words. */
-export function inWords(rule) {
-  const said = [];
+export function describeRule(rule) {
+  const sentences = [];
   const where = prefixOf(rule);
   const days = rule.Expiration?.Days;
-  if (days) said.push(t(where ? "lifecycle.expire_in" : "lifecycle.expire", { n: days, where }));
+  if (days) sentences.push(t(where ? "lifecycle.expire_in" : "lifecycle.expire", { n: days, where }));
   const uploads = rule.AbortIncompleteMultipartUpload?.DaysAfterInitiation;
-  if (uploads) said.push(t("lifecycle.uploads", { n: uploads }));
+  if (uploads) sentences.push(t("lifecycle.uploads", { n: uploads }));
   const plain = (days ? 1 : 0) + (uploads ? 1 : 0);
   const parts = ["Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload"].filter((name) => rule[name]);
-  if (parts.length > plain || rule.Filter?.And) said.push(t("lifecycle.more"));
-  return said.join(" ");
+  if (parts.length > plain || rule.Filter?.And) sentences.push(t("lifecycle.more"));
+  return sentences.join(" ");
 }
 
-export function Lifecycle({ bucket, again }) {
+export function Lifecycle({ bucket, reload }) {
   const [adding, setAdding] = useState(false);
   const rules = bucket.lifecycleRules ?? [];
   const set = async (lifecycleRules) => {
     await change("UpdateBucket", { lifecycleRules }, { id: bucket.id });
-    await again();
+    await reload();
   };
   const add = ({ kind, days, prefix }) => {
     const rule = { ID: `console-${Date.now().toString(36)}`, Status: "Enabled", Filter: { Prefix: prefix ?? "" } };
@@ -36,18 +36,18 @@ export function Lifecycle({ bucket, again }) {
     else rule.AbortIncompleteMultipartUpload = { DaysAfterInitiation: Number(days) };
     return set([...rules, rule]);
   };
-  const drop = (gone) => telling(() => set(rules.filter((rule) => rule !== gone)), t("saved"));
+  const drop = (gone) => withToast(() => set(rules.filter((rule) => rule !== gone)), t("saved"));
   return html`
     <section class="card stack"><div><h2>${t("lifecycle.title")}</h2><p class="hint">${t("lifecycle.hint")}</p></div>
       ${rules.length > 0 && html`<ul class="names">${rules.map((rule, at) => html`<li key=${rule.ID ?? at}>
-        <span>${inWords(rule)}${rule.Status !== "Enabled" && ` (${t("lifecycle.off")})`}</span>
+        <span>${describeRule(rule)}${rule.Status !== "Enabled" && ` (${t("lifecycle.off")})`}</span>
         <button class="button quiet small" aria-label=${t("remove")} title=${t("remove")} onClick=${() => drop(rule)}><${Icon} name="close" /></button></li>`)}</ul>`}
       <div class="actions"><button class="button" onClick=${() => setAdding(true)}>${t("lifecycle.add")}</button></div>
-      ${adding && html`<${Adding} close=${() => setAdding(false)} submit=${add} />`}
+      ${adding && html`<${AddRuleDialog} close=${() => setAdding(false)} submit=${add} />`}
     </section>`;
 }
 
-function Adding({ close, submit }) {
+function AddRuleDialog({ close, submit }) {
   const [kind, setKind] = useState("objects");
   return html`
     <${FormDialog} title=${t("lifecycle.add")} action=${t("add")} close=${close} submit=${submit}>

@@ -1,13 +1,13 @@
 // One file: a look at it, saving, sharing, deleting. What is shown is never run: pictures, sound and
 // film are, and anything else as text.
-import { refused } from "../../api.js";
+import { responseError } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Failed, Waiting } from "../../parts/status.js";
-import { bytes, dateTime, plain, t } from "../../texts.js";
+import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
-import { Deleting } from "./delete-files.js";
-import { Sharing } from "./sharing.js";
+import { DeleteDialog } from "./delete-files.js";
+import { ShareDialog } from "./sharing.js";
 
 const TEXT_BYTES = 64 * 1024;
 const MEDIA = {
@@ -19,25 +19,25 @@ const MEDIA = {
 const contentOf = (bucket, key, view) => `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
 
 export function Preview({ bucket, object, close, changed }) {
-  const [doing, setDoing] = useState(null);
+  const [dialog, setDialog] = useState(null);
   const name = object.key.split("/").pop();
-  if (doing === "delete") return html`<${Deleting} bucket=${bucket} names=${[object.key]} close=${close} changed=${changed} />`;
-  if (doing === "share") return html`<${Sharing} bucket=${bucket} object=${object} close=${close} />`;
+  if (dialog === "delete") return html`<${DeleteDialog} bucket=${bucket} names=${[object.key]} close=${close} changed=${changed} />`;
+  if (dialog === "share") return html`<${ShareDialog} bucket=${bucket} object=${object} close=${close} />`;
   return html`
-    <${Dialog} title=${plain(name)} close=${close} wide>
-      <${Look} bucket=${bucket.id} object=${object} />
+    <${Dialog} title=${sanitizeName(name)} close=${close} wide>
+      <${Content} bucket=${bucket.id} object=${object} />
       <dl class="facts"><dt>${t("files.size")}</dt><dd>${bytes(object.size)}</dd>
         <dt>${t("files.modified")}</dt><dd>${dateTime(object.modified)}</dd>
-        <dt>${t("preview.key")}</dt><dd class="mono">${plain(object.key)}</dd></dl>
+        <dt>${t("preview.key")}</dt><dd class="mono">${sanitizeName(object.key)}</dd></dl>
       <div class="actions">
-        <button class="button danger quiet" onClick=${() => setDoing("delete")}><${Icon} name="trash" />${t("delete")}</button>
-        <button class="button" onClick=${() => setDoing("share")}><${Icon} name="share" />${t("share")}</button>
+        <button class="button danger quiet" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("delete")}</button>
+        <button class="button" onClick=${() => setDialog("share")}><${Icon} name="share" />${t("share")}</button>
         <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}><${Icon} name="down" />${t("download")}</a>
         <button class="button" onClick=${close}>${t("close")}</button></div>
     <//>`;
 }
 
-function Look({ bucket, object }) {
+function Content({ bucket, object }) {
   const [broken, setBroken] = useState(false);
   const kind = Object.keys(MEDIA).find((each) => MEDIA[each].test(object.key));
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
@@ -54,15 +54,15 @@ function Text({ bucket, object }) {
   useEffect(() => {
     const load = async () => {
       const headers = { Range: `bytes=0-${TEXT_BYTES - 1}` };
-      const answer = await fetch(contentOf(bucket, object.key, "text"), { headers });
-      const text = await answer.text();
-      if (!answer.ok) throw refused(answer.status, text);
+      const response = await fetch(contentOf(bucket, object.key, "text"), { headers });
+      const text = await response.text();
+      if (!response.ok) throw responseError(response.status, text);
       setShown({ text });
     };
     load().catch((error) => setShown({ error }));
   }, [object.key]);
-  if (shown.error) return html`<${Failed} error=${shown.error} />`;
-  if (shown.text === undefined) return html`<${Waiting} />`;
+  if (shown.error) return html`<${ErrorNotice} error=${shown.error} />`;
+  if (shown.text === undefined) return html`<${Spinner} />`;
   if (/[\0\ufffd]/.test(shown.text.slice(0, 4096))) return html`<p class="look soft">${t("preview.none")}</p>`;
   return html`<pre class="look-text" tabindex="0" aria-label=${object.key}>${shown.text}</pre>
     ${object.size > TEXT_BYTES && html`<p class="soft small-text">${t("preview.begins", { size: bytes(TEXT_BYTES) })}</p>`}`;

@@ -1,21 +1,21 @@
 // The most that a bucket may hold.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
 
 const GB = 1e9;
 
-export function Quotas({ bucket, again }) {
+export function Quotas({ bucket, reload }) {
   const { maxSize, maxObjects } = bucket.quotas;
   const submit = (event) => {
     event.preventDefault();
     const { size, objects } = Object.fromEntries(new FormData(event.target));
     const quotas = { maxSize: size ? Math.round(Number(size) * GB) : null, maxObjects: objects ? Number(objects) : null };
-    return telling(async () => {
+    return withToast(async () => {
       await change("UpdateBucket", { quotas }, { id: bucket.id });
-      await again();
+      await reload();
     }, t("saved"));
   };
   return html`

@@ -1,39 +1,39 @@
 // A link that opens one file to anybody who has it, until it ends.
 import { change, request } from "../../api.js";
-import { Act } from "../../parts/async-button.js";
-import { Copied } from "../../parts/copy.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { Copyable } from "../../parts/copy.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
-import { Failed, Notice } from "../../parts/status.js";
-import { dateTime, plain, t } from "../../texts.js";
+import { ErrorNotice, Notice } from "../../parts/status.js";
+import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const HOURS = [1, 24, 168];
 /** Hosts that nobody finds from elsewhere. */
-const NEAR = /^localhost$|\.local$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
+const LOCAL_HOSTS = /^localhost$|\.local$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
 
 /** The link. Where no access key may read the bucket, one is made for links alone. */
 async function linkTo(bucket, key, seconds) {
-  const ask = () => request(`/api/objects/${bucket.id}/share`, { query: { key }, body: { seconds } });
-  const found = await ask();
+  const requestLink = () => request(`/api/objects/${bucket.id}/share`, { query: { key }, body: { seconds } });
+  const found = await requestLink();
   if (found) return found;
   const { accessKeyId } = await change("CreateKey", { name: t("sharing.key_name") });
   await change("AllowBucketKey", { bucketId: bucket.id, accessKeyId, permissions: { read: true } });
-  return ask();
+  return requestLink();
 }
 
-export function Sharing({ bucket, object, close }) {
+export function ShareDialog({ bucket, object, close }) {
   const [hours, setHours] = useState(24);
   const [link, setLink] = useState(null);
   const [error, setError] = useState(null);
   const make = () => linkTo(bucket, object.key, hours * 3600).then(setLink, setError);
   return html`
-    <${Dialog} title=${t("sharing.title", { name: plain(object.key.split("/").pop()) })} close=${close}>
+    <${Dialog} title=${t("sharing.title", { name: sanitizeName(object.key.split("/").pop()) })} close=${close}>
       ${link ? html`
-        <${Copied} text=${link.url} label=${t("sharing.link")} />
+        <${Copyable} text=${link.url} label=${t("sharing.link")} />
         <div class="qr-frame"><${Qr} text=${link.url} /></div>
         <p>${t("sharing.until", { when: dateTime(link.until) })}</p>
-        ${NEAR.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t("sharing.near", { host: new URL(link.url).hostname })}<//>`}
+        ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t("sharing.near", { host: new URL(link.url).hostname })}<//>`}
         <${Notice}>${t("sharing.key", { name: link.key })}<//>
         <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div>`
     : html`
@@ -41,8 +41,8 @@ export function Sharing({ bucket, object, close }) {
         <fieldset class="stack tight"><legend>${t("sharing.how_long")}</legend>${HOURS.map((each) => html`
           <label key=${each} class="check"><input type="radio" name="hours" checked=${hours === each} onChange=${() => setHours(each)} />
             <span>${t(`sharing.hours_${each}`)}</span></label>`)}</fieldset>
-        <${Failed} error=${error} />
+        <${ErrorNotice} error=${error} />
         <div class="actions"><button class="button" onClick=${close}>${t("cancel")}</button>
-          <${Act} class="button primary" autofocus act=${make}>${t("sharing.make")}<//></div>`}
+          <${AsyncButton} class="button primary" autofocus run=${make}>${t("sharing.make")}<//></div>`}
     <//>`;
 }

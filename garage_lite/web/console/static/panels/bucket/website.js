@@ -1,13 +1,13 @@
 // A bucket as a website: on or off, its pages, and where it can be seen.
-import { change, request, useAsked } from "../../api.js";
-import { Act } from "../../parts/async-button.js";
+import { change, request, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
 import { Field } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-export function Tab({ bucket, again }) {
+export function Tab({ bucket, reload }) {
   const [on, setOn] = useState(bucket.websiteAccess);
   const config = bucket.websiteConfig ?? {};
   const submit = async (event) => {
@@ -16,9 +16,9 @@ export function Tab({ bucket, again }) {
     const websiteAccess = on
       ? { enabled: true, indexDocument: fields.index || "index.html", errorDocument: fields.error || null }
       : { enabled: false };
-    await telling(async () => {
+    await withToast(async () => {
       await change("UpdateBucket", { websiteAccess }, { id: bucket.id });
-      await again();
+      await reload();
     }, t("saved"));
   };
   return html`
@@ -32,23 +32,23 @@ export function Tab({ bucket, again }) {
       ${config.routingRules?.length > 0 && html`<p class="hint">${t("website.rules", { n: config.routingRules.length })}</p>`}
       <div class="actions"><button class="button primary">${t("save")}</button></div>
     </form>
-    ${bucket.websiteAccess && html`<${Where} bucket=${bucket} again=${again} />`}`;
+    ${bucket.websiteAccess && html`<${Addresses} bucket=${bucket} reload=${reload} />`}`;
 }
 
 /** Under which names visitors find it. A box at home has no domain: there its own name will do, on
  * the port of the websites. */
-function Where({ bucket, again }) {
-  const { data } = useAsked(() => request("/api/endpoints/sites"), []);
+function Addresses({ bucket, reload }) {
+  const { data } = useQuery(() => request("/api/endpoints/sites"), []);
   const index = bucket.websiteConfig?.indexDocument ?? "index.html";
-  const there = useAsked(() => request(`/api/objects/${bucket.id}/present`, { body: { keys: [index] } }), [index]);
+  const there = useQuery(() => request(`/api/objects/${bucket.id}/present`, { body: { keys: [index] } }), [index]);
   if (!data) return null;
   const { here, rootDomain } = data;
   if (!here) return html`<${Notice} kind="warn">${t("website.none")}<//>`;
   const own = new URL(here).hostname;
   const full = (name) => (rootDomain && !name.includes(".") ? `${name}.${rootDomain.replace(/^\./, "")}` : name);
-  const answerHere = () => telling(async () => {
+  const addHostAlias = () => withToast(async () => {
     await change("AddBucketAlias", { bucketId: bucket.id, globalAlias: own });
-    await again();
+    await reload();
   }, t("saved"));
   return html`<section class="stack narrow"><h2>${t("website.where")}</h2>
     ${there.data?.length === 0 && html`<${Notice} kind="warn">${t("website.no_index", { index })}<//>`}
@@ -56,5 +56,5 @@ function Where({ bucket, again }) {
       ${name === own ? html`<a href=${here} target="_blank">${here}</a>` : html`<code>${full(name)}</code>`}</li>`)}</ul>
     <p>${t("website.where_hint")}</p>
     ${!bucket.globalAliases.includes(own) && (/^[\d.]+$|^\[/.test(own) ? html`<p>${t("website.by_name")}</p>`
-      : html`<p>${t("website.here_hint")}</p><div><${Act} class="button" act=${answerHere}>${t("website.here", { address: here })}<//></div>`)}</section>`;
+      : html`<p>${t("website.here_hint")}</p><div><${AsyncButton} class="button" run=${addHostAlias}>${t("website.here", { address: here })}<//></div>`)}</section>`;
 }

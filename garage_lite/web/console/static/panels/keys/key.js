@@ -1,13 +1,13 @@
 // One access key: what an application is told, what it may do, its end.
-import { change, read, useAsked } from "../../api.js";
+import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { KeyFacts } from "../../parts/key.js";
-import { Asked } from "../../parts/status.js";
+import { KeyDetails } from "../../parts/key.js";
+import { QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
-import { telling, toast } from "../../parts/toasts.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
-import { plain, t } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { keyBucketName } from "../bucket/name.js";
 import { expiry } from "./expiry.js";
@@ -15,9 +15,9 @@ import { expiry } from "./expiry.js";
 const RIGHTS = ["read", "write", "owner"];
 
 export function Key({ id }) {
-  const asked = useAsked(() => read("GetKeyInfo", { id, showSecretKey: "true" }), [id]);
-  const [doing, setDoing] = useState(null);
-  const set = (body) => change("UpdateKey", body, { id }).then(asked.again);
+  const result = useQuery(() => read("GetKeyInfo", { id, showSecretKey: "true" }), [id]);
+  const [dialog, setDialog] = useState(null);
+  const set = (body) => change("UpdateKey", body, { id }).then(result.reload);
   const remove = async () => {
     await change("DeleteKey", undefined, { id });
     toast(t("key.deleted"));
@@ -25,21 +25,21 @@ export function Key({ id }) {
   };
   return html`
     <a class="row back" href=${to("keys")}><${Icon} name="back" />${t("shell.keys")}</a>
-    <${Asked} asked=${asked}>${(key) => html`
-      <header class="spread"><${Title}>${plain(key.name)}<//><div>${expiry(key)}</div></header>
-      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyFacts} made=${key} /></section>
+    <${QueryResult} result=${result}>${(key) => html`
+      <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div>${expiry(key)}</div></header>
+      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyDetails} made=${key} /></section>
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
         ${key.buckets.length ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
           <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>
           <span class="soft">${RIGHTS.filter((right) => bucket.permissions[right]).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}</ul>`
           : html`<p class="soft">${t("keys.no_bucket")}</p><p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}
         <label class="check"><input type="checkbox" checked=${key.permissions.createBucket}
-          onChange=${(event) => telling(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
+          onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
           <span>${t("key.create_buckets")}</span></label></section>
-      <div class="row"><button class="button" onClick=${() => setDoing("rename")}>${t("key.rename")}</button>
-        <button class="button danger" onClick=${() => setDoing("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
-      ${doing === "rename" && html`<${FormDialog} title=${t("key.rename")} action=${t("save")} close=${() => setDoing(null)} submit=${set}>
+      <div class="row"><button class="button" onClick=${() => setDialog("rename")}>${t("key.rename")}</button>
+        <button class="button danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
+      ${dialog === "rename" && html`<${FormDialog} title=${t("key.rename")} action=${t("save")} close=${() => setDialog(null)} submit=${set}>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>`}
-      ${doing === "delete" && html`<${FormDialog} title=${t("key.delete_sure", { name: key.name })} action=${t("delete")} danger close=${() => setDoing(null)} submit=${remove}>
+      ${dialog === "delete" && html`<${FormDialog} title=${t("key.delete_sure", { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
         <p>${t("key.delete_hint")}</p><//>`}`}<//>`;
 }

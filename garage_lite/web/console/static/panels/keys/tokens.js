@@ -1,9 +1,9 @@
 // Tokens of the Admin API: for dashboards and scripts, each for what it does.
-import { change, read, useAsked } from "../../api.js";
-import { Copied } from "../../parts/copy.js";
+import { change, read, useQuery } from "../../api.js";
+import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { Asked } from "../../parts/status.js";
+import { QueryResult } from "../../parts/status.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Expires, expiry } from "./expiry.js";
@@ -15,27 +15,27 @@ const SCOPES = {
 };
 
 export function Tokens() {
-  const asked = useAsked(() => read("ListAdminTokens"), []);
+  const result = useQuery(() => read("ListAdminTokens"), []);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const [deleting, setDeleting] = useState(null);
   const create = async ({ name, scope, days }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     setMade(await change("CreateAdminToken", { name, scope: SCOPES[scope], expiration }));
-    await asked.again();
+    await result.reload();
   };
   const remove = async () => {
     await change("DeleteAdminToken", undefined, { id: deleting.id });
-    await asked.again();
+    await result.reload();
   };
   return html`
     <section class="stack"><div class="spread"><h2>${t("tokens.title")}</h2>
       <button class="button" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("tokens.create")}</button></div>
       <p class="soft">${t("tokens.what")}</p>
-      <${Asked} asked=${asked}>${(tokens) => tokens.length > 0 && html`<div class="table" tabindex="0" role="region" aria-label=${t("tokens.title")}><table>
+      <${QueryResult} result=${result}>${(tokens) => tokens.length > 0 && html`<div class="table" tabindex="0" role="region" aria-label=${t("tokens.title")}><table>
         <thead><tr><th>${t("keys.name")}</th><th>${t("tokens.scope")}</th><th class="wide-only">${t("key.valid")}</th><td></td></tr></thead>
         <tbody>${tokens.map((token) => html`<tr key=${token.id ?? token.name}><th scope="row">${token.name}</th>
-          <td>${scopeInWords(token.scope)}</td><td class="wide-only">${expiry(token)}</td>
+          <td>${describeScope(token.scope)}</td><td class="wide-only">${expiry(token)}</td>
           <td class="number">${token.id && html`<button class="button quiet danger small" aria-label=${t("tokens.delete", { name: token.name })} onClick=${() => setDeleting(token)}><${Icon} name="trash" /></button>`}</td></tr>`)}</tbody>
       </table></div>`}<//>
       ${creating && html`<${FormDialog} title=${t("tokens.create")} action=${t("create")} close=${() => setCreating(false)} submit=${create}>
@@ -44,14 +44,14 @@ export function Tokens() {
           <label key=${scope} class="check"><input type="radio" name="scope" value=${scope} defaultChecked=${at === 0} /><span>${t(`tokens.${scope}`)}</span></label>`)}</fieldset>
         <${Expires} /><//>`}
       ${made && html`<${Dialog} title=${t("tokens.made", { name: made.name })} close=${() => setMade(null)}>
-        <p>${t("tokens.once")}</p><${Copied} text=${made.secretToken} label=${t("tokens.token")} />
+        <p>${t("tokens.once")}</p><${Copyable} text=${made.secretToken} label=${t("tokens.token")} />
         <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
       ${deleting && html`<${FormDialog} title=${t("tokens.delete", { name: deleting.name })} action=${t("delete")} danger close=${() => setDeleting(null)} submit=${remove}>
         <p>${t("tokens.delete_hint")}</p><//>`}
     </section>`;
 }
 
-function scopeInWords(scope) {
+function describeScope(scope) {
   const known = Object.keys(SCOPES).find((name) => SCOPES[name].join() === scope.join());
   return known ? t(`tokens.${known}`) : t("tokens.operations", { n: scope.length });
 }

@@ -1,12 +1,12 @@
 // While data moves to where a new layout wants them: how far that is.
-import { read, useAsked } from "../../api.js";
+import { read, useQuery } from "../../api.js";
 import { nodeName } from "../../cluster.js";
-import { Bar } from "../../parts/status.js";
+import { ProgressBar } from "../../parts/status.js";
 import { inMinutes, t } from "../../texts.js";
 import { html, useRef } from "../../view.js";
 
-export function Moving({ layout, nodes }) {
-  const { data } = useAsked(() => read("GetClusterLayoutHistory"), [layout.version], 5);
+export function RebalanceProgress({ layout, nodes }) {
+  const { data } = useQuery(() => read("GetClusterLayoutHistory"), [layout.version], 5);
   const most = useRef(0);
   const trackers = Object.entries(data?.updateTrackers ?? {});
   if (!trackers.length) return null;
@@ -18,6 +18,6 @@ export function Moving({ layout, nodes }) {
   const value = most.current ? (synced + 1 - left / most.current) / 2 : synced;
   const names = waiting.filter(Boolean).map(nodeName).join(", ");
   return html`<section class="card stack tight" role="status"><h2>${t("moving.title", { n: data.currentVersion })}</h2>
-    <${Bar} value=${value} label=${t("moving.title", { n: data.currentVersion })} />
+    <${ProgressBar} value=${value} label=${t("moving.title", { n: data.currentVersion })} />
     <p class="soft">${names ? t("moving.waiting", { names }) : t("moving.ending")} ${left > 0 && t("moving.left", { n: left })} ${seconds > 0 && t("moving.time", { time: inMinutes(seconds) })}</p></section>`;
 }

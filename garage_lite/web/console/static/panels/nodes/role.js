@@ -3,31 +3,31 @@
 import { change } from "../../api.js";
 import { nodeName } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { placeOf, placeTag, WorldMap } from "../../parts/map.js";
+import { geoTag, positionOf, WorldMap } from "../../parts/map.js";
 import { bytes, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const GB = 1e9;
 
-export function Role({ node, nodes, layout, close, again }) {
+export function Role({ node, nodes, layout, close, reload }) {
   const staged = layout.stagedRoleChanges.find(({ id }) => id === node.id);
   const role = staged && !staged.remove ? staged : layout.roles.find(({ id }) => id === node.id);
   const [kind, setKind] = useState(role && role.capacity === null ? "gateway" : "storage");
-  const [place, setPlace] = useState(placeOf(role?.tags));
+  const [place, setPlace] = useState(positionOf(role?.tags));
   const zones = [...new Set(layout.roles.map(({ zone }) => zone))];
   const room = node.dataPartition?.total;
   const proposed = role?.capacity ?? (room ? Math.floor((room * 0.9) / GB) * GB : null);
   const submit = async ({ zone, capacity }) => {
     const tags = (role?.tags ?? []).filter((tag) => !tag.startsWith("geo:"));
-    if (place) tags.push(placeTag(place));
+    if (place) tags.push(geoTag(place));
     const size = kind === "gateway" ? null : Math.round(Number(capacity) * GB);
     await change("UpdateClusterLayout", { roles: [{ id: node.id, zone, capacity: size, tags }] });
-    await again();
+    await reload();
   };
   const remove = async () => {
     await change("UpdateClusterLayout", { roles: [{ id: node.id, remove: true }] });
     close();
-    await again();
+    await reload();
   };
   const pin = place ? [{ id: node.id, name: nodeName(node), good: true, place }] : [];
   return html`

@@ -1,63 +1,63 @@
 // Changes of the layout that are not applied yet: what they are, what would move and how long that
 // takes, what the cluster survives before and after.
-import { change, read, useAsked } from "../../api.js";
-import { nodeName, PARTITIONS, spread, survives } from "../../cluster.js";
+import { change, read, useQuery } from "../../api.js";
+import { durabilityText, nodeName, PARTITIONS, redundancy } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
-import { Asked, Notice } from "../../parts/status.js";
-import { telling } from "../../parts/toasts.js";
+import { Notice, QueryResult } from "../../parts/status.js";
+import { withToast } from "../../parts/toasts.js";
 import { bytes, duration, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 /** What each node receives: [{id, bytes}], from what is stored and the partitions that are new to it. */
-export function received(statistics, storedBytes) {
+export function incomingBytes(statistics, storedBytes) {
   return statistics.zones.flatMap((zone) => zone.nodes).filter((node) => node.newPartitions)
     .map((node) => ({ id: node.id, bytes: (storedBytes * node.newPartitions) / PARTITIONS }));
 }
 
-export function Staged({ nodes, layout, again }) {
+export function Staged({ nodes, layout, reload }) {
   const changes = JSON.stringify([layout.stagedRoleChanges, layout.stagedParameters]);
-  const asked = useAsked(async () => {
+  const result = useQuery(async () => {
     const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges"), read("GetClusterStatistics")]);
     return { preview, stored: statistics.totalObjectBytes ?? 0 };
   }, [changes]);
   const names = Object.fromEntries(nodes.map((node) => [node.id, nodeName(node)]));
-  const discard = () => telling(async () => {
+  const discard = () => withToast(async () => {
     await change("RevertClusterLayout");
-    await again();
+    await reload();
   }, t("staged.discarded"));
   const drop = html`<button class="button quiet danger" onClick=${discard}>${t("staged.discard")}</button>`;
   return html`
     <section class="card stack staged"><div><h2>${t("staged.title")}</h2><p class="hint">${t("staged.hint")}</p></div>
       <ul class="names">${layout.stagedRoleChanges.map((role) => html`<li key=${role.id}>
-        <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${inWords(role, layout)}</span></li>`)}</ul>
-      <${Asked} asked=${asked}>${({ preview, stored }) => preview.error
+        <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${describeChange(role, layout)}</span></li>`)}</ul>
+      <${QueryResult} result=${result}>${({ preview, stored }) => preview.error
         ? html`<${Notice} kind="warn">${preview.error}<//><div class="actions">${drop}</div>`
-        : html`<${Consequence} ...${{ preview, stored, names, layout, again, drop }} />`}<//>
+        : html`<${ChangePreview} ...${{ preview, stored, names, layout, reload, drop }} />`}<//>
     </section>`;
 }
 
-function inWords(role, layout) {
+function describeChange(role, layout) {
   if (role.remove) return t("staged.removed");
   const before = layout.roles.find(({ id }) => id === role.id);
   const size = role.capacity === null ? t("nodes.gateway") : bytes(role.capacity);
   return t(before ? "staged.changed" : "staged.added", { zone: role.zone, size });
 }
 
-function Consequence({ preview, stored, names, layout, again, drop }) {
+function ChangePreview({ preview, stored, names, layout, reload, drop }) {
   const [speed, setSpeed] = useState(50);
-  const [asking, setAsking] = useState(false);
-  const moves = received(preview.statistics, stored);
+  const [confirming, setConfirming] = useState(false);
+  const moves = incomingBytes(preview.statistics, stored);
   const most = Math.max(0, ...moves.map((move) => move.bytes));
   const seconds = (most * 8) / (speed * 1e6);
   const title = t("staged.apply", { n: layout.version + 1 });
   const apply = async ({ password }) => {
     await change("ApplyClusterLayout", { version: layout.version + 1 }, {}, password);
-    await again();
+    await reload();
   };
   return html`
     <div class="grid compare">
-      <div><h3>${t("staged.before")}</h3><p>${survives(spread(layout))}</p></div>
-      <div><h3>${t("staged.after")}</h3><p>${survives(spread(preview.newLayout))}</p>
+      <div><h3>${t("staged.before")}</h3><p>${durabilityText(redundancy(layout))}</p></div>
+      <div><h3>${t("staged.after")}</h3><p>${durabilityText(redundancy(preview.newLayout))}</p>
         <p class="soft">${t("staged.room", { size: bytes(preview.statistics.effectiveCapacity) })}</p></div></div>
     ${moves.length > 0 && html`
       <div class="stack tight"><h3>${t("staged.moves")}</h3>
@@ -66,7 +66,7 @@ function Consequence({ preview, stored, names, layout, again, drop }) {
         <div class="speed"><label for="speed">${t("staged.speed")}</label>
           <input id="speed" type="number" min="1" max="100000" value=${speed} onInput=${(event) => event.target.value > 0 && setSpeed(Number(event.target.value))} />
           <strong>${t("staged.takes", { time: duration(seconds) })}</strong></div></div>`}
-    <div class="actions">${drop}<button class="button primary" onClick=${() => setAsking(true)}>${title}</button></div>
-    ${asking && html`<${FormDialog} title=${title} action=${t("staged.start")} close=${() => setAsking(false)} submit=${apply}>
+    <div class="actions">${drop}<button class="button primary" onClick=${() => setConfirming(true)}>${title}</button></div>
+    ${confirming && html`<${FormDialog} title=${title} action=${t("staged.start")} close=${() => setConfirming(false)} submit=${apply}>
       <p>${t("staged.start_hint")}</p><${Password} /><//>`}`;
 }

@@ -1,40 +1,40 @@
 // Who is told when something breaks, and how.
-import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/async-button.js";
+import { change, read, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/status.js";
-import { telling, toast } from "../../parts/toasts.js";
+import { QueryResult } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { currentLanguage, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const MINUTES = [5, 15, 60, 240];
 
 export function Alerts() {
-  const asked = useAsked(() => read("GetAlertSettings"), []);
+  const result = useQuery(() => read("GetAlertSettings"), []);
   const [setting, setSetting] = useState(null);
   const set = async (body) => {
     await change("UpdateAlertSettings", { language: currentLanguage(), ...body });
-    await asked.again();
+    await result.reload();
   };
-  const test = () => telling(async () => {
+  const test = () => withToast(async () => {
     const sent = await change("SendTestAlert");
     for (const { by, error } of sent) toast(error ?? t("alerts.sent", { by: t(`alerts.${by}`) }), error ? "bad" : "good");
   });
-  const remove = (way) => () => telling(() => set({ [way]: { remove: true } }), t("saved"));
+  const remove = (channel) => () => withToast(() => set({ [channel]: { remove: true } }), t("saved"));
   return html`<section class="card stack"><div><h2>${t("alerts.title")}</h2><p class="hint">${t("alerts.hint")}</p></div>
-    <${Asked} asked=${asked}>${({ webhook, mail, awaySeconds }) => html`
+    <${QueryResult} result=${result}>${({ webhook, mail, awaySeconds }) => html`
       ${webhook || mail ? html`<ul class="names">
         ${mail && html`<li key="mail"><span><strong>${t("alerts.mail")}</strong><br /><span class="soft">${mail.to.join(", ")}</span></span>
           <button class="button small" onClick=${remove("mail")}>${t("remove")}</button></li>`}
         ${webhook && html`<li key="webhook"><span><strong>${t("alerts.webhook")}</strong><br /><span class="soft">${webhook.host}</span></span>
           <button class="button small" onClick=${remove("webhook")}>${t("remove")}</button></li>`}</ul>` : html`<p class="soft">${t("alerts.none")}</p>`}
       <${Field} label=${t("alerts.away")} name="away">${(attributes) => html`
-        <select ...${attributes} onChange=${(event) => telling(() => set({ awaySeconds: Number(event.target.value) }), t("saved"))}>
+        <select ...${attributes} onChange=${(event) => withToast(() => set({ awaySeconds: Number(event.target.value) }), t("saved"))}>
           ${[...new Set([...MINUTES, Math.round(awaySeconds / 60)])].sort((a, b) => a - b).map((minutes) => html`
             <option key=${minutes} value=${minutes * 60} selected=${minutes * 60 === awaySeconds}>${t("alerts.minutes", { n: minutes })}</option>`)}</select>`}<//>
       <div class="row"><button class="button" onClick=${() => setSetting("mail")}>${t("alerts.set_mail")}</button>
         <button class="button" onClick=${() => setSetting("webhook")}>${t("alerts.set_webhook")}</button>
-        ${(webhook || mail) && html`<${Act} class="button" act=${test}>${t("alerts.test")}<//>`}</div>
+        ${(webhook || mail) && html`<${AsyncButton} class="button" run=${test}>${t("alerts.test")}<//>`}</div>
       ${setting === "mail" && html`<${Mail} mail=${mail} close=${() => setSetting(null)} set=${set} />`}
       ${setting === "webhook" && html`<${Webhook} close=${() => setSetting(null)} set=${set} />`}`}<//></section>`;
 }

@@ -1,7 +1,7 @@
 // How much of the home's line this node may take for what it sends to the others.
-import { onNode, read, useAsked } from "../../api.js";
+import { onNode, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/status.js";
+import { QueryResult } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { number, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -11,30 +11,30 @@ const BYTES = { "": 1, K: 1e3, M: 1e6, G: 1e9 };
 const MEGABIT = 125_000;
 
 /** What the form knows of a limit; nothing of one for several parts of the day, which a command has set. */
-function parsed(text) {
+function parseLimit(text) {
   const [, digits, unit, ...hours] = text.match(/^(\d+)([KMG]?)(?: +(\d+:\d+)-(\d+:\d+))?$/) ?? [];
   const [from, to] = hours.map((hour) => hour?.padStart(5, "0") ?? "");
   return digits ? { megabits: (digits * BYTES[unit]) / MEGABIT, from, to } : {};
 }
 
-export function Line() {
-  const asked = useAsked(async () => ({
+export function Bandwidth() {
+  const result = useQuery(async () => ({
     others: (await read("GetClusterHealth")).knownNodes - 1,
     limit: (await onNode("self", "GetWorkerVariable", { variable: VARIABLE }))[VARIABLE],
   }), []);
   const [open, setOpen] = useState(false);
-  if (!asked.error && !asked.data?.others) return null; // a node that is alone sends nothing
-  const { megabits, from, to } = parsed(asked.data?.limit ?? "");
+  if (!result.error && !result.data?.others) return null; // a node that is alone sends nothing
+  const { megabits, from, to } = parseLimit(result.data?.limit ?? "");
   const submit = async (fields) => {
     const hours = fields.from || fields.to ? ` ${fields.from || "00:00"}-${fields.to || "00:00"}` : "";
     const value = fields.megabits ? `${Math.round(fields.megabits * MEGABIT)}${hours}` : "0";
     await onNode("self", "SetWorkerVariable", { variable: VARIABLE, value });
-    await asked.again();
+    await result.reload();
     toast(t("saved"));
   };
-  const told = { n: number(megabits ?? 0, 1), from, to };
+  const values = { n: number(megabits ?? 0, 1), from, to };
   return html`<section class="card spread"><div class="grow"><h2>${t("line.title")}</h2><p class="hint">${t("line.hint")}</p>
-    <${Asked} asked=${asked}>${({ limit }) => html`<p>${megabits === undefined ? limit : t(megabits ? (from ? "line.limit_hours" : "line.limit") : "line.none", told)}</p>`}<//></div>
+    <${QueryResult} result=${result}>${({ limit }) => html`<p>${megabits === undefined ? limit : t(megabits ? (from ? "line.limit_hours" : "line.limit") : "line.none", values)}</p>`}<//></div>
     <button class="button" onClick=${() => setOpen(true)}>${t("line.set")}</button>
     ${open && html`<${FormDialog} title=${t("line.set")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
       <${Field} label=${t("line.megabits")} hint=${t("line.megabits_hint")} name="megabits" type="number" min="1" max="7999" step="any" autofocus defaultValue=${megabits || ""} />

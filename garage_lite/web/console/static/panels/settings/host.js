@@ -1,32 +1,32 @@
 // The machine below the node: its clock, its Wi-Fi and its power, for those who have no shell on it.
-import { request, useAsked } from "../../api.js";
+import { request, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Asked } from "../../parts/status.js";
-import { telling, toast } from "../../parts/toasts.js";
+import { QueryResult } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-const VERBS = { restart: "restart_box", off: "switch_off" };
+const POWER_COMMANDS = { restart: "restart_box", off: "switch_off" };
 
-export function Box() {
-  const asked = useAsked(() => request("/api/box"), []);
+export function Host() {
+  const result = useQuery(() => request("/api/box"), []);
   const [open, setOpen] = useState("");
-  const setClock = () => telling(async () => {
+  const setClock = () => withToast(async () => {
     await request("/api/box/clock", { body: { now: Date.now() / 1000 } });
-    await asked.again();
+    await result.reload();
   });
   const join = async (fields) => {
     await request("/api/box/wifi", { body: { ...fields, country: fields.country.toUpperCase() } });
     toast(t("box.joining"));
   };
-  const end = async () => {
-    await request("/api/box/power", { body: { verb: VERBS[open] } });
+  const power = async () => {
+    await request("/api/box/power", { body: { verb: POWER_COMMANDS[open] } });
     toast(t(`box.${open}_done`));
   };
   const close = () => setOpen("");
   const button = (name) => html`<button class="button" onClick=${() => setOpen(name)}>${t(`box.${name}`)}</button>`;
   return html`<section class="card stack"><h2>${t("box.title")}</h2>
-    <${Asked} asked=${asked}>${({ now, synchronised, wifi, managed }) => html`
+    <${QueryResult} result=${result}>${({ now, synchronised, wifi, managed }) => html`
       <p>${t("box.clock", { when: dateTime(now * 1000) })} ${synchronised !== null && t(synchronised ? "box.clock_kept" : "box.clock_lost")}</p>
       ${managed && html`<div class="row">
         ${synchronised === false && html`<button class="button" onClick=${setClock}>${t("box.clock_set")}</button>`}
@@ -35,6 +35,6 @@ export function Box() {
       <${Field} label=${t("box.network")} name="network" required autofocus maxlength="32" autocomplete="off" />
       <${Field} label=${t("box.passphrase")} hint=${t("box.passphrase_hint")} name="passphrase" type="password" minlength="8" maxlength="63" autocomplete="off" />
       <${Field} label=${t("box.country")} hint=${t("box.country_hint")} name="country" maxlength="2" pattern="[A-Za-z]{2}" autocomplete="country" /><//>`}
-    ${open in VERBS && html`<${FormDialog} title=${t(`box.${open}`)} action=${t(`box.${open}`)} danger=${open === "off"} close=${close} submit=${end}>
+    ${open in POWER_COMMANDS && html`<${FormDialog} title=${t(`box.${open}`)} action=${t(`box.${open}`)} danger=${open === "off"} close=${close} submit=${power}>
       <p>${t(`box.${open}_hint`)}</p><//>`}</section>`;
 }

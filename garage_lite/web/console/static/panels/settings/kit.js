@@ -1,10 +1,10 @@
 // The recovery kit: a file to save, and six words to write down.
-import { change, read, useAsked } from "../../api.js";
-import { Act } from "../../parts/async-button.js";
-import { Copied } from "../../parts/copy.js";
+import { change, read, useQuery } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { Copyable } from "../../parts/copy.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
-import { telling } from "../../parts/toasts.js";
+import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -17,19 +17,19 @@ export async function kitState() {
 }
 
 export function Kit() {
-  const asked = useAsked(kitState, []);
+  const result = useQuery(kitState, []);
   const [made, setMade] = useState(null);
-  const make = () => telling(async () => {
+  const make = () => withToast(async () => {
     const kit = await change("CreateRecoveryKit");
     save(kit.fileName, kit.kit);
     setMade(kit);
-    await asked.again();
+    await result.reload();
   });
   return html`<section class="card stack"><div><h2>${t("kit.title")}</h2><p class="hint">${t("kit.hint")}</p></div>
-    ${asked.data && html`<${Notice} kind=${asked.data === "current" ? "good" : "warn"}>${t(`kit.${asked.data}`)}<//>`}
-    <div><${Act} class="button" act=${make}>${t("kit.make")}<//></div>
+    ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : "warn"}>${t(`kit.${result.data}`)}<//>`}
+    <div><${AsyncButton} class="button" run=${make}>${t("kit.make")}<//></div>
     ${made && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
-      <p>${t("kit.phrase_hint")}</p><${Copied} text=${made.phrase} label=${t("kit.phrase")} />
+      <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} />
       <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}</section>`;
 }
 

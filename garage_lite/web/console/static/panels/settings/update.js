@@ -1,61 +1,61 @@
 // A new version of the program: its signed file is uploaded and checked, then the password starts it.
-import { ApiError, refused, request, useAsked } from "../../api.js";
+import { ApiError, request, responseError, useQuery } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
-import { Asked, Notice } from "../../parts/status.js";
-import { telling, toast } from "../../parts/toasts.js";
+import { Notice, QueryResult } from "../../parts/status.js";
+import { toast, withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
 
-const LOOK_MS = 2000;
+const POLL_MS = 2000;
 const TRIES = 200;
 
 export function Update() {
-  const asked = useAsked(() => request("/api/update"), []);
+  const result = useQuery(() => request("/api/update"), []);
   const [busy, setBusy] = useState("");
-  const [asking, setAsking] = useState(false);
+  const [confirming, setConfirming] = useState(false);
   const chooser = useRef(null);
   const choose = async (event) => {
     const [file] = event.target.files;
     event.target.value = "";
     if (!file) return;
     setBusy(t("update.checking"));
-    const isGood = await telling(() => upload(file));
-    await asked.again();
+    const isGood = await withToast(() => upload(file));
+    await result.reload();
     setBusy("");
-    setAsking(isGood);
+    setConfirming(isGood);
   };
   const begin = (version) => async ({ password }) => {
     await request("/api/update", { body: { version, password } });
     setBusy(t("update.restarting", { version }));
-    outcome(version).then(() => location.reload(), (error) => {
+    waitForRestart(version).then(() => location.reload(), (error) => {
       toast(error.message, "bad");
       setBusy("");
-      asked.again();
+      result.reload();
     });
   };
   return html`<section class="card stack"><div><h2>${t("update.title")}</h2><p class="hint">${t("update.hint")}</p></div>
-    <${Asked} asked=${asked}>${({ form, version, takesUpdates, goesBack, ready, failed }) => html`
+    <${QueryResult} result=${result}>${({ form, version, takesUpdates, goesBack, ready, failed }) => html`
       <p>${t("update.version", { version })}</p>
       ${failed && html`<${Notice} kind="warn">${t("update.failed", failed)}<//>`}
       ${!takesUpdates ? html`<p class="soft">${t(`update.by_${form}`)}</p>`
         : busy ? html`<p role="status">${busy}</p>`
         : html`<div class="row"><button class="button" onClick=${() => chooser.current.click()}>${t("update.choose")}</button>
-          ${ready && html`<button class="button primary" onClick=${() => setAsking(true)}>${t("update.ready", { version: ready })}</button>`}</div>`}
+          ${ready && html`<button class="button primary" onClick=${() => setConfirming(true)}>${t("update.ready", { version: ready })}</button>`}</div>`}
       <input ref=${chooser} type="file" accept=".update" hidden data-testid="update" onChange=${choose} />
-      ${ready && asking && html`<${FormDialog} title=${t("update.ready", { version: ready })} action=${t("update.start")} close=${() => setAsking(false)} submit=${begin(ready)}>
+      ${ready && confirming && html`<${FormDialog} title=${t("update.ready", { version: ready })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${begin(ready)}>
         <p>${t("update.start_hint")} ${t(goesBack ? "update.goes_back" : "update.stays")}</p>
         <${Password} /><//>`}`}<//></section>`;
 }
 
 async function upload(file) {
-  const answer = await fetch("/api/update", { method: "PUT", body: file, headers: { "X-Garage-Lite": "1" } });
-  if (!answer.ok) throw refused(answer.status, await answer.text());
+  const response = await fetch("/api/update", { method: "PUT", body: file, headers: { "X-Garage-Lite": "1" } });
+  if (!response.ok) throw responseError(response.status, await response.text());
 }
 
 /** Until the node runs as that version; throws when it went back to the old one. */
-async function outcome(version) {
+async function waitForRestart(version) {
   for (let tries = 0; tries < TRIES; tries += 1) {
-    await new Promise((done) => setTimeout(done, LOOK_MS));
+    await new Promise((done) => setTimeout(done, POLL_MS));
     try {
       const now = await request("/api/update");
       if (now.version === version) return;
