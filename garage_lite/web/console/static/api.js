@@ -1,10 +1,11 @@
-// Calls to this node: the Admin API that everybody uses, and the console's own endpoints.
+// Requests to this node: the Admin API and the console's own endpoints.
 //
-// The session's cookie goes with each. One that has ended leads to the login page and back.
+// Every request carries the session cookie. If the session has expired, the user is sent to the
+// login page and then back.
 import { hasText, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./view.js";
 
-/** What the server refused, or could not be asked. `code` is for programs, `said` for people. */
+/** A request that was rejected or got no response. `code` is for programs, `text` for users. */
 export class ApiError extends Error {
   constructor(status, code, message) {
     super(message);
@@ -18,14 +19,17 @@ export class ApiError extends Error {
   }
 }
 
-/** The sentence to show for anything that was thrown. */
+/** Return the message to show for any thrown value. */
 export const errorText = (error) => (error instanceof ApiError ? error.text : String(error?.message ?? error));
 
-/** Operations that a session alone does not open: the password goes with them. */
+/** Operations that require the password in addition to a session. */
 const PASSWORD_PROTECTED = ["ApplyClusterLayout", "ClusterLayoutSkipDeadNodes"];
 export const needsPassword = (operation) => PASSWORD_PROTECTED.includes(operation);
 
-/** Ask `path`; a `body` makes it a POST unless `method` says otherwise. Returns JSON, or null. */
+/**
+ * Send a request and return the parsed JSON response, or null if it is empty. With a `body`, the
+ * default method is POST.
+ */
 export async function request(path, { method, query = {}, body, signal, password } = {}) {
   const known = Object.entries(query).filter(([, value]) => value !== undefined && value !== null);
   const address = known.length ? `${path}?${new URLSearchParams(known)}` : path;
@@ -47,14 +51,14 @@ export async function request(path, { method, query = {}, body, signal, password
   throw responseError(response.status, text);
 }
 
-/** The error that an answer tells of; the end of a session leads to the login page. */
+/** Return the ApiError for an error response. A 401 also redirects to the login page. */
 export function responseError(status, text) {
   if (status === 401) goToLogin();
   let details = {};
   try {
     details = JSON.parse(text) ?? {};
   } catch {
-    // Something between here and the node answered: its status is all there is.
+    // The response came from a proxy, so only its status is usable.
   }
   return new ApiError(status, details.code ?? `Status${status}`, details.message ?? t("error.status", { n: status }));
 }
@@ -63,14 +67,14 @@ function goToLogin() {
   location.assign(`/login#${location.hash.slice(1)}`);
 }
 
-/** An operation of the Admin API that reads. */
+/** Call an Admin API operation that reads. */
 export const read = (operation, query, options) => request(`/v2/${operation}`, { query, ...options });
 
-/** An operation of the Admin API that changes something; `query` as its documentation says. */
+/** Call an Admin API operation that writes. `query` holds its documented query parameters. */
 export const change = (operation, body, query, password) =>
   request(`/v2/${operation}`, { method: "POST", body, query, password });
 
-/** An operation on one node ("self", an id); its answer, or the node's error. */
+/** Call an operation on one node ("self" or an id). Return its response or throw its error. */
 export async function onNode(node, operation, body) {
   const response = await request(`/v2/${operation}`, { query: { node }, body });
   const failed = Object.values(response.error ?? {});
@@ -79,8 +83,9 @@ export async function onNode(node, operation, body) {
 }
 
 /**
- * Ask now and, with `seconds`, again and again while the page is in view.
- * Returns {data, error, again}: the last good answer stays while a later one fails.
+ * Call `fetchData` now and, if `seconds` is set, at that interval while the page is visible.
+ *
+ * Returns {data, error, reload}. If a later call fails, `data` keeps the last good response.
  */
 export function useQuery(fetchData, inputs, seconds = 0) {
   const [state, setState] = useState({});

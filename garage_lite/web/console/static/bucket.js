@@ -1,4 +1,4 @@
-// Proposes a name that fits the purpose, until somebody types his own.
+// Setup wizard: suggests a bucket name for the chosen purpose until the user types another name.
 const name = document.getElementById("bucket");
 const proposed = [...document.querySelectorAll("[data-name]")].map((each) => each.dataset.name);
 

@@ -1,4 +1,4 @@
-// Takes the setup code from behind the # of the address, and lets the password be seen.
+// Setup wizard: copies the setup code from the URL fragment and adds a "show password" button.
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);

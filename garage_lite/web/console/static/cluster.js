@@ -1,13 +1,16 @@
-// What the nodes' states mean, in words: for the overview and the layout's pages. Pure.
+// Describes the cluster's state in words, for the overview and the layout pages. Does no I/O.
 import { t } from "./texts.js";
 
 export const PARTITIONS = 256;
 
-/** How a node is called: the first tag of its role that is a name, its host's name, its id. */
+/** Return a node's name: its first role tag without a colon, else its hostname, else its id. */
 export const nodeName = (node) =>
   node.role?.tags.find((tag) => !tag.includes(":")) ?? node.hostname ?? node.id.slice(0, 8);
 
-/** {copies, places, zones} of a layout: how often data are kept, and over how many zones. */
+/**
+ * Return {copies, places, zones} for a layout: the number of replicas, the number of zones that
+ * each partition is spread over, and the number of zones that store data.
+ */
 export function redundancy(layout) {
   const holding = layout.roles.filter((role) => role.storedPartitions);
   const copies = Math.round(holding.reduce((sum, role) => sum + role.storedPartitions, 0) / PARTITIONS);
@@ -17,7 +20,7 @@ export function redundancy(layout) {
   return { copies, places, zones };
 }
 
-/** What a cluster so spread survives, in a sentence. */
+/** Return a sentence that says which failures a cluster with this redundancy survives. */
 export function durabilityText({ copies, places }) {
   if (!copies) return t("survives.nothing");
   if (copies === 1) return t("survives.single");
@@ -25,7 +28,10 @@ export function durabilityText({ copies, places }) {
   return t(copies === 2 ? `survives.two_${kind}` : `survives.more_${kind}`, { n: copies, places });
 }
 
-/** The overview's first sentence: {kind, title, text}, and `whole` where all copies are there. */
+/**
+ * Return the overview's headline as {kind, title, text}. `whole` is set if all replicas are
+ * available.
+ */
 export function healthSummary(health, nodes, problems) {
   const off = nodes.filter((node) => node.role && !node.isUp).map(nodeName);
   const names = off.join(", ");

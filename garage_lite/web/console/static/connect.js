@@ -1,4 +1,4 @@
-// Buttons that copy a value, and dots over the secret until it is asked for.
+// Setup wizard: adds copy buttons, and masks the secret key until the user reveals it.
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
@@ -13,7 +13,7 @@ function buttonAfter(element, label, action) {
   return button;
 }
 
-/** Over plain HTTP browsers have no clipboard API: then the old command. */
+/** Copy text. The Clipboard API is unavailable over plain HTTP, so fall back to execCommand. */
 async function copy(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const area = document.createElement("textarea");

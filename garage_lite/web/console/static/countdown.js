@@ -1,4 +1,4 @@
-// Counts a pause down before the visitor's eyes, and lets him try again when it is over.
+// Counts down the wait after too many failed attempts, then enables the form again.
 for (const notice of document.querySelectorAll("[data-wait]")) {
   const { loadTexts, t } = await import("./texts.js");
   await loadTexts(document.documentElement.lang);

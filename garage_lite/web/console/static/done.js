@@ -1,4 +1,4 @@
-// Makes a recovery kit: its file is saved, its words are shown once.
+// Setup wizard: creates a recovery kit, downloads its file and shows its passphrase once.
 import { change, errorText } from "./api.js";
 import { loadTexts, t } from "./texts.js";
 

@@ -1,8 +1,8 @@
-// What was dropped or chosen, as files with the path that they had: [{path, file}].
+// Converts dropped or selected files to a list of {path, file}, keeping their relative paths.
 
-/** Of a drop: folders are walked through. */
+/** Return the files of a drop event, including the contents of folders. */
 export async function droppedFiles(transfer) {
-  // The list is emptied as soon as the event is over: all entries are taken before the first wait.
+  // The browser clears the list when the event ends, so read all entries before the first await.
   const items = [...transfer.items].filter(({ kind }) => kind === "file");
   const taken = items.map((item) => item.webkitGetAsEntry?.() ?? item.getAsFile());
   const found = [];
@@ -21,13 +21,13 @@ async function walk(entry, above, found) {
   }
   const reader = entry.createReader();
   for (;;) {
-    // A hundred at a time, until there are none.
+    // readEntries returns about a hundred entries at a time, and an empty list at the end.
     const some = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
     if (!some.length) return;
     for (const each of some) await walk(each, `${path}/`, found);
   }
 }
 
-/** Of an <input type="file">, with or without `webkitdirectory`. */
+/** Return the files of an <input type="file">, with or without `webkitdirectory`. */
 export const chosenFiles = (input) =>
   [...input.files].map((file) => ({ path: file.webkitRelativePath || file.name, file }));

@@ -1,4 +1,4 @@
-// Lets a recovery kit be chosen as a file: its text goes into the field.
+// Setup wizard: lets the user select a recovery kit file, and copies its text into the form.
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);

@@ -1,4 +1,4 @@
-// Whoever was sent here from a page of the console comes back to it: the address after `#` goes
-// along with the form, and browsers keep it when they are led on.
+// Returns the user to the console page that redirected here. The URL fragment is added to the
+// form's action, and browsers keep it across the redirect after login.
 const form = document.querySelector('form[action="/login"]');
 form.action += location.hash;

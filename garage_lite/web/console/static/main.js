@@ -1,4 +1,4 @@
-// Where the console begins: its texts, then the frame around the panels.
+// The console's entry point: loads the translations, then renders the shell.
 import { Shell } from "./shell.js";
 import { loadTexts, preferredLanguage } from "./texts.js";
 import { html, render } from "./view.js";

@@ -1,5 +1,7 @@
-// Every panel: by the first part of its address, the file that has it and where it is listed.
-// A panel exports `Panel({parts, query})`, sets its title by <Title>, and is loaded when first seen.
+// The panels, keyed by the first segment of their route, in the order of the navigation.
+//
+// A panel module exports `Panel({parts, query})`, sets its title with <Title>, and is loaded on
+// first use.
 
 export const PANELS = {
   overview: { load: () => import("./panels/overview.js"), icon: "home" },

@@ -1,8 +1,8 @@
-// A map to click on: it finds the nearest town and remembers the spot.
+// Setup wizard: a clickable map that stores the position and suggests the nearest town as the zone.
 import { TOWNS } from "./towns.js";
 import { loadTexts, t } from "./texts.js";
 
-const GRID = 2; // steps of the map's grid in a degree
+const GRID = 2; // map units per degree
 const NORTH = 84;
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -19,7 +19,7 @@ zone.after(list);
 const world = await (await fetch("/static/world.svg")).text();
 const map = document.importNode(new DOMParser().parseFromString(world, "image/svg+xml").documentElement, true);
 map.setAttribute("class", "map");
-map.setAttribute("aria-hidden", "true"); // the field above says the same
+map.setAttribute("aria-hidden", "true"); // the zone field carries the same information
 const dot = document.createElementNS(SVG, "circle");
 dot.setAttribute("r", 5);
 map.append(dot);
@@ -49,7 +49,7 @@ zone.addEventListener("change", () => {
 });
 
 zone.form.addEventListener("submit", () => {
-  // A cluster far away takes its time to let a node in.
+  // Joining a distant cluster can take a while.
   const button = zone.form.querySelector("button");
   button.disabled = true;
   button.textContent = t("place.starting");

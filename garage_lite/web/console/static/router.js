@@ -1,5 +1,5 @@
-// Where one is: the address after `#`, taken apart. `#/buckets/ab12/files?at=photos/` is
-// {parts: ["buckets", "ab12", "files"], query: URLSearchParams}.
+// Routing by URL fragment. `#/buckets/ab12/files?at=photos/` is parsed into {parts: ["buckets",
+// "ab12", "files"], query: URLSearchParams}.
 import { useEffect, useState } from "./view.js";
 
 export function parseRoute(hash = location.hash) {
@@ -16,7 +16,7 @@ function decoded(part) {
   }
 }
 
-/** The address of a place: `to("buckets", id, {at: "photos/"})`. */
+/** Return the URL of a route, for example `to("buckets", id, {at: "photos/"})`. */
 export function to(...parts) {
   const query = typeof parts.at(-1) === "object" ? parts.pop() : {};
   const path = parts.map(encodeURIComponent).join("/");
@@ -24,10 +24,10 @@ export function to(...parts) {
   return `#/${path}${params.size ? `?${params}` : ""}`;
 }
 
-/** Go there, as if a link had been followed. */
+/** Navigate to a route, as if the user had followed a link. */
 export const go = (...parts) => location.assign(to(...parts));
 
-/** Where one is, now and after each move. */
+/** Return the current route, and render again after each navigation. */
 export function useRoute() {
   const [route, setRoute] = useState(parseRoute);
   useEffect(() => {

@@ -1,4 +1,4 @@
-// The frame: navigation, and the panel that the address names.
+// The application shell: the navigation, and the panel that the route selects.
 import { errorText } from "./api.js";
 import { DEFAULT_PANEL, PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
@@ -36,7 +36,7 @@ function skip(event) {
   document.getElementById("main").focus();
 }
 
-/** A panel, once its file is here. What breaks in it leaves the frame standing. */
+/** Load a panel's module and render it. An error in the panel does not break the shell. */
 function LazyPanel({ panel, parts, query }) {
   const [loaded, setLoaded] = useState({});
   const [broken] = useErrorBoundary((error) => console.error(error));

@@ -1,4 +1,4 @@
-// Says in bytes what the slider means for the place that is chosen.
+// Setup wizard: shows the slider's percentage as a size, for the selected location.
 import { bytes, loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
@@ -15,7 +15,7 @@ function show() {
 
 form.addEventListener("input", show);
 form.addEventListener("submit", () => {
-  // A file system on a big disk takes its time.
+  // Formatting a large disk can take a while.
   if (!form.elements.place.value.startsWith("disk:")) return;
   const button = form.querySelector("button");
   button.disabled = true;

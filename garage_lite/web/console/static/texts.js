@@ -1,7 +1,7 @@
-// What is said, in the reader's language: texts by key, numbers, sizes and times by its habits.
+// Translations, and locale-aware formatting of numbers, sizes and times.
 //
-// Texts come from locales/<language>/*.json, merged by the server. `{name}` is filled in. Where a
-// number `n` decides between forms, they are the keys `key.one` and `key.other`.
+// The server merges the texts from locales/<language>/*.json. `{name}` is a placeholder. A text
+// that depends on a number `n` has the plural forms `key.one` and `key.other`.
 
 export const LANGUAGES = { en: "English", fr: "Français" };
 const COOKIE = "gl_lang";
@@ -10,21 +10,21 @@ let texts = {};
 let language = "en";
 let plural = new Intl.PluralRules(language);
 
-/** The language to begin with: the one chosen, else the first of the browser's that there is. */
+/** Return the language that the user chose, or else the browser's first supported language. */
 export function preferredLanguage() {
   const chosen = document.cookie.match(/(?:^|; )gl_lang=([a-z]+)/)?.[1];
   const wanted = [chosen, ...navigator.languages.map((name) => name.slice(0, 2))];
   return wanted.find((name) => Object.hasOwn(LANGUAGES, name)) ?? "en";
 }
 
-/** Remember a language for this browser; pages that the server writes follow it too. */
+/** Store the language in a cookie. Server-rendered pages use it too. */
 export function chooseLanguage(name) {
   document.cookie = `${COOKIE}=${name}; Path=/; Max-Age=31536000; SameSite=Strict`;
 }
 
 export const currentLanguage = () => language;
 
-/** Speak `name` from now on. */
+/** Load the texts of the language `name` and use them from now on. */
 export async function loadTexts(name) {
   const response = await fetch(`/static/texts/${name}.json`);
   if (!response.ok) throw new Error(`no texts: ${response.status}`);
@@ -34,10 +34,10 @@ export async function loadTexts(name) {
   document.documentElement.lang = name;
 }
 
-/** Whether there is a text for `key`. */
+/** Return whether there is a text for `key`. */
 export const hasText = (key) => Object.hasOwn(texts, key) || Object.hasOwn(texts, `${key}.other`);
 
-/** The text of `key` with `values` filled in; numbers are written as the language does. */
+/** Return the text for `key` with `values` filled in. Numbers are formatted for the language. */
 export function t(key, values = {}) {
   const form = Object.hasOwn(texts, `${key}.other`) ? pluralKey(key, values.n) : key;
   const text = texts[form];
@@ -53,12 +53,14 @@ function pluralKey(key, n) {
   return Object.hasOwn(texts, form) ? form : `${key}.other`;
 }
 
-/** A name that somebody else chose, as it is: characters that would turn the order of the others
- * around ("exe.png" for "gnp.exe"), or that can't be seen, show as a box. */
+/**
+ * Make an untrusted name safe to display. Invisible characters and bidirectional controls, which
+ * can make "gnp.exe" look like "exe.png", are replaced with a box.
+ */
 export const sanitizeName = (name) =>
   name.replace(/[\u0000-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069]/g, "\u25a1");
 
-/** Formats by language and options: to make one takes longer than to write a hundred numbers. */
+/** Formatters by language and options. Creating one is slower than formatting a hundred numbers. */
 const formats = new Map();
 
 function formatOf(Kind, options) {
@@ -78,7 +80,7 @@ const SIZES = {
   fr: ["octets", "ko", "Mo", "Go", "To", "Po"],
 };
 
-/** A size in decimal units, as disks are sold: 1.5 GB. */
+/** Format a size in decimal units, as disk vendors do: "1.5 GB". */
 export function bytes(value) {
   let unit = 0;
   while (unit < 5 && value >= 999.5) {
@@ -91,7 +93,7 @@ export function bytes(value) {
 
 export const rate = (perSecond) => `${bytes(perSecond)}/s`;
 
-/** A date with its time, in the reader's time zone. */
+/** Format a date and time in the user's time zone. */
 export const dateTime = (when) =>
   formatOf(Intl.DateTimeFormat, { dateStyle: "medium", timeStyle: "short" }).format(new Date(when));
 
@@ -103,13 +105,13 @@ export const clock = (when) =>
 
 const SPANS = [["year", 31536000], ["month", 2592000], ["day", 86400], ["hour", 3600], ["minute", 60]];
 
-/** How long ago, or in how long: "3 minutes ago", "in 2 days". `seconds` is negative for the past. */
+/** Format a relative time: "3 minutes ago", "in 2 days". `seconds` is negative for the past. */
 export function relative(seconds) {
   const [unit, size] = SPANS.find(([, size]) => Math.abs(seconds) >= size) ?? ["second", 1];
   return new Intl.RelativeTimeFormat(language, { numeric: "auto" }).format(Math.round(seconds / size), unit);
 }
 
-/** A length of time in its two greatest units: "2 days, 3 hours". */
+/** Format a duration in its two largest units: "2 days, 3 hours". */
 export function duration(seconds) {
   const parts = [];
   for (const [unit, size] of [...SPANS.slice(2), ["second", 1]]) {
@@ -122,5 +124,5 @@ export function duration(seconds) {
   return parts.join(", ") || t("time.moment");
 }
 
-/** How long something will take, as far as that can be known: "12 minutes". */
+/** Format an estimated duration, rounded up to whole minutes: "12 minutes". */
 export const inMinutes = (seconds) => duration(Math.ceil(seconds / 60) * 60);

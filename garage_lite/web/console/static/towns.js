@@ -1,4 +1,5 @@
-// Towns that people know, with their latitude and longitude: for names on the map, no gazetteer.
+// Well-known towns with their latitude and longitude, to name positions on the map. The list is not
+// meant to be complete.
 export const TOWNS = [
   ["Paris", 48.86, 2.35],
   ["Lyon", 45.76, 4.84],

@@ -1,19 +1,21 @@
-// Uploads: they go on while one looks at other pages, wait for a node that is away, and are taken
-// up again after this page, the browser or the node was restarted.
+// The upload queue. Uploads continue while the user views other pages, wait while the node is
+// unreachable, and can be resumed after a restart of the page, the browser or the node.
 //
-// A file up to a part's length is sent at once. A longer one goes in parts; what has arrived is
-// asked of the node, and which upload a file belongs to is kept in this browser by name, size and
-// time of change.
+// A file no larger than one part is sent in one request, and a larger file as a multipart upload.
+// To resume, the node is queried for the parts that it has. The upload id is kept in localStorage
+// under the file's name, size and modification time.
 import { ApiError, request, responseError } from "./api.js";
 import { useEffect, useState } from "./view.js";
 
-const CONCURRENCY = 3; // requests under way; browsers allow six to a host, and pages need some
+const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
 const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
 const RETRY_SECONDS = [1, 2, 4, 8, 15];
-const RETRYABLE_STATUSES = new Set([0, 429, 502, 503, 504]); // statuses that pass by themselves
+const RETRYABLE_STATUSES = new Set([0, 429, 502, 503, 504]); // temporary failures
 
-/** Every file given so far: {id, bucket, key, file, sent, state, error}. States: waiting, sending,
- * away (the node does not answer), paused, done, failed. */
+/**
+ * All files added so far, as {id, bucket, key, file, sent, state, error}. The states are waiting,
+ * sending, away (the node does not respond), paused, done and failed.
+ */
 let items = [];
 let freeSlots = CONCURRENCY;
 let last = 0;
@@ -28,7 +30,7 @@ function notify() {
   }, 150);
 }
 
-/** The items, and a new look at them whenever something has moved. */
+/** Return the items, and render again whenever one of them changes. */
 export function useUploads() {
   const [, rerender] = useState(0);
   useEffect(() => {
@@ -39,7 +41,7 @@ export function useUploads() {
   return items;
 }
 
-/** Begin to send `files`, [{key, file}], to a bucket. */
+/** Start uploading `files`, a list of {key, file}, to a bucket. */
 export function upload(bucket, files) {
   const added = files.map(({ key, file }) => ({ id: ++last, bucket, key, file, sent: 0, state: "waiting" }));
   items = [...items, ...added];
@@ -64,7 +66,7 @@ function markFailed(item, error) {
   Object.assign(item, { state: "failed", error });
 }
 
-/** Hold all that is under way; it goes on from there. */
+/** Pause all unfinished uploads. `resume` continues them. */
 export function pause() {
   for (const item of items.filter((each) => active(each) || each.state === "waiting")) {
     item.state = "paused";
@@ -78,7 +80,7 @@ export function resume() {
   next();
 }
 
-/** End what is under way, and forget all. */
+/** Abort all unfinished uploads and clear the list. */
 export function cancel() {
   for (const item of items.filter(({ state }) => state !== "done")) {
     item.stop?.abort();
@@ -134,7 +136,7 @@ async function sendParts(item) {
   localStorage.removeItem(storageKey(item));
 }
 
-/** The upload that this file belongs to: the one that was begun for it if the node still has it. */
+/** Return the file's multipart upload: the earlier one if the node still has it, else a new one. */
 async function startOrResume(item) {
   const known = JSON.parse(localStorage.getItem(storageKey(item)) ?? "null");
   const { signal } = item.stop;
@@ -150,7 +152,7 @@ async function startOrResume(item) {
   return { ...made, arrived: {} };
 }
 
-/** Do it again while the node is away or busy, with growing pauses. */
+/** Retry `attempt` with increasing delays while the node is unreachable or busy. */
 async function withRetry(item, attempt) {
   const { stop } = item;
   for (let tries = 0; ; tries++) {
@@ -190,7 +192,10 @@ function releaseSlot() {
   else freeSlots += 1;
 }
 
-/** PUT a body, telling how far it is: fetch can't. `moving`: bytes under way, by part. */
+/**
+ * PUT a body with XMLHttpRequest, because fetch cannot report upload progress. `sentByPart` tracks
+ * the bytes sent for each part.
+ */
 async function put(item, path, body, sentByPart, part = 1) {
   const { signal } = item.stop;
   await acquireSlot();

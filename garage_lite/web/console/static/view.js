@@ -1,4 +1,4 @@
-// The view library's names, from the one place that knows which file it is in.
+// Re-exports the view library (Preact with htm), so that only this module names the vendored file.
 export {
   html, render, createContext, useCallback, useContext, useEffect, useErrorBoundary,
   useLayoutEffect, useMemo, useRef, useState,

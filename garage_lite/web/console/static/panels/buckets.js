@@ -1,4 +1,4 @@
-// All buckets, and the way into each.
+// The buckets panel: the list of buckets, or the page of the selected one.
 import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";

@@ -1,4 +1,4 @@
-// Access keys, with which applications use S3, and tokens, with which programs manage the cluster.
+// The keys panel: access keys for S3, and admin tokens for the Admin API.
 import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";

@@ -1,4 +1,4 @@
-// The nodes: how each is doing, what part it has, and what changing that would mean.
+// The nodes panel: each node's state and role, and the effects of staged layout changes.
 import { change, read, useQuery } from "../api.js";
 import { durabilityText, nodeName, redundancy } from "../cluster.js";
 import { FormDialog } from "../parts/dialog.js";

@@ -1,4 +1,4 @@
-// Is all well? Then: how full it is, who is there, what goes on.
+// The overview panel: health, capacity, nodes and activity.
 import { onNode, read, request, useQuery } from "../api.js";
 import { durabilityText, healthSummary, nodeName, redundancy } from "../cluster.js";
 import { Icon } from "../parts/icon.js";
@@ -19,12 +19,16 @@ async function fetchOverview() {
     read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("GetClusterLayout"), fetchStatistics(),
     onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterTroubles"), read("ListClusterEvents"),
   ]);
-  // Nodes may be on and unable to answer yet, as one that gets its data back: what was just tried counts more.
+  // A node can be up but unable to serve reads, for example during recovery. The failed request is
+  // better evidence than the reported health.
   if (!statistics) health.status = "unavailable";
   return { health, nodes: status.nodes, layout, statistics, workers, problems: current.troubles, events };
 }
 
-/** Null while too few nodes answer to count: just then the rest must be seen. */
+/**
+ * Return the statistics, or null without a quorum, so that the rest of the page still shows during
+ * an outage.
+ */
 async function fetchStatistics() {
   try {
     return await read("GetClusterStatistics");
@@ -53,14 +57,14 @@ const Health = ({ kind, title, text, whole, more }) => html`
   <section class="health ${kind}" role="status"><${Icon} name=${kind === "good" ? "good" : "warn"} />
     <div><h2>${title}</h2><p>${text} ${whole && more}</p></div></section>`;
 
-/** Of the recovery kit, as long as there is no fresh one. */
+/** Remind the user to create a recovery kit until there is a current one. */
 function KitReminder() {
   const { data } = useQuery(kitState, []);
   return data && data !== "current" && html`<${Notice} kind="warn" action=${html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`}>
     ${t(`kit.${data}`)}<//>`;
 }
 
-/** Room for objects: what is used on the disks of all storage nodes, by what they have. */
+/** Show the space left for objects, and the used share of the disks of all storage nodes. */
 function Capacity({ statistics, nodes }) {
   const disks = nodes.filter((node) => node.role?.capacity && node.dataPartition).map((node) => node.dataPartition);
   const total = disks.reduce((sum, disk) => sum + disk.total, 0);
@@ -110,7 +114,7 @@ const Workers = ({ workers }) => html`
     <li key=${worker.id}><span>${worker.name}</span><span class="soft">${worker.progress ?? ""}
       ${worker.queueLength > 0 && ` ${t("work.left", { n: worker.queueLength })}`}</span></li>`)}</ul></section>`;
 
-/** What this node has served, from its own memory. */
+/** Show this node's traffic, from its in-memory history. */
 function Traffic() {
   const [span, setSpan] = useState("hour");
   const result = useQuery(() => request("/api/history", { query: { span } }), [span], span === "hour" ? 10 : 60);

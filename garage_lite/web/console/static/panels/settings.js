@@ -1,4 +1,5 @@
-// The recovery kit, alerts, the line to the others, the password and who is logged in, this browser, about the node.
+// The settings panel: recovery kit, alerts, bandwidth, password, sessions, audit log, updates,
+// host, appearance and node information.
 import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { QueryResult, Tag } from "../parts/status.js";
@@ -66,7 +67,7 @@ function Sessions() {
     <form method="post" action="/logout"><button class="button">${t("sessions.log_out")}</button></form></section>`;
 }
 
-/** "Firefox, Linux" of what a browser says of itself. */
+/** Summarize a User-Agent header, for example as "Firefox, Linux". */
 export function browserOf(agent) {
   const names = { Edg: "Edge", OPR: "Opera", Firefox: "Firefox", Chrome: "Chrome", Safari: "Safari" };
   const systems = { Android: "Android", iPhone: "iPhone", iPad: "iPad", Windows: "Windows", "Mac OS": "macOS", Linux: "Linux" };

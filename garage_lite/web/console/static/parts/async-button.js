@@ -1,7 +1,7 @@
-// A button whose work takes a while: until that is done it can't be pressed again.
+// A button that is disabled while its asynchronous action runs.
 import { html, useState } from "../view.js";
 
-/** `act()` must not throw; see `telling`. */
+/** `run()` must not throw; wrap it in `withToast`. */
 export function AsyncButton({ run, children, ...attributes }) {
   const [busy, setBusy] = useState(false);
   const press = () => {

@@ -1,5 +1,5 @@
-// Text to be taken elsewhere. On http:// browsers have no clipboard for pages: there the old way
-// is taken, and the text can always be selected by hand.
+// Copies text to the clipboard. The Clipboard API is unavailable over plain HTTP, where execCommand
+// is used instead. The text can always be selected manually.
 import { t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Icon } from "./icon.js";
@@ -22,7 +22,7 @@ function copyBySelection(text) {
   if (!done) throw new Error(t("copy_failed"));
 }
 
-/** A value to copy; a `secret` one is hidden until asked for. */
+/** A value with a copy button. A `secret` value is masked until the user reveals it. */
 export function Copyable({ text, label, secret }) {
   const [shown, setShown] = useState(!secret);
   return html`

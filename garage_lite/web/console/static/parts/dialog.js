@@ -1,9 +1,10 @@
-// Dialogs: the browser's own, so that Escape, focus and what lies behind are as people know them.
+// Dialogs and form fields. Dialogs use the native <dialog> element, so that Escape, focus and the
+// backdrop behave as users expect.
 import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useRef, useState } from "../view.js";
 
-/** An open dialog. `close()` is called when it is to go, however that was asked for. */
+/** A modal dialog. `close()` is called however the user dismisses it. */
 export function Dialog({ title, close, wide, children }) {
   const element = useRef(null);
   useEffect(() => {
@@ -17,7 +18,7 @@ export function Dialog({ title, close, wide, children }) {
     </dialog>`;
 }
 
-/** A form in a dialog; `submit(fields)` may throw, which is shown, and the dialog stays. */
+/** A form in a dialog. If `submit(fields)` throws, the dialog shows the error and stays open. */
 export function FormDialog({ title, close, submit, action, danger, wide, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
@@ -46,11 +47,11 @@ export function FormDialog({ title, close, submit, action, danger, wide, childre
     <//>`;
 }
 
-/** Who does this must know the password, too. */
+/** The password field for actions that require the password again. */
 export const Password = () => html`
   <${Field} label=${t("settings.password")} name="password" type="password" required autofocus autocomplete="current-password" />`;
 
-/** A field with its label, and what helps to fill it in. */
+/** A form field with its label and an optional hint. */
 export function Field({ label, hint, name, children, ...attributes }) {
   const id = `field-${name}`;
   const described = hint ? `${id}-hint` : null;

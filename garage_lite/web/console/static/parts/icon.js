@@ -1,4 +1,4 @@
-// Small line drawings, 24 by 24. They say nothing that words beside them don't: readers skip them.
+// Line icons on a 24 by 24 grid. They only repeat the adjacent text, so screen readers skip them.
 import { html } from "../view.js";
 
 const PATHS = {

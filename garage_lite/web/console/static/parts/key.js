@@ -1,11 +1,11 @@
-// An access key just made: shown with all that an application asks for.
+// Shows a new access key with all the settings that an application needs.
 import { change, request } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
 import { Copyable } from "./copy.js";
 import { Dialog } from "./dialog.js";
 
-/** A new key that may read and write the bucket. */
+/** Create an access key that can read and write the bucket. */
 export async function newKeyFor(bucketId, name) {
   const key = await change("CreateKey", { name });
   const permissions = { read: true, write: true, owner: false };

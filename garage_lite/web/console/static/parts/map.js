@@ -1,5 +1,6 @@
-// The world, offline, with nodes on it. A node's place is a tag of its role: geo:48.86,2.35 (the
-// form of RFC 5870). The map is equirectangular, two units a degree (packaging/world_map.py).
+// An offline world map with the nodes on it. A node's position is a tag of its role, such as
+// geo:48.86,2.35 (the format of RFC 5870). The map is equirectangular, with two units per degree
+// (packaging/world_map.py).
 import { t } from "../texts.js";
 import { html } from "../view.js";
 
@@ -8,9 +9,9 @@ const GRID = 2;
 const WIDTH = 720;
 const HEIGHT = 284;
 const NORTH = 84;
-const MIN_VIEW_WIDTH = 130; // units across: a region is known by its coasts
+const MIN_VIEW_WIDTH = 130; // map units; wide enough to recognize a region by its coasts
 
-/** {latitude, longitude} of a node's tags, or null. */
+/** Return the {latitude, longitude} in a node's tags, or null. */
 export function positionOf(tags = []) {
   const found = tags.map((tag) => /^geo:(-?[\d.]+),(-?[\d.]+)$/.exec(tag)).find(Boolean);
   return found ? { latitude: Number(found[1]), longitude: Number(found[2]) } : null;
@@ -20,7 +21,7 @@ export const geoTag = ({ latitude, longitude }) => `geo:${latitude.toFixed(2)},$
 
 const pointOf = ({ latitude, longitude }) => ({ x: (longitude + 180) * GRID, y: (NORTH - latitude) * GRID });
 
-/** The part of the map that shows all points, in the map's own shape where there is room. */
+/** Return a viewBox that contains all points and has the map's aspect ratio. */
 function frame(points) {
   if (!points.length) return [0, 0, WIDTH, HEIGHT];
   const xs = points.map(({ x }) => x);
@@ -33,7 +34,9 @@ function frame(points) {
   return [middle(left, across, WIDTH, width), middle(top, down, HEIGHT, height), width, height];
 }
 
-/** Where each name is written: the first place around its dot that no dot and no other name takes. */
+/**
+ * Place each label at the first position around its dot that overlaps no dot and no other label.
+ */
 function placeLabels(placed, unit) {
   const taken = placed.map(({ x, y }) => [x - 8 * unit, y - 8 * unit, 16 * unit, 16 * unit]);
   const free = ([x, y, width, height]) =>
@@ -54,13 +57,14 @@ function placeLabels(placed, unit) {
 }
 
 /**
- * `nodes`: [{id, name, place, good}]. With `pick`, a click gives the place under it, and the whole
- * world is shown.
+ * Render the map. `nodes` is [{id, name, place, good}]. With `pick`, the whole world is shown and a
+ * click calls `pick` with the position.
  */
 export function WorldMap({ nodes, pick }) {
   const placed = nodes.filter(({ place }) => place).map((node) => ({ ...node, ...pointOf(node.place) }));
   const view = frame(pick ? [] : placed);
-  // A unit is a pixel where the map is as wide as its drawing; on a telephone it is half of that.
+  // `unit` is one pixel when the map is shown at its natural width. It is doubled on phones, where
+  // the map is about half as wide.
   const unit = (view[2] / WIDTH) * (innerWidth < 640 ? 2 : 1);
   const labels = placeLabels(placed, unit);
   const clicked = (event) => {

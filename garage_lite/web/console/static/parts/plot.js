@@ -1,17 +1,17 @@
-// A plot of some series over time: lines and areas in SVG, and the same as a table to open.
+// A time series chart in SVG, with the same data in an expandable table.
 import { clock, date, t } from "../texts.js";
 import { html } from "../view.js";
 
 const WIDTH = 600;
 const HEIGHT = 130;
 
-/** A round number at or above `most`, to head the scale. */
+/** Return a round number at or above `most`, for the top of the scale. */
 export function ceiling(most) {
   const unit = 10 ** Math.floor(Math.log10(most));
   return [1, 1.5, 2, 3, 5, 7.5, 10].map((step) => step * unit).find((step) => step >= most);
 }
 
-/** The path through the known values; a gap where there is none. */
+/** Return the SVG path through the values, with a gap at each null. */
 function line(values, top) {
   const step = WIDTH / Math.max(1, values.length - 1);
   let drawing = false;
@@ -28,8 +28,10 @@ function line(values, top) {
   }).join("");
 }
 
-/** `series`: [{name, values}], two at the most; `said(value)`: a value in words; `times`: when; the
- * scale goes up to `least` at least. */
+/**
+ * Render a chart of at most two `series`, each {name, values}, at the timestamps `times`.
+ * `format(value)` returns a value's label. The scale reaches at least `least`.
+ */
 export function Plot({ title, series, format, times, least = 1 }) {
   const known = series.flatMap(({ values }) => values.filter((value) => value !== null));
   const top = ceiling(Math.max(...known, least));
@@ -53,7 +55,7 @@ export function Plot({ title, series, format, times, least = 1 }) {
     </figure>`;
 }
 
-/** At most a dozen of the moments, the newest first. */
+/** Return the indexes of about a dozen evenly spaced samples, newest first. */
 function sampled(times) {
   const step = Math.max(1, Math.floor(times.length / 12));
   return times.map((_, at) => at).filter((at) => (times.length - 1 - at) % step === 0).reverse();

@@ -1,6 +1,6 @@
-// What is wrong and lasts: what happened, what is safe, what can be done. The node gives the advice
-// with the calls that carry it out; a change of roles is only prepared here, and seen on the Nodes
-// page before it is applied.
+// Current problems: what happened, which data is safe, and what can be done. The node provides each
+// remedy with the API calls that perform it. A role change is only staged here; the user reviews it
+// on the Nodes page before it is applied.
 import { change, needsPassword } from "../api.js";
 import { go, to } from "../router.js";
 import { dateTime, t } from "../texts.js";
@@ -47,7 +47,7 @@ function RemedyDialog({ action, close, reload }) {
       ${action.asksFor.map((name) => html`<${Field} key=${name} label=${t(`trouble.${name}`)} name=${name} required autocomplete="off" />`)}<//>`;
 }
 
-/** The last things that happened, on any node. */
+/** The most recent events of all nodes. */
 export const Events = ({ events }) => html`
   <section class="stack"><h2>${t("events.title")}</h2><div class="card">
     ${events.length ? html`<ul class="names">${events.slice(0, 8).map((event) => html`<li key=${event.at + event.kind + event.node}>

@@ -1,4 +1,4 @@
-// A text as a QR code, drawn as one path; dark on light whatever the page's colours: phones want it.
+// Renders text as a QR code in one SVG path. It is dark on light in every theme, as phones require.
 import { t } from "../texts.js";
 import { correction, generate } from "../vendor/lean-qr-2.7.4.js";
 import { html } from "../view.js";

@@ -1,9 +1,9 @@
-// How a panel says that it waits, that something went wrong, or that there is nothing yet.
+// Components that show status: notices, loading and error states, progress bars and tags.
 import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html } from "../view.js";
 
-/** `kind`: "", "good", "warn" or "bad". What is bad is read out at once. */
+/** A notice. `kind` is "", "good", "warn" or "bad". Screen readers announce "bad" immediately. */
 export const Notice = ({ kind = "", action, children }) => html`
   <div class="notice ${kind}" role=${kind === "bad" ? "alert" : "status"}><div>${children}</div>${action}</div>`;
 
@@ -14,11 +14,13 @@ export const ErrorNotice = ({ error, reload }) => error && html`
   <${Notice} kind="bad" action=${reload && html`<button class="button small" onClick=${reload}>${t("again")}</button>`}>
     ${errorText(error)}<//>`;
 
-/** What `useAsked` gave, handed to `children(data)` once it is there. */
+/**
+ * Render a result of `useQuery`: a spinner or the error, and `children(data)` once it has loaded.
+ */
 export function QueryResult({ result, children }) {
   const { data, error, reload } = result;
   const failed = error && html`<${ErrorNotice} error=${error} reload=${reload} />`;
-  // One element around it all, whatever is in it: what follows keeps its place.
+  // Always return one wrapper element, so that the following siblings keep their position.
   return html`<div class="stack wide">${failed}${data === undefined ? !error && html`<${Spinner} />` : children(data)}</div>`;
 }
 

@@ -1,7 +1,7 @@
 // The heading of a panel.
 import { html, useEffect, useRef } from "../view.js";
 
-/** A panel's heading, which is also the window's title; it takes the focus when one arrives. */
+/** Render the heading and set the window title. The heading takes the focus after navigation. */
 export function Title({ children, text = children }) {
   const heading = useRef(null);
   useEffect(() => {

@@ -1,4 +1,4 @@
-// Short words about what was just done, in a corner, read out and gone after a while.
+// Toasts: short messages in a corner that screen readers announce and that disappear by themselves.
 import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
@@ -8,13 +8,15 @@ const SECONDS = 6;
 const listeners = new Set();
 let last = 0;
 
-/** Tell of something that went well, or (`kind` "bad") did not; the latter stays until closed. */
+/** Show a toast. One of `kind` "bad" stays until the user closes it. */
 export function toast(text, kind = "good") {
   const one = { id: ++last, text, kind };
   for (const listener of listeners) listener(one);
 }
 
-/** Do it, and tell: `done` when it went well, the reason when not. Returns whether it did. */
+/**
+ * Run `action`, then show `done` on success or the error on failure. Return whether it succeeded.
+ */
 export async function withToast(action, done) {
   try {
     await action();

@@ -1,4 +1,4 @@
-// The list of uploads in the corner: how far they are, and how to hold or end them.
+// The upload list in the corner, with progress and buttons to pause, resume and cancel.
 import { errorText } from "../api.js";
 import { bytes, duration, rate, sanitizeName, t } from "../texts.js";
 import { cancel, isOpen, pause, resume, useUploads } from "../uploads.js";
@@ -37,10 +37,10 @@ export function UploadList() {
     </section>`;
 }
 
-/** What holds an upload up that goes on by itself: no answer, or one that says why not now. */
+/** Explain why an upload is waiting to retry: there was no response, or a temporary error. */
 const retryText = (error) => (error.status ? `${errorText(error)} ${t("uploads.later")}` : t("uploads.away"));
 
-/** Bytes a second over the last few seconds. */
+/** Return the upload speed over the last few seconds, in bytes per second. */
 function useSpeed(items) {
   const seen = useRef([]);
   const now = performance.now();

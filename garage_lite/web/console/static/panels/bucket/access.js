@@ -1,4 +1,4 @@
-// Who may do what with a bucket: a row for each key, a box for each right.
+// A bucket's permissions: one row per access key and one checkbox per permission.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
@@ -31,7 +31,7 @@ export function Tab({ bucket, reload }) {
 
 function Matrix({ all, bucket, reload }) {
   const held = Object.fromEntries(bucket.keys.map((key) => [key.accessKeyId, key.permissions]));
-  // What was ticked and not answered yet, by key and right: a box shows that until it is.
+  // Pending changes by key and permission. A checkbox shows these until the server has responded.
   const [wanted, setWanted] = useState({});
   const last = useRef(Promise.resolve());
   const set = (accessKeyId, right, on) => {

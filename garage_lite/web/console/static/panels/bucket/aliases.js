@@ -1,4 +1,4 @@
-// The names by which everybody finds a bucket; a website's are its domains.
+// A bucket's aliases. For a website, the global aliases are its domains.
 import { change } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
 import { withToast } from "../../parts/toasts.js";

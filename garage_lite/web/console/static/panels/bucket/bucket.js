@@ -1,4 +1,4 @@
-// One bucket: what it is called, how full it is, and its pages.
+// The page of one bucket: its name, its usage and its tabs.
 import { read, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
 import { QueryResult, Spinner } from "../../parts/status.js";

@@ -1,4 +1,4 @@
-// Which websites' pages may use a bucket from a browser: nobody's, everybody's, or some.
+// A bucket's CORS rules, as presets: no origins, all origins, or a list of origins.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
 import { withToast } from "../../parts/toasts.js";
@@ -10,7 +10,7 @@ const rule = (origins, methods) => ({
   AllowedOrigin: origins, AllowedMethod: methods, AllowedHeader: ["*"], ExposeHeader: ["ETag"], MaxAgeSeconds: 3600,
 });
 
-/** Which preset the rules are: "off", "read", "mine", or "own" for any that were made elsewhere. */
+/** Return the preset that matches the rules: "off", "read", "mine", or "own" for custom rules. */
 export function presetOf(rules) {
   if (!rules?.length) return "off";
   const [{ AllowedOrigin: origins, AllowedMethod: methods }] = rules;

@@ -1,4 +1,4 @@
-// Deleting a bucket, which must be empty: its name is typed again.
+// Deletes an empty bucket after the user has confirmed by typing its name.
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";

@@ -1,4 +1,4 @@
-// Deleting files and whole folders, a thousand at a time, with how far it is.
+// Deletes files and whole folders in batches of up to a thousand, and shows the progress.
 import { request } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { ErrorNotice } from "../../parts/status.js";

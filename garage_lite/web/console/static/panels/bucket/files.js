@@ -1,4 +1,4 @@
-// The files of a bucket, folder by folder.
+// The file browser of a bucket.
 import { request } from "../../api.js";
 import { chosenFiles, droppedFiles } from "../../file-input.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
@@ -15,11 +15,11 @@ import { Preview } from "./preview.js";
 
 const PRESENT_MAX = 100;
 
-/** What stands below a folder, page by page: {folders, objects, next, error, more, again}. */
+/** List a folder page by page. Returns {folders, objects, next, error, more, reload}. */
 function useFolder(bucket, prefix) {
   const [state, setState] = useState({});
   const latestRequest = useRef(0);
-  /** Put so many pages below those `before`. */
+  /** Load `pages` more pages and append them to `before`. */
   const load = useCallback(async (pages, before = { folders: [], objects: [], pages: 0 }) => {
     const requestId = ++latestRequest.current;
     let shown = before;
@@ -99,7 +99,7 @@ export function Tab({ bucket, query, reload }) {
 
 const zipOf = (bucket, key) => `/api/objects/${bucket}/zip?${new URLSearchParams({ key })}`;
 
-/** Which of the files there are already. Of very many only the first are looked at. */
+/** Return the keys of the files that already exist. Only the first 10 * PRESENT_MAX are checked. */
 async function existingKeys(bucket, files) {
   const found = new Set();
   for (let from = 0; from < Math.min(files.length, 10 * PRESENT_MAX); from += PRESENT_MAX) {
@@ -109,12 +109,16 @@ async function existingKeys(bucket, files) {
   return found;
 }
 
-/** Calls `changed` whenever more uploads to this bucket are done. Shows nothing: what looks at the
- * uploads is drawn again at each of their steps, which would be too much for a long list of files. */
+/**
+ * Call `changed` whenever more uploads to this bucket have finished. Renders nothing.
+ *
+ * This is a separate component because every user of `useUploads` renders again on each progress
+ * update, which would be too slow for a long file list.
+ */
 function UploadWatcher({ bucket, changed }) {
   const done = useUploads().filter((item) => item.bucket === bucket && item.state === "done").length;
   const before = useRef(done);
-  const latest = useRef(changed); // by then another folder may be open, or a search
+  const latest = useRef(changed); // the folder or search may change before the timer fires
   latest.current = changed;
   useEffect(() => {
     if (done === before.current) return undefined;

@@ -1,5 +1,5 @@
-// What is removed by itself: old objects, and uploads that nobody finished. Rules that say more
-// than this page can are shown, and left as they are.
+// A bucket's lifecycle rules, which expire old objects and abort incomplete uploads. Rules with
+// features that this page cannot edit are listed and left unchanged.
 import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
@@ -9,7 +9,7 @@ import { html, useState } from "../../view.js";
 
 const prefixOf = (rule) => rule.Filter?.Prefix ?? rule.Prefix ?? "";
 
-/** A rule in words. */
+/** Describe a rule in words. */
 export function describeRule(rule) {
   const sentences = [];
   const where = prefixOf(rule);

@@ -1,5 +1,5 @@
-// One file: a look at it, saving, sharing, deleting. What is shown is never run: pictures, sound and
-// film are, and anything else as text.
+// The dialog for one file: preview, download, share and delete. Content is never executed: images,
+// audio and video use media elements, and everything else is shown as text.
 import { responseError } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";

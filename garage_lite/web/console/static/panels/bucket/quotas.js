@@ -1,4 +1,4 @@
-// The most that a bucket may hold.
+// A bucket's quotas on size and object count.
 import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
 import { withToast } from "../../parts/toasts.js";

@@ -1,4 +1,4 @@
-// The rest of a bucket's settings, each in a card of its own file.
+// The settings tab of a bucket. Each card is defined in its own module.
 import { html } from "../../view.js";
 import { Aliases } from "./aliases.js";
 import { Cors } from "./cors.js";

@@ -1,4 +1,4 @@
-// A link that opens one file to anybody who has it, until it ends.
+// Creates a link with which anyone can download one file until the link expires.
 import { change, request } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Copyable } from "../../parts/copy.js";
@@ -9,10 +9,10 @@ import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const HOURS = [1, 24, 168];
-/** Hosts that nobody finds from elsewhere. */
+/** Hosts that are only reachable from the local network. */
 const LOCAL_HOSTS = /^localhost$|\.local$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
 
-/** The link. Where no access key may read the bucket, one is made for links alone. */
+/** Return a share link. If no access key can read the bucket, create one just for links. */
 async function linkTo(bucket, key, seconds) {
   const requestLink = () => request(`/api/objects/${bucket.id}/share`, { query: { key }, body: { seconds } });
   const found = await requestLink();

@@ -1,4 +1,4 @@
-// A bucket as a website: on or off, its pages, and where it can be seen.
+// A bucket's website settings: whether it is enabled, its documents and its addresses.
 import { change, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field } from "../../parts/dialog.js";
@@ -35,8 +35,10 @@ export function Tab({ bucket, reload }) {
     ${bucket.websiteAccess && html`<${Addresses} bucket=${bucket} reload=${reload} />`}`;
 }
 
-/** Under which names visitors find it. A box at home has no domain: there its own name will do, on
- * the port of the websites. */
+/**
+ * Show the addresses of the website. A machine at home has no domain, so its hostname can be used
+ * with the website port instead.
+ */
 function Addresses({ bucket, reload }) {
   const { data } = useQuery(() => request("/api/endpoints/sites"), []);
   const index = bucket.websiteConfig?.indexDocument ?? "index.html";

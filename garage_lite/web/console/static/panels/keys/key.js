@@ -1,4 +1,4 @@
-// One access key: what an application is told, what it may do, its end.
+// The page of one access key: its connection settings, permissions, renaming and deletion.
 import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";

@@ -1,4 +1,4 @@
-// Tokens of the Admin API: for dashboards and scripts, each for what it does.
+// Admin tokens for dashboards and scripts, each with its own scope.
 import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog } from "../../parts/dialog.js";

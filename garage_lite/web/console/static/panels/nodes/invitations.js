@@ -1,5 +1,5 @@
-// Letting another node in: an invitation to paste there, those that are open, and whether others
-// reach this node at all.
+// Adding nodes: creates an invitation to paste on the new node, lists the open invitations, and
+// tests whether other nodes can reach this one.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Copyable } from "../../parts/copy.js";

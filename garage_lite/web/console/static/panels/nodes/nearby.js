@@ -1,4 +1,4 @@
-// New boxes on this network that nobody has claimed: each can be taken in by the code it shows.
+// Lists unclaimed machines on the local network, which can be added with their setup code.
 import { request, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";

@@ -1,4 +1,4 @@
-// While data moves to where a new layout wants them: how far that is.
+// Shows the progress of moving data after a layout change.
 import { read, useQuery } from "../../api.js";
 import { nodeName } from "../../cluster.js";
 import { ProgressBar } from "../../parts/status.js";

@@ -1,5 +1,5 @@
-// A node's part in the cluster: where it stands, how much it may hold. What is set here is only
-// staged; nothing moves before it is applied.
+// Edits a node's role: its zone, position and capacity. Changes are only staged, and no data moves
+// until they are applied.
 import { change } from "../../api.js";
 import { nodeName } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
@@ -49,7 +49,7 @@ export function Role({ node, nodes, layout, close, reload }) {
     <//>`;
 }
 
-/** The same by keyboard. */
+/** Coordinate fields, as the keyboard alternative to clicking on the map. */
 function Coordinates({ place, set }) {
   const typed = (name) => (event) => {
     const value = Number(event.target.value);

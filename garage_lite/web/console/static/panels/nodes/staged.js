@@ -1,5 +1,5 @@
-// Changes of the layout that are not applied yet: what they are, what would move and how long that
-// takes, what the cluster survives before and after.
+// Staged layout changes: what they are, how much data would move and how long that would take, and
+// which failures the cluster survives before and after.
 import { change, read, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS, redundancy } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
@@ -8,7 +8,10 @@ import { withToast } from "../../parts/toasts.js";
 import { bytes, duration, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-/** What each node receives: [{id, bytes}], from what is stored and the partitions that are new to it. */
+/**
+ * Estimate the data that each node receives, as [{id, bytes}], from the stored bytes and the node's
+ * new partitions.
+ */
 export function incomingBytes(statistics, storedBytes) {
   return statistics.zones.flatMap((zone) => zone.nodes).filter((node) => node.newPartitions)
     .map((node) => ({ id: node.id, bytes: (storedBytes * node.newPartitions) / PARTITIONS }));

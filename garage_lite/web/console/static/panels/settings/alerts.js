@@ -1,4 +1,4 @@
-// Who is told when something breaks, and how.
+// Alert settings: who is notified of problems, and on which channels.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";

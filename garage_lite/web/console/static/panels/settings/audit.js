@@ -1,12 +1,12 @@
-// What was changed by way of this console, from where, and whether it worked.
+// The audit log: changes made through this console, with their client address and result.
 import { request, useQuery } from "../../api.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-const SHOWN = 8; // more at a time than that push the other settings out of sight
+const SHOWN = 8; // more entries would push the other settings out of view
 
-/** Operations have names that the manual explains; the rest is said in words. */
+/** Describe an action. Admin API operations keep their names, which the manual explains. */
 const describeAction = (action) => ({
   "POST /login": t("audit.login"), "POST /logout": t("audit.logout"),
   "POST /setup/claim": t("audit.claim"), "POST /api/password": t("audit.password"), "POST /api/update": t("audit.update"),

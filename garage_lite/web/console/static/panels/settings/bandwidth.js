@@ -1,4 +1,4 @@
-// How much of the home's line this node may take for what it sends to the others.
+// The limit on the bandwidth that this node uses to send data to other nodes.
 import { onNode, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
@@ -10,7 +10,10 @@ const VARIABLE = "peer-bandwidth";
 const BYTES = { "": 1, K: 1e3, M: 1e6, G: 1e9 };
 const MEGABIT = 125_000;
 
-/** What the form knows of a limit; nothing of one for several parts of the day, which a command has set. */
+/**
+ * Parse a limit into form values. Return {} for a schedule with several periods, which only the
+ * command line can set.
+ */
 function parseLimit(text) {
   const [, digits, unit, ...hours] = text.match(/^(\d+)([KMG]?)(?: +(\d+:\d+)-(\d+:\d+))?$/) ?? [];
   const [from, to] = hours.map((hour) => hour?.padStart(5, "0") ?? "");
@@ -23,7 +26,7 @@ export function Bandwidth() {
     limit: (await onNode("self", "GetWorkerVariable", { variable: VARIABLE }))[VARIABLE],
   }), []);
   const [open, setOpen] = useState(false);
-  if (!result.error && !result.data?.others) return null; // a node that is alone sends nothing
+  if (!result.error && !result.data?.others) return null; // a single node sends nothing to peers
   const { megabits, from, to } = parseLimit(result.data?.limit ?? "");
   const submit = async (fields) => {
     const hours = fields.from || fields.to ? ` ${fields.from || "00:00"}-${fields.to || "00:00"}` : "";

@@ -1,4 +1,4 @@
-// The machine below the node: its clock, its Wi-Fi and its power, for those who have no shell on it.
+// Controls the host's clock, Wi-Fi and power, for owners who have no shell on it.
 import { request, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";

@@ -1,4 +1,4 @@
-// The recovery kit: a file to save, and six words to write down.
+// Creates a recovery kit: a file to download and a six-word passphrase to write down.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Copyable } from "../../parts/copy.js";
@@ -8,7 +8,7 @@ import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
-/** "current", "old" or "missing": how the kit of this node stands. */
+/** Return the state of this node's recovery kit: "current", "old" or "missing". */
 export async function kitState() {
   const [kits, info] = await Promise.all([read("ListRecoveryKits"), read("GetNodeInfo", { node: "self" })]);
   const [self] = Object.keys(info.success);

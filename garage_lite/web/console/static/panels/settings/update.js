@@ -1,4 +1,5 @@
-// A new version of the program: its signed file is uploaded and checked, then the password starts it.
+// Updates the program: uploads a signed file for verification, then installs it after the user has
+// entered the password.
 import { ApiError, request, responseError, useQuery } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
@@ -52,7 +53,9 @@ async function upload(file) {
   if (!response.ok) throw responseError(response.status, await response.text());
 }
 
-/** Until the node runs as that version; throws when it went back to the old one. */
+/**
+ * Wait until the node runs `version`. Throws if the update was rolled back or the wait times out.
+ */
 async function waitForRestart(version) {
   for (let tries = 0; tries < TRIES; tries += 1) {
     await new Promise((done) => setTimeout(done, POLL_MS));
@@ -61,7 +64,7 @@ async function waitForRestart(version) {
       if (now.version === version) return;
       if (now.failed?.version === version) throw new Error(t("update.failed", now.failed));
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error; // else it is restarting
+      if (!(error instanceof ApiError)) throw error; // an ApiError means that the node is restarting
     }
   }
   throw new Error(t("update.silent"));
