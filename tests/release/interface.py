@@ -9,12 +9,13 @@ import functools
 import importlib
 import itertools
 import json
+import logging
 import re
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
 from garage_lite.config.kubernetes import kubernetes_api
 from garage_lite.config.schema import ROOT_KEYS, SECTIONS
-from garage_lite.config.secret_files import Flags
+from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
 from tests.cluster.processes import ADMIN_TOKEN
 from tests.release.nodes import ROOT, TreeNode, request
@@ -43,6 +44,11 @@ def _modules():
         for path in sorted(PACKAGE.rglob("*.py"))
         if "node_modules" not in path.parts
     }
+
+
+def _import_all():
+    names = _modules().keys() - {"__init__"}
+    return [importlib.import_module(f"{PACKAGE.name}.{name}") for name in names]
 
 
 def _strings(nodes, pattern):
@@ -83,7 +89,7 @@ class _RecordingEnvironment(dict):
 def environment_variables():
     """List the names in string literals, and those that two functions build at run time."""
     environment = _RecordingEnvironment()
-    Flags().with_environment(environment)
+    GlobalFlags().with_environment(environment)
     with contextlib.suppress(GarageLiteError):
         kubernetes_api(environment)
     yield from environment
@@ -100,8 +106,7 @@ def rpc_endpoints():
 
 def error_classes():
     """List the error classes. A node sends the class name to its peer as the error code."""
-    for name in _modules().keys() - {"__init__"}:
-        importlib.import_module(f"{PACKAGE.name}.{name}")
+    _import_all()
     pending = [GarageLiteError]
     while pending:
         error = pending.pop()
@@ -111,15 +116,11 @@ def error_classes():
 
 
 def log_filters():
-    """List the modules that have a logger. GARAGE_LITE_LOG and RUST_LOG select by these names."""
-    for name, tree in _modules().items():
-        calls = (node for node in ast.walk(tree) if isinstance(node, ast.Call))
-        if any(getattr(call.func, "attr", "") == "getLogger" and _is_own(call) for call in calls):
-            yield name
-
-
-def _is_own(call):
-    return [ast.unparse(argument) for argument in call.args] == ["__name__"]
+    """List the names of all loggers. GARAGE_LITE_LOG and RUST_LOG select by these names."""
+    for module in _import_all():
+        for value in vars(module).values():
+            if isinstance(value, logging.Logger):
+                yield value.name.removeprefix(f"{PACKAGE.name}.")
 
 
 def admin_api(node):
@@ -164,6 +165,7 @@ FROM_SOURCE = {
     "environment-variables": environment_variables,
     "rpc-endpoints": rpc_endpoints,
     "error-classes": error_classes,
+    "log-filters": log_filters,
 }
 FROM_NODE = {"admin-api": admin_api, "legacy-admin-api": legacy_admin_api, "metrics": metrics}
 
