@@ -5,7 +5,7 @@ page and the manual.
     operations     table of all Admin API operations
     fan_out        runs an operation on several nodes
     legacy_paths   paths of API versions 0 and 1
-    openapi        builds the OpenAPI document
+    openapi        loads the OpenAPI document
     domain_check   /check, for on-demand TLS certificates
     metrics        the series of /metrics
     prometheus     Prometheus text format
@@ -15,5 +15,5 @@ page and the manual.
     protocol/      context, request parsing, errors and authorization
     handlers/      operations on the cluster, nodes, buckets, keys and tokens
     health/        health monitoring, events, alerts and recovery kits
-    schemas/       OpenAPI schemas of requests and responses
+    static/        the OpenAPI document, as JSON
 """

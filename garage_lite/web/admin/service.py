@@ -169,7 +169,7 @@ class AdminEndpoint:
         return web.Response(body=body, headers={**COMMON_HEADERS, "Content-Type": CONTENT_TYPE})
 
     async def _document(self, request: web.BaseRequest) -> web.Response:
-        return _json(openapi.document(), 200)
+        return _json(await asyncio.to_thread(openapi.document), 200)
 
     # --- endpoints that require a token
 

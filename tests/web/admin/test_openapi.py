@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from blake3 import blake3
 
-from garage_lite.web.admin.openapi import OPERATION_DOCS, PATHS, document
+from garage_lite import __version__
+from garage_lite.web.admin.openapi import FILE, PATHS, document
 from garage_lite.web.admin.operations import OPERATIONS, BodyForm
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.layout.build import GB
@@ -61,7 +63,7 @@ def objects(schema: Any) -> Iterator[dict[str, Any]]:
 
 
 def test_every_operation_is_described_and_garages_are_there() -> None:
-    assert set(OPERATION_DOCS) == set(OPERATIONS) >= GARAGE
+    assert set(OPERATIONS) >= GARAGE
     special = {"/health", "/check", "/metrics"}
     assert set(document()["paths"]) == special | {f"/v2/{name}" for name in OPERATIONS}
     for name, wanted in OPERATIONS.items():
@@ -70,6 +72,22 @@ def test_every_operation_is_described_and_garages_are_there() -> None:
         fields = [field["name"] for field in of(name).get("parameters", ())]
         assert fields == list(wanted.query)
         assert ("requestBody" in of(name)) == (wanted.body is not BodyForm.NONE), name
+        assert of(name)["operationId"] == name and of(name)["summary"] and of(name)["tags"]
+        response = json.dumps(of(name)["responses"]["200"])
+        assert (f"MultiResponse_Local{name}Response" in response) == wanted.per_node, name
+
+
+def test_the_file_has_no_duplicate_keys_or_dangling_references() -> None:
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        assert len(dict(pairs)) == len(pairs), [name for name, _ in pairs]
+        return dict(pairs)
+
+    text = FILE.read_text()
+    schemas = json.loads(text, object_pairs_hook=unique)["components"]["schemas"]
+    assert set(re.findall(r'"#/components/schemas/(\w+)"', text)) == set(schemas)
+    for schema in objects(schemas):
+        assert set(schema.get("required", ())) <= set(schema["properties"])
+    assert document()["info"]["version"] == f"v{__version__}"
 
 
 def test_every_schema_and_member_is_described_and_used() -> None:
