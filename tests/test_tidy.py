@@ -310,3 +310,53 @@ def test_no_file_names_the_machine_it_was_written_on() -> None:
     ]
     bad = [str(path.relative_to(ROOT)) for path in top + trees if places.search(path.read_bytes())]
     assert not bad
+
+
+ROW_KEY_NAME = re.compile(r"(\w+_)?(key|prefix)|cause|reference|register|stem|todo")
+"""The names that variables and attributes holding a row key have."""
+
+
+def takes_key_apart(node: ast.AST) -> bool:
+    """Return whether `node` indexes a row key by a number or a `*_BYTES` length, or slices anything
+    at the offsets of the bucket id or of the id after it."""
+    if isinstance(node, ast.Call) and ast.unparse(node.func) == "slice":
+        return bool(re.search(r"\b(34|50)\b", ast.unparse(node)))
+    if not isinstance(node, ast.Subscript):
+        return False
+    position = ast.unparse(node.slice)
+    if isinstance(node.slice, ast.Slice) and re.search(r"\b34\b|TIMESTAMP_BYTES", position):
+        return True
+    name = ast.unparse(node.value).rpartition(".")[2]
+    return bool(ROW_KEY_NAME.fullmatch(name) and re.search(r"\b\d+\b|_BYTES\b", position))
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("keys[-1][2:34]", True),
+        ("row[:-TIMESTAMP_BYTES]", True),
+        ("change.key[0]", True),
+        ("page_key[-VERSION_ID_BYTES:]", True),
+        ("slice(34, 50)", True),
+        ("key[TABLE_AT]", False),
+        ("keys[0]", False),
+        ("key[len(prefix) :]", False),
+    ],
+)
+def test_raw_key_positions_are_recognized(code: str, expected: bool) -> None:
+    assert takes_key_apart(ast.parse(code, mode="eval").body) is expected
+
+
+def test_only_rowkeys_takes_row_keys_apart() -> None:
+    """The LSM tree is exempt: it lies below the model, and only knows the first byte of a key."""
+    exempt = ("core.model.rowkeys", "core.lsm", "core.disk.lsm")
+    users = ("core.block", "core.table", "core.sync", "core.cluster", "core.store", "core.workers")
+    bad = [
+        f"{module.name}:{node.lineno}: {ast.unparse(node)}"
+        for module in modules()
+        if not within(module.name, exempt)
+        and (within(module.name, users) or "core.model.rowkeys" in own_imports(module))
+        for node in ast.walk(module.tree)
+        if isinstance(node, ast.expr) and takes_key_apart(node)
+    ]
+    assert not bad

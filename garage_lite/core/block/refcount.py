@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import block_ref_row, block_refs_prefix
+from garage_lite.core.model.rowkeys import block_ref_row, block_refs_prefix, data_id_of
 
 Row = tuple[bytes, bytes]
 
@@ -33,7 +33,7 @@ def references(rows: Iterable[Row]) -> list[Reference]:
     found = []
     for key, value in rows:
         ref = BlockRef.decode(value)
-        found.append(Reference(DataId(key[-16:]), ref.bucket, ref.deleted))
+        found.append(Reference(data_id_of(key), ref.bucket, ref.deleted))
     return found
 
 

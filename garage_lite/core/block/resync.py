@@ -25,7 +25,7 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import Table, local_row
+from garage_lite.core.model.rowkeys import Table, block_of, due_us_of, local_row, queued_item_of
 
 TAG = 1
 Row = tuple[bytes, bytes]
@@ -43,7 +43,6 @@ shortly."""
 _QUEUED: Final = b"\x01"
 _DROP: Final = b""
 """An empty value deletes a row from a local table."""
-_KEY_PREFIX_BYTES = 2
 
 
 class ResyncEntry(NamedTuple):
@@ -84,13 +83,7 @@ def due_key(due_us: int, block: BlockHash) -> bytes:
 
 def due_of(key: bytes) -> tuple[int, BlockHash]:
     """Return the due time and the block in a RESYNC_DUE row's key."""
-    own = key[_KEY_PREFIX_BYTES:]
-    return int.from_bytes(own[:8], "big"), BlockHash(own[8:])
-
-
-def block_of(key: bytes) -> BlockHash:
-    """Return the block in a RESYNC row's key."""
-    return BlockHash(key[_KEY_PREFIX_BYTES:])
+    return due_us_of(key), BlockHash(queued_item_of(key))
 
 
 def resync_rows(
@@ -120,7 +113,7 @@ def arrival_rows(
     stored reference has either its block or a queued fetch.
     """
     blocks = {
-        BlockHash(key[2:34])
+        block_of(key)
         for key, value in references
         if not BlockRef.decode(value).deleted and get(key) is None
     }

@@ -14,7 +14,7 @@ from typing import Final
 
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import CallerError
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import TABLE_AT, Table
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import Change, View, is_catalog
@@ -118,7 +118,7 @@ class Replica:
     def _notify(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         self.counts.record_changes(rows)
         for key, value in rows:
-            table = key[0]
+            table = key[TABLE_AT]
             if table == _OBJECT:
                 self.object_written(key)
             elif table not in _NOTIFIED_TABLES:

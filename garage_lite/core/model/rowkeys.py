@@ -31,6 +31,9 @@ preserves the byte order of keys and ensures that no key is a prefix of another.
 
 The Bloom filters hash a key without its last `SUFFIX_BYTES` bytes. One lookup thus tests for any
 version of an object, any part of an upload, or any reference to a block.
+
+Only this module knows the position of a field in a key. Other modules call its accessors, or, in a
+loop that runs for every row written or listed, index with its named positions.
 """
 
 from __future__ import annotations
@@ -135,6 +138,14 @@ SUFFIX_BYTES: Final[dict[int, int]] = {
 }
 """Number of trailing key bytes that the Bloom filters ignore, by table. The default is 0."""
 
+TABLE_AT: Final = 0
+PARTITION_AT: Final = 1
+TABLE_AND_PARTITION: Final = slice(0, 2)
+BUCKET_ID: Final = slice(2, 34)
+BLOCK_HASH: Final = slice(2, 34)
+OBJECT_PREFIX: Final = slice(0, -TIMESTAMP_BYTES)
+"""Named positions in a key, for hot loops. Each has an accessor below that describes it."""
+
 KEY_END: Final = b"\x00\x01"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
 _TIMESTAMP: Final = Struct(">QH16s")
@@ -191,6 +202,71 @@ def after_prefix(prefix: bytes) -> bytes:
     return kept[:-1] + bytes([kept[-1] + 1])
 
 
+def table_of(row_key: bytes) -> int:
+    return row_key[0]
+
+
+def is_in_table(table: Table, untrusted: bytes) -> bool:
+    """Return whether a byte string, which may be empty, starts like a key of `table`."""
+    return bool(untrusted) and untrusted[0] == table
+
+
+def partition_of_row(row_key: bytes) -> int:
+    return row_key[1]
+
+
+def partition_prefix(table: int, partition: int) -> bytes:
+    """Return the key prefix of the rows of `table` in one partition."""
+    return bytes((table, partition))
+
+
+def rest_of(row_key: bytes) -> bytes:
+    """Return the key without its table and partition: the `rest` of `catalog_row` and
+    `local_row`."""
+    return row_key[2:]
+
+
+def with_table(table: int, row_key: bytes) -> bytes:
+    """Return the key that differs from `row_key` only in its table."""
+    return bytes((table,)) + row_key[1:]
+
+
+def bloom_prefix_of(row_key: bytes) -> bytes:
+    """Return the key without its table's `SUFFIX_BYTES`."""
+    return row_key[: len(row_key) - SUFFIX_BYTES.get(row_key[0], 0)]
+
+
+def bucket_of(row_key: bytes) -> BucketId:
+    """Return the bucket of a BUCKET row, or of any row or prefix that is stored per bucket."""
+    return BucketId(row_key[2:34])
+
+
+def bucket_prefix_of(row_key: bytes) -> bytes:
+    """Return the key up to and including its bucket id."""
+    return row_key[:34]
+
+
+def after_bucket(row_key: bytes) -> bytes:
+    """Return the part of the key that follows its bucket id."""
+    return row_key[34:]
+
+
+def data_id_of(row_key: bytes) -> DataId:
+    """Return the data id in the key of a PENDING, PAGE or BLOCK_REF row."""
+    return DataId(row_key[34:50])
+
+
+def version_id_of(row_key: bytes) -> VersionId:
+    """Return the version or upload id in the key of an INLINE, PART or PART_LIST row."""
+    return VersionId(row_key[34:50])
+
+
+def trailing_id_of(row_key: bytes) -> bytes:
+    """Return the last 16 bytes of the key: the id in a PENDING or UPLOAD row, and the inverted
+    version id in an OBJECT row."""
+    return row_key[-16:]
+
+
 def in_bucket(table: Table, bucket: BucketId) -> bytes:
     """Return the key prefix of a bucket's rows in `table`."""
     return bytes((table, bucket[0])) + bucket
@@ -199,6 +275,16 @@ def in_bucket(table: Table, bucket: BucketId) -> bytes:
 def object_prefix(bucket: BucketId, name: bytes) -> bytes:
     """Return the key prefix of all versions of an object. The Bloom filter hashes this prefix."""
     return b"".join((_OBJECT, bucket[:1], bucket, escape(name), KEY_END))
+
+
+def object_prefix_of(row_key: bytes) -> bytes:
+    """Return the `object_prefix` of an object row's key."""
+    return row_key[:-TIMESTAMP_BYTES]
+
+
+def object_name_of_prefix(prefix: bytes) -> bytes:
+    """Return the object key in the `bloom_prefix_of` an OBJECT or UPLOAD row."""
+    return unescape(prefix[34:-2])
 
 
 def object_row(prefix: bytes, timestamp: VersionTimestamp) -> bytes:
@@ -256,6 +342,11 @@ def timestamp_of(row_key: bytes) -> VersionTimestamp:
     )
 
 
+def encoded_timestamp_of(row_key: bytes) -> bytes:
+    """Return the timestamp at the end of an object row's key as it is stored, inverted."""
+    return row_key[-TIMESTAMP_BYTES:]
+
+
 def object_name_of(row_key: bytes) -> bytes:
     """Return the object key contained in an object row's key."""
     return unescape(row_key[34 : -TIMESTAMP_BYTES - 2])
@@ -289,6 +380,18 @@ def part_row(
     bucket: BucketId, upload: VersionId, number: int, timestamp: VersionTimestamp
 ) -> bytes:
     return part_number_prefix(bucket, upload, number) + _inverted_timestamp(timestamp)
+
+
+def part_number_prefix_of(row_key: bytes) -> bytes:
+    return row_key[:-TIMESTAMP_BYTES]
+
+
+def part_identity_of(row_key: bytes) -> bytes:
+    """Return 12 bytes that identify a part row and sort like it: its number (2), its inverted clock
+    value (8) and the start of its inverted id (2)."""
+    start = len(row_key) - 2 - TIMESTAMP_BYTES
+    # The successor counter is skipped because parts never use it.
+    return row_key[start : start + 10] + row_key[start + 12 : start + 14]
 
 
 def part_number_of(row_key: bytes) -> int:
@@ -369,6 +472,15 @@ def block_ref_row(block: BlockHash, data: DataId) -> bytes:
     return block_refs_prefix(block) + data
 
 
+def block_of(row_key: bytes) -> BlockHash:
+    """Return the block in the key of a BLOCK_REF or RESYNC row."""
+    return BlockHash(row_key[2:34])
+
+
+def block_refs_prefix_of(row_key: bytes) -> bytes:
+    return row_key[:-16]
+
+
 def ref_check_row(due_us: int, block_ref: bytes) -> bytes:
     """Return the key that schedules a check of the reference with row key `block_ref`."""
     return local_row(Table.REF_CHECK, due_us.to_bytes(8, "big") + block_ref[2:])
@@ -393,8 +505,13 @@ def cascade_of(row_key: bytes) -> tuple[BucketId, bytes, bytes]:
 
 
 def due_us_of(row_key: bytes) -> int:
-    """Return the due time in the key of a CASCADE or REF_CHECK row."""
+    """Return the due time in the key of a CASCADE, REF_CHECK, RESYNC_DUE or TOMBSTONE row."""
     return int.from_bytes(row_key[2:10], "big")
+
+
+def queued_item_of(row_key: bytes) -> bytes:
+    """Return what follows the due time: a block hash in RESYNC_DUE, a row key in TOMBSTONE."""
+    return row_key[10:]
 
 
 def catalog_row(table: Table, rest: bytes) -> bytes:

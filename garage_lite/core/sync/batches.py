@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.core.sync.digest import TABLES, Shard, shard_of
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Update
@@ -41,7 +41,7 @@ def with_inline(
 
 
 def _inline_of(key: bytes, value: bytes) -> bytes | None:
-    return next(inline_rows({key: value}), None) if key[0] == Table.OBJECT else None
+    return next(inline_rows({key: value}), None) if table_of(key) == Table.OBJECT else None
 
 
 def size_of(row: SyncRow) -> int:
@@ -74,7 +74,7 @@ def parse_sync_rows(sent: Sequence[Any], shard: Shard) -> list[SyncRow]:
     for row in sent:
         match row:
             case [bytes() as key, bytes()] | [bytes() as key, bytes(), bytes()]:
-                if len(key) > 2 and key[0] in TABLES[shard.group] and shard_of(key) == shard:
+                if len(key) > 2 and table_of(key) in TABLES[shard.group] and shard_of(key) == shard:
                     continue
         raise InvalidArgument("a peer sent what is no row of the place")
     return [tuple(row) for row in sent]

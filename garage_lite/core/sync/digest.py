@@ -21,7 +21,7 @@ from zlib import crc32
 from blake3 import blake3
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, Table, partition_of_row, table_of
 from garage_lite.core.table.schema import is_catalog, is_local
 
 SLOTS: Final = 64
@@ -76,16 +76,16 @@ class Shard(NamedTuple):
 
 def shard_of(key: bytes) -> Shard | None:
     """Return the shard whose digest covers the row, or None if no digest does."""
-    return _shard_of_prefix(key[:2])
+    return _shard_of_prefix(key[TABLE_AND_PARTITION])
 
 
 @lru_cache(maxsize=512)
 def _shard_of_prefix(key: bytes) -> Shard | None:
-    table = key[0]
+    table = table_of(key)
     if table in _METADATA:
-        return Shard(TableGroup.METADATA, key[1])
+        return Shard(TableGroup.METADATA, partition_of_row(key))
     if table == Table.BLOCK_REF:
-        return Shard(TableGroup.DATA, key[1])
+        return Shard(TableGroup.DATA, partition_of_row(key))
     if is_catalog(key) and not is_local(key):
         return Shard(TableGroup.CATALOG, 0)
     return None

@@ -24,7 +24,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from garage_lite.core.block.resync import deletion_rows
-from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters, add_to_encoded
@@ -37,6 +37,8 @@ from garage_lite.core.model.objects import (
     prunable_versions,
 )
 from garage_lite.core.model.rowkeys import (
+    OBJECT_PREFIX,
+    TABLE_AT,
     CascadeKind,
     Table,
     VersionTimestamp,
@@ -102,12 +104,12 @@ def plan_changes(
             continue
         if not (single_node or decided) and _is_fenced(batch, change):
             continue
-        old = _old_object(batch, objects, key) if key[0] == Table.OBJECT else batch.get(key)
+        old = _old_object(batch, objects, key) if key[TABLE_AT] == Table.OBJECT else batch.get(key)
         new = None if isinstance(change, Removal) else merge_rows(key, old, change.value)
         if new != old:
             before.setdefault(key, old)
             batch.put(key, new)
-        elif new is not None and key[0] == Table.OBJECT:
+        elif new is not None and key[TABLE_AT] == Table.OBJECT:
             repeated.append(key)
     for key in repeated:
         _object_repeated(batch, key)
@@ -133,7 +135,7 @@ def _old_object(
 ) -> bytes | None:
     if key in batch.rows:
         return batch.rows[key]
-    prefix = key[: -rowkeys.TIMESTAMP_BYTES]
+    prefix = key[OBJECT_PREFIX]
     history = objects.get(prefix)
     if history is None:
         objects[prefix] = history = VersionHistory(batch.view, prefix)
@@ -146,7 +148,7 @@ def _derive(
     objects: dict[bytes, VersionHistory],
 ) -> None:
     for key, old in before.items():
-        table = key[0]
+        table = key[TABLE_AT]
         new = batch.rows[key]
         if table == Table.PENDING:
             _pending_changed(batch, objects, key, old, new)
@@ -170,7 +172,7 @@ def _derive(
 
 def _object_changed(batch: WriteBatch, history: VersionHistory, changed: Sequence[bytes]) -> None:
     """Prune superseded versions, delete the data of removed versions, and update the counters."""
-    bucket = BucketId(history.prefix[2:34])
+    bucket = rowkeys.bucket_of(history.prefix)
     changes = {key: _decoded(key, batch.rows[key]) for key in changed}
     for key, version in changes.items():
         if version is not None and key not in history.versions:
@@ -274,8 +276,8 @@ def _object_repeated(batch: WriteBatch, key: bytes) -> None:
     version = _decoded(key, batch.get(key))
     if version is None or not version.removed or version.kind is not VersionKind.INLINE:
         return
-    inline = rowkeys.inline_row(BucketId(key[2:34]), version.id)
-    changed = batch.by_prefix.get(key[: -rowkeys.TIMESTAMP_BYTES], ())
+    inline = rowkeys.inline_row(rowkeys.bucket_of(key), version.id)
+    changed = batch.by_prefix.get(rowkeys.object_prefix_of(key), ())
     if batch.view.get(inline) is None and all(
         timestamp_of(one).id != version.id for one in changed
     ):
@@ -385,10 +387,10 @@ def _commit_version_data(batch: WriteBatch, key: bytes, version: ObjectVersion) 
 
     If the data was already aborted, mark the version as aborted instead.
     """
-    bucket = BucketId(key[2:34])
+    bucket = rowkeys.bucket_of(key)
     kept = True
     if version.kind is VersionKind.BLOCKS:
-        kept = _mark_data_done(batch, bucket, DataId(version.id), key[: -rowkeys.TIMESTAMP_BYTES])
+        kept = _mark_data_done(batch, bucket, DataId(version.id), rowkeys.object_prefix_of(key))
     elif version.kind is VersionKind.MULTIPART:
         kept = _mark_upload_completed(batch, bucket, key, version)
     if not kept and not version.aborted:
@@ -455,13 +457,13 @@ def _pending_changed(
     old: bytes | None,
     new: bytes | None,
 ) -> None:
-    bucket, data = BucketId(key[2:34]), DataId(key[34:])
+    bucket, data = rowkeys.bucket_of(key), rowkeys.data_id_of(key)
     was = None if old is None else Pending.decode(old)
     now = None if new is None else Pending.decode(new)
     if now is not None and now.state is PendingState.REMOVED:
         batch.cascade(bucket, data, CascadeKind.DATA, key)
         if was is not None and was.owner:
-            if was.owner[0] == Table.PART:
+            if rowkeys.table_of(was.owner) == Table.PART:
                 _abort_part(batch, was.owner)
             else:
                 _abort_version(batch, objects, was.owner, data)
@@ -480,10 +482,10 @@ def _page_changed(batch: WriteBatch, key: bytes, new: bytes | None) -> None:
     if not new:
         batch.drop_or_queue_tombstone(key)
     elif not batch.single_node:
-        row = rowkeys.pending_row(BucketId(key[2:34]), DataId(key[34:50]))
+        row = rowkeys.pending_row(rowkeys.bucket_of(key), rowkeys.data_id_of(key))
         pending = batch.get(row)
         if pending is not None and Pending.decode(pending).state is PendingState.REMOVED:
-            batch.cascade(BucketId(key[2:34]), DataId(key[34:50]), CascadeKind.DATA, row)
+            batch.cascade(rowkeys.bucket_of(key), rowkeys.data_id_of(key), CascadeKind.DATA, row)
 
 
 def _block_ref_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes | None) -> None:
@@ -500,9 +502,12 @@ def _block_ref_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: by
         batch.queue_tombstone(key)
     if not was_deleted and not any(
         not BlockRef.decode(value).deleted
-        for _, value in batch.siblings(key[:-16], batch.view.with_prefix(key[:-16]))
+        for _, value in batch.siblings(
+            rowkeys.block_refs_prefix_of(key),
+            batch.view.with_prefix(rowkeys.block_refs_prefix_of(key)),
+        )
     ):
-        batch.rows.update(deletion_rows(BlockHash(key[2:-16]), batch.now_ms * 1000))
+        batch.rows.update(deletion_rows(rowkeys.block_of(key), batch.now_ms * 1000))
 
 
 def _upload_changed(
@@ -512,7 +517,7 @@ def _upload_changed(
     old: bytes | None,
     new: bytes | None,
 ) -> None:
-    bucket = BucketId(key[2:34])
+    bucket = rowkeys.bucket_of(key)
     upload = rowkeys.upload_id_of(key)
     was = None if old is None else Upload.decode(old).state
     was_open = was is not None and was <= UploadState.FENCED
@@ -540,7 +545,7 @@ def _part_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes |
     In a cluster the deletion waits until the newest row can no longer be aborted (see
     core/workers/table/cascade.py).
     """
-    bucket = BucketId(key[2:34])
+    bucket = rowkeys.bucket_of(key)
     was = UploadPart.decode(old) if old else None
     now = UploadPart.decode(new) if new else None
     if was is None and now is not None and not _mark_data_done(batch, bucket, now.data, key):
@@ -552,7 +557,7 @@ def _part_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes |
         if batch.rows[key] is not None:
             batch.drop_or_queue_tombstone(key)
         return
-    number_prefix = key[: -rowkeys.TIMESTAMP_BYTES]
+    number_prefix = rowkeys.part_number_prefix_of(key)
     rows = {
         row: value
         for keys, values in batch.view.scan(number_prefix, rowkeys.after_prefix(number_prefix))

@@ -10,15 +10,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from garage_lite.core.ids import VERSION_ID_BYTES, BucketId
+from garage_lite.core.ids import BucketId
 from garage_lite.core.model.counters import add_to_encoded
 from garage_lite.core.model.objects import Supersedes, VersionKind, decode_summary
 from garage_lite.core.model.rowkeys import (
-    TIMESTAMP_BYTES,
+    BUCKET_ID,
+    OBJECT_PREFIX,
+    TABLE_AT,
     Table,
     counter_row,
     inline_row,
     timestamp_of,
+    trailing_id_of,
 )
 from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Change, Update
 from garage_lite.core.table.write_batch import WriteBatch
@@ -36,7 +39,7 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     Return False if the write does not qualify; the caller must then discard the batch's rows.
     Raises StorageFailed.
     """
-    bucket = BucketId(changes[0].key[2:34] if changes else b"")
+    bucket = BucketId(changes[0].key[BUCKET_ID] if changes else b"")
     seen_prefixes: set[bytes] = set()
     inline_key = None
     objects = total_bytes = 0
@@ -49,11 +52,11 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
             inline_key = None
             continue
         # Writes carry the newest-timestamp row until it is durable.
-        if key[0] >= FIRST_LOCAL_TABLE:
+        if key[TABLE_AT] >= FIRST_LOCAL_TABLE:
             batch.rows[key] = value or None
             continue
-        prefix = key[:-TIMESTAMP_BYTES]
-        if key[0] != _OBJECT or key[2:34] != bucket or prefix in seen_prefixes:
+        prefix = key[OBJECT_PREFIX]
+        if key[TABLE_AT] != _OBJECT or key[BUCKET_ID] != bucket or prefix in seen_prefixes:
             return False
         seen_prefixes.add(prefix)
         kind, size, floor = decode_summary(value)
@@ -68,7 +71,7 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
         if existing := batch.view.with_prefix(prefix, 2):
             old_key, old_value = existing[0]
             kind, size, _ = decode_summary(old_value)
-            is_older = old_key > key and old_key[-VERSION_ID_BYTES:] != key[-VERSION_ID_BYTES:]
+            is_older = old_key > key and not old_key.endswith(trailing_id_of(key))
             if len(existing) > 1 or kind is None or floor is not _ALL or not is_older:
                 return False
             batch.drop_data(bucket, kind, old_key)

@@ -31,7 +31,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import CallerError, OperationAborted, Unavailable
-from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
@@ -39,8 +39,11 @@ from garage_lite.core.model.rowkeys import (
     Table,
     VersionTimestamp,
     ballot_row,
+    bucket_of,
     catalog_row,
+    encoded_timestamp_of,
     object_row,
+    table_of,
     timestamp_of,
     undecided_row,
 )
@@ -70,7 +73,7 @@ version, and raises a CallerError to reject the write."""
 
 def name_of(row_key: bytes) -> bytes:
     """Return the suffix that identifies an object row among the rows of its key."""
-    return row_key[-TIMESTAMP_BYTES:]
+    return encoded_timestamp_of(row_key)
 
 
 def is_late(stamp: VersionTimestamp, others: Iterable[VersionTimestamp]) -> bool:
@@ -93,7 +96,7 @@ def successor_of(versions: Iterable[VersionTimestamp], id_: VersionId) -> Versio
 
 def versions_in(rows: Mapping[bytes, bytes]) -> list[ObjectVersion]:
     """Return the versions among the rows of one key, newest first."""
-    keys = sorted(key for key in rows if key[0] == Table.OBJECT)
+    keys = sorted(key for key in rows if table_of(key) == Table.OBJECT)
     return [ObjectVersion.decode(timestamp_of(key), rows[key]) for key in keys]
 
 
@@ -116,7 +119,7 @@ def conditional_write(
     A proposer that finishes this proposal has its preconditions checked again, so nothing is chosen
     in a bucket that a deletion has meanwhile found empty.
     """
-    exists = bucket_exists(BucketId(prefix[2:34]))
+    exists = bucket_exists(bucket_of(prefix))
     preconditions = ((int(exists.kind), exists.key, exists.value), *(conditions or ()))
 
     def change(known: QuorumState, ballot: Ballot) -> PaxosResult[ObjectVersion | CallerError]:
@@ -213,7 +216,7 @@ def undecided_rows(register: bytes, proposal: Proposal) -> list[bytes]:
     """Return the key of the UNDECIDED row that marks the accepted proposal, unless it is empty."""
     if proposal.rows:
         key, value = proposal.rows[0]
-        if key[0] == Table.OBJECT and ObjectVersion.decode(timestamp_of(key), value).removed:
+        if table_of(key) == Table.OBJECT and ObjectVersion.decode(timestamp_of(key), value).removed:
             # Readers already know the removed row. Sort the marker above all versions so that they
             # notice it.
             return [undecided_row(register + bytes(TIMESTAMP_BYTES))]
@@ -299,7 +302,9 @@ def rows_to_carry(known: QuorumState) -> Rows:
     newest = live_versions(versions_in(known.rows))[:1]
     rows = {}
     for key in known.divergent:
-        if key[0] == Table.OBJECT and not (newest and timestamp_of(key) < newest[0].timestamp):
+        if table_of(key) == Table.OBJECT and not (
+            newest and timestamp_of(key) < newest[0].timestamp
+        ):
             rows[key] = known.rows[key]
     for inline in list(inline_rows(rows)):
         if inline in known.rows:

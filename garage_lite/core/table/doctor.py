@@ -30,9 +30,9 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
-    TIMESTAMP_BYTES,
     Table,
     block_ref_row,
+    bucket_of,
     counter_row,
     end_of_page,
     inline_row,
@@ -40,8 +40,11 @@ from garage_lite.core.model.rowkeys import (
     k2v_partition_key_of,
     k2v_prefix_of,
     object_name_of,
+    object_prefix_of,
     pages_prefix,
     part_lists_prefix,
+    rest_of,
+    table_of,
     timestamp_of,
 )
 from garage_lite.core.model.settings import Setting
@@ -56,11 +59,11 @@ _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
 
 Decoder = Callable[[bytes, bytes], Any]
 _DECODERS: Final[Mapping[int, Decoder]] = {
-    Table.BUCKET: lambda key, value: Bucket.decode(BucketId(key[2:]), value),
+    Table.BUCKET: lambda key, value: Bucket.decode(bucket_of(key), value),
     Table.ALIAS: lambda key, value: Alias.decode(value),
-    Table.KEY: lambda key, value: AccessKey.decode(key[2:].decode(), value),
-    Table.TOKEN: lambda key, value: AdminToken.decode(key[2:].decode(), value),
-    Table.SETTING: lambda key, value: (key[2:].decode(), Setting.decode(value))[1],
+    Table.KEY: lambda key, value: AccessKey.decode(rest_of(key).decode(), value),
+    Table.TOKEN: lambda key, value: AdminToken.decode(rest_of(key).decode(), value),
+    Table.SETTING: lambda key, value: (rest_of(key).decode(), Setting.decode(value))[1],
     Table.OBJECT: lambda key, value: ObjectVersion.decode(timestamp_of(key), value),
     Table.UPLOAD: lambda key, value: Upload.decode(value),
     Table.PART: lambda key, value: UploadPart.decode(value),
@@ -170,7 +173,7 @@ class _RowChecker:
         self._counts = Counts()
 
     def row(self, key: bytes, value: bytes) -> None:
-        table = key[0] if key else 0
+        table = table_of(key) if key else 0
         self._counted[table] += 1
         decoder = _DECODERS.get(table)
         if decoder is None or (not value and table in EMPTY_IS_REMOVED):
@@ -178,20 +181,20 @@ class _RowChecker:
         try:
             decoded = decoder(key, value)
         except (StorageFailed, ValueError, TypeError, LookupError) as error:
-            where = f"row {key[:40].hex()}"
+            where = f"row {key.hex()[:80]}"
             name = TABLE_NAMES.get(table, f"{table:#x}")
             self._findings.damage("row", where, f"of table {name}: {_describe(error)}")
             return
         if table == Table.ALIAS:
             self._learn_name(key, decoded)
         elif table == Table.COUNTER:
-            self._counters[key[2:]] = decoded
+            self._counters[rest_of(key)] = decoded
         elif table == Table.OBJECT:
             self._version(key, decoded)
         elif table == Table.K2V_ITEM:
             self._item(key, decoded)
         elif table in _UNFINISHED:
-            self._count(key[2:34], _UNFINISHED[table](decoded))
+            self._count(bucket_of(key), _UNFINISHED[table](decoded))
 
     def _count(self, bucket: bytes, more: Counters) -> None:
         self._recounted[bucket] = self._recounted.get(bucket, Counters()).plus(more)
@@ -199,7 +202,7 @@ class _RowChecker:
     def _learn_name(self, key: bytes, alias: Alias) -> None:
         target = alias.target.value
         if target is not None and len(self._names) < _ALIASES_MAX:
-            self._names.setdefault(bytes(target), key[2:].decode(errors="replace"))
+            self._names.setdefault(bytes(target), rest_of(key).decode(errors="replace"))
 
     def _item(self, key: bytes, item: Item) -> None:
         prefix = k2v_prefix_of(key)
@@ -220,20 +223,20 @@ class _RowChecker:
             return  # An unreadable row is reported elsewhere.
         if recorded != counts:
             own = k2v_partition_key_of(row).decode("utf-8", "backslashreplace")
-            where = f"{self._bucket(row[2:34])}/{own}"
+            where = f"{self._bucket(bucket_of(row))}/{own}"
             text = f"its counters say {recorded.entries} K2V items, there are {counts.entries}"
             self._findings.damage("counter", where, text)
             if len(self._corrections) < WANTED_MAX:
                 self._corrections.append((row, counts.encode()))
 
     def _version(self, key: bytes, version: ObjectVersion) -> None:
-        prefix = key[:-TIMESTAMP_BYTES]
+        prefix = object_prefix_of(key)
         if prefix != self._prefix:
             self._prefix, self._newer, self._is_first = prefix, LiveVersionFilter(), True
         self._newest = max(self._newest, version.timestamp.clock)
         if not self._newer.admit(version):
             return
-        bucket = BucketId(key[2:34])
+        bucket = bucket_of(key)
         is_object = self._is_first and version.has_data
         self._count(bucket, Counters(objects=int(is_object), total_bytes=version.size))
         self._is_first = False
@@ -297,7 +300,7 @@ class _RowChecker:
         self._findings.damage(check, self._name(key), text)
 
     def _name(self, key: bytes) -> str:
-        bucket = key[2:34]
+        bucket = bucket_of(key)
         name = object_name_of(key).decode("utf-8", "backslashreplace")
         return f"{self._bucket(bucket)}/{name}"
 

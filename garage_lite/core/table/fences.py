@@ -11,13 +11,15 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from garage_lite.core.errors import Fenced, GivenUp
-from garage_lite.core.ids import BucketId, DataId
+from garage_lite.core.ids import DataId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, is_without_blocks
 from garage_lite.core.model.rowkeys import (
     Table,
+    bucket_of,
     object_name_of,
     pending_row,
+    table_of,
     timestamp_of,
     upload_row,
 )
@@ -34,10 +36,10 @@ def fence_against(row: Update, get: Get) -> PendingState | UploadState | None:
     Return None if there is no conflict. A version that is already aborted here also yields REMOVED,
     so that a sender that considers it live does not count this replica as agreeing.
     """
-    table = row.key[0]
+    table = table_of(row.key)
     if table == Table.OBJECT and is_without_blocks(row.value):
         return None
-    bucket = BucketId(row.key[2:34])
+    bucket = bucket_of(row.key)
     if table == Table.OBJECT:
         version = ObjectVersion.decode(timestamp_of(row.key), row.value)
         if version.aborted or version.kind not in (VersionKind.BLOCKS, VersionKind.MULTIPART):
@@ -70,9 +72,9 @@ def is_contested(change: Change, view: View) -> bool:
 
     The proposal may already be chosen, so the replica rejects the fence however it arrives.
     """
-    if not isinstance(change, Update) or change.key[0] not in (Table.PENDING, Table.UPLOAD):
+    if not isinstance(change, Update) or table_of(change.key) not in (Table.PENDING, Table.UPLOAD):
         return False
-    fence = _data_fence if change.key[0] == Table.PENDING else _upload_fence
+    fence = _data_fence if table_of(change.key) == Table.PENDING else _upload_fence
     state = fence(change.value)
     return (state is PendingState.FENCED or state is UploadState.FENCED) and is_undecided(
         change.key, view

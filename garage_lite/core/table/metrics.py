@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, Labels
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import TABLE_AT, Table, table_of
 
 TABLE_NAMES: Final[Mapping[int, str]] = {
     Table.BUCKET: "bucket_v2",
@@ -65,7 +65,7 @@ class TableMetrics:
     def record_changes(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         """Count rows changed on this node. A value of None is a removal."""
         for key, value in rows:
-            labels = _LABELS.get(key[0])
+            labels = _LABELS.get(key[TABLE_AT])
             if labels is not None:
                 (self.removals if value is None else self.updates).add(labels)
 
@@ -76,4 +76,4 @@ class TableMetrics:
         key."""
         end = peer.hex()[:16]
         for row in rows:
-            counter.add((TABLE_NAMES.get(row[0][0], "unknown"), end))
+            counter.add((TABLE_NAMES.get(table_of(row[0]), "unknown"), end))

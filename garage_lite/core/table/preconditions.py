@@ -24,16 +24,19 @@ from garage_lite.core.errors import (
     Undecided,
     VersioningChanged,
 )
-from garage_lite.core.ids import VERSION_ID_BYTES, BucketId
+from garage_lite.core.ids import BucketId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, BucketState, DeletionPhase
 from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
     Table,
     after_prefix,
+    bucket_prefix_of,
     bucket_state_row,
     catalog_row,
+    part_identity_of,
+    rest_of,
     timestamp_of,
+    trailing_id_of,
     undecided_row,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
@@ -111,7 +114,7 @@ def is_undecided(key: bytes, view: View) -> bool:
 
     Such a proposal may already be chosen. `key` must end with the id of the data or upload.
     """
-    id_, start = key[-VERSION_ID_BYTES:], undecided_row(key[:_BUCKET_PREFIX_BYTES])
+    id_, start = trailing_id_of(key), undecided_row(bucket_prefix_of(key))
     batches = view.scan(start, after_prefix(start))
     return any(timestamp_of(undecided).id == id_ for keys, _ in batches for undecided in keys)
 
@@ -119,7 +122,7 @@ def is_undecided(key: bytes, view: View) -> bool:
 def _check_row(check: Precondition, row: bytes | None, single_node: bool) -> None:
     kind, key = check.kind, check.key
     if kind in (PreconditionKind.BUCKET_EXISTS, PreconditionKind.NOT_IN_DELETION_PHASE):
-        bucket = _bucket(BucketId(key[2:]), row) if row else None
+        bucket = _bucket(BucketId(rest_of(key)), row) if row else None
         if (bucket is None and single_node) or (bucket and bucket.deleted):
             raise NoSuchBucket
         if bucket and bucket.deletion_attempts:
@@ -148,7 +151,7 @@ def _check_row(check: Precondition, row: bytes | None, single_node: bool) -> Non
 
 def _check_versioning(check: Precondition, view: View) -> None:
     """Check both the bucket state row and the bucket row, since either may have arrived first."""
-    if _is_changed(check, view.get(check.key), view.get(_BUCKETS + check.key[2:])):
+    if _is_changed(check, view.get(check.key), view.get(_BUCKETS + rest_of(check.key))):
         raise VersioningChanged
 
 
@@ -157,7 +160,9 @@ def _is_changed(check: Precondition, state: bytes | None, row: bytes | None) -> 
     known_us = int.from_bytes(check.value, "big")
     if state and BucketState.decode(state).versioning.timestamp_us > known_us:
         return True
-    return bool(row and _bucket(BucketId(check.key[2:]), row).versioning.timestamp_us > known_us)
+    return bool(
+        row and _bucket(BucketId(rest_of(check.key)), row).versioning.timestamp_us > known_us
+    )
 
 
 @functools.lru_cache(maxsize=16)
@@ -189,14 +194,12 @@ def _check_parts(check: Precondition, view: View) -> None:
     }
     for keys, values in view.scan(check.key, after_prefix(check.key)):
         for key, value in zip(keys, values, strict=True):
-            end = _part_identity(key)
+            end = part_identity_of(key)
             # The newest row of a part number sorts first.
             if value and end < listed.get(end[:2], b""):
                 raise OperationAborted
 
 
-_BUCKET_PREFIX_BYTES: Final = 34
-"""Length of the table, partition and bucket at the start of a row key."""
 _PART_BYTES: Final = 12
 """Bytes that identify a part row: its number, its clock value, and enough of its id to distinguish
 two parts written in the same microsecond. A proposal may store 10,000 of them."""
@@ -232,11 +235,5 @@ def _versioning_known(bucket: BucketId, known_us: int) -> Precondition:
 def parts_not_replaced(prefix: bytes, part_rows: Iterable[bytes]) -> Precondition:
     """Return the precondition that no part in `part_rows` (one row key per number) was replaced."""
     return Precondition(
-        PreconditionKind.NOT_REPLACED, prefix, b"".join(map(_part_identity, part_rows))
+        PreconditionKind.NOT_REPLACED, prefix, b"".join(map(part_identity_of, part_rows))
     )
-
-
-def _part_identity(key: bytes) -> bytes:
-    start = len(key) - SUFFIX_BYTES[Table.PART]
-    # The successor counter is skipped because parts never use it.
-    return key[start : start + 10] + key[start + 12 : start + 14]

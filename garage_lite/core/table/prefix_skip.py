@@ -19,20 +19,20 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import (
-    KEY_END,
     SUFFIX_BYTES,
     Table,
     after_prefix,
+    bucket_prefix_of,
     escape,
+    object_name_of_prefix,
+    table_of,
     timestamp_of,
-    unescape,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.table.read_merge import MergedRead, ReadResponse, SkippedRange
 
 SKIPPABLE_TABLES: Final = (Table.OBJECT, Table.UPLOAD)
 """The tables that support common-prefix skipping."""
-_BUCKET_PREFIX_BYTES: Final = 34
 """Length of the table, partition and bucket at the start of a row key."""
 
 
@@ -67,7 +67,7 @@ class PrefixSkipper:
         self.resume = start
         self.done = False
         self._fold = fold
-        self._table = Table(start[0])
+        self._table = Table(table_of(start))
         self._suffix = SUFFIX_BYTES[self._table]
         self._most = most
         self._size = 0
@@ -117,11 +117,11 @@ class PrefixSkipper:
         return version.has_data
 
     def _group_of(self, stem: bytes) -> bytes | None:
-        name = unescape(stem[_BUCKET_PREFIX_BYTES : -len(KEY_END)])
+        name = object_name_of_prefix(stem)
         cut = name.find(self._fold.delimiter, self._fold.prefix_bytes)
         if cut < 0:
             return None
-        return stem[:_BUCKET_PREFIX_BYTES] + escape(name[: cut + len(self._fold.delimiter)])
+        return bucket_prefix_of(stem) + escape(name[: cut + len(self._fold.delimiter)])
 
     def response(self, undecided: Sequence[bytes]) -> ReadResponse:
         """Return the response. `undecided` must cover the whole range and predate the first row

@@ -12,13 +12,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
-from garage_lite.core.ids import BucketId
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, prunable_versions
 from garage_lite.core.model.rowkeys import (
-    TIMESTAMP_BYTES,
+    OBJECT_PREFIX,
+    TABLE_AT,
     Table,
     after_prefix,
+    bucket_of,
     inline_row,
     object_row,
     part_lists_prefix,
@@ -171,8 +172,8 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
     """
     by_name: dict[bytes, list[bytes]] = {}
     for key in rows:
-        if key[0] == Table.OBJECT and key[:-TIMESTAMP_BYTES] >= start:
-            by_name.setdefault(key[:-TIMESTAMP_BYTES], []).append(key)
+        if key[TABLE_AT] == Table.OBJECT and key[OBJECT_PREFIX] >= start:
+            by_name.setdefault(key[OBJECT_PREFIX], []).append(key)
     for prefix, keys in by_name.items():
         if len(keys) > 1:
             keys.sort()
@@ -185,10 +186,10 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
 def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:
     """Yield the keys of the inline rows that belong to the object rows in `rows`."""
     for key, value in rows.items():
-        if key[0] == Table.OBJECT:
+        if key[TABLE_AT] == Table.OBJECT:
             version = ObjectVersion.decode(timestamp_of(key), value)
             if version.kind is VersionKind.INLINE and not version.removed:
-                yield inline_row(BucketId(key[2:34]), version.id)
+                yield inline_row(bucket_of(key), version.id)
 
 
 def rows_of_version(row: Update) -> tuple[bytes, bytes]:
@@ -196,9 +197,9 @@ def rows_of_version(row: Update) -> tuple[bytes, bytes]:
 
     These are its inline data or its part lists. If it has neither, return two empty keys.
     """
-    if row.key[0] == Table.OBJECT:
+    if row.key[TABLE_AT] == Table.OBJECT:
         version = ObjectVersion.decode(timestamp_of(row.key), row.value)
-        bucket = BucketId(row.key[2:34])
+        bucket = bucket_of(row.key)
         if version.kind is VersionKind.INLINE and not version.removed:
             inline = inline_row(bucket, version.id)
             return inline, inline + b"\x00"

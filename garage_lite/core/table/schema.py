@@ -21,7 +21,7 @@ from garage_lite.core.model.block_lists import BlockRef, Pending
 from garage_lite.core.model.buckets import Alias, Bucket, BucketState
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, timestamp_of
+from garage_lite.core.model.rowkeys import TABLE_AT, Table, rest_of, timestamp_of
 from garage_lite.core.model.settings import Setting
 from garage_lite.core.model.uploads import Upload, UploadPart
 
@@ -87,7 +87,7 @@ def _block_ref(key: bytes, old: bytes, new: bytes) -> bytes:
 
 
 def _bucket(key: bytes, old: bytes, new: bytes) -> bytes:
-    bucket = BucketId(key[2:])
+    bucket = BucketId(rest_of(key))
     return Bucket.decode(bucket, old).merge(Bucket.decode(bucket, new)).encode()
 
 
@@ -96,12 +96,12 @@ def _alias(key: bytes, old: bytes, new: bytes) -> bytes:
 
 
 def _key(key: bytes, old: bytes, new: bytes) -> bytes:
-    name = key[2:].decode()
+    name = rest_of(key).decode()
     return AccessKey.decode(name, old).merge(AccessKey.decode(name, new)).encode()
 
 
 def _token(key: bytes, old: bytes, new: bytes) -> bytes:
-    token_id = key[2:].decode()
+    token_id = rest_of(key).decode()
     return AdminToken.decode(token_id, old).merge(AdminToken.decode(token_id, new)).encode()
 
 
@@ -151,13 +151,13 @@ older row. Readers never see it."""
 
 def is_local(key: bytes) -> bool:
     """Return whether the row is local to this node. Local rows are never merged or sent."""
-    return key[0] >= FIRST_LOCAL_TABLE
+    return key[TABLE_AT] >= FIRST_LOCAL_TABLE
 
 
 def is_catalog(key: bytes) -> bool:
     """Return whether the row is in the catalog (buckets, aliases, access keys, tokens, settings),
     which every node stores."""
-    return key[0] < Table.OBJECT
+    return key[TABLE_AT] < Table.OBJECT
 
 
 def merge_rows(key: bytes, old: bytes | None, new: bytes) -> bytes:
@@ -167,7 +167,7 @@ def merge_rows(key: bytes, old: bytes | None, new: bytes) -> bytes:
     """
     if old is None or old == new or is_local(key):
         return new
-    merge = _MERGES.get(key[0])
+    merge = _MERGES.get(key[TABLE_AT])
     if merge is None:
-        raise InvariantBroken(f"table {key[0]:#x} has no merge")
+        raise InvariantBroken(f"table {key[TABLE_AT]:#x} has no merge")
     return merge(key, old, new)

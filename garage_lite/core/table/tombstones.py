@@ -16,7 +16,14 @@ from typing import Final
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, local_row, timestamp_of
+from garage_lite.core.model.rowkeys import (
+    Table,
+    due_us_of,
+    local_row,
+    queued_item_of,
+    table_of,
+    timestamp_of,
+)
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED, Update
 
@@ -27,12 +34,11 @@ further one this much later, when there is usually nothing left to do."""
 RETRY_US: Final = 600_000_000
 _FIRST: Final = b"\x01"
 _AGAIN: Final = b"\x02"
-_KEY_AT: Final = 10
 
 
 def is_tombstone_row(key: bytes, value: bytes) -> bool:
     """Return whether the row only records a removal."""
-    match key[0]:
+    match table_of(key):
         case Table.OBJECT:
             version = ObjectVersion.decode(timestamp_of(key), value)
             return version.removed or not version.has_data
@@ -56,7 +62,7 @@ def due_before(now_us: int) -> tuple[bytes, bytes]:
 
 def row_of(todo: bytes) -> bytes:
     """Return the key of the tombstone that a queue entry refers to."""
-    return todo[_KEY_AT:]
+    return queued_item_of(todo)
 
 
 def postpone_until_turn(todo: bytes, value: bytes, turn: int) -> list[Update]:
@@ -66,7 +72,7 @@ def postpone_until_turn(todo: bytes, value: bytes, turn: int) -> list[Update]:
     """
     if value != _FIRST or turn == 0:
         return []
-    return _postpone(todo, int.from_bytes(todo[2:_KEY_AT], "big") + turn * STAGGER_US)
+    return _postpone(todo, due_us_of(todo) + turn * STAGGER_US)
 
 
 def postpone_for_retry(todo: bytes, now_us: int) -> list[Update]:

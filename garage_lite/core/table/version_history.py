@@ -29,6 +29,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
 from garage_lite.core.model.rowkeys import (
+    OBJECT_PREFIX,
     TIMESTAMP_BYTES,
     deep_version_row,
     object_row_of,
@@ -187,9 +188,7 @@ def lookup_versions(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]
     rows: dict[bytes, bytes] = {}
     omitted: list[bytes] = []
     room = ROWS_RESPONSE_BYTES_MAX
-    requested = [(prefix, b"") for prefix in prefixes] + [
-        (key[:-TIMESTAMP_BYTES], key) for key in keys
-    ]
+    requested = [(prefix, b"") for prefix in prefixes] + [(key[OBJECT_PREFIX], key) for key in keys]
     for prefix, key in requested:
         if key:
             found = [(key, value)] if (value := view.get(key)) else []
@@ -210,7 +209,7 @@ def group_by_object(merged: MergedRead[NodeId], prefixes: Sequence[bytes]) -> di
     """
     found: dict[bytes, Rows] = {prefix: [] for prefix in prefixes}
     for key, value in sorted(merged.rows.items()):
-        found.setdefault(key[:-TIMESTAMP_BYTES], []).append((key, value))
+        found.setdefault(key[OBJECT_PREFIX], []).append((key, value))
     for key in merged.undecided:
-        found.pop(key[:-TIMESTAMP_BYTES], None)
+        found.pop(key[OBJECT_PREFIX], None)
     return found

@@ -12,7 +12,7 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import VersionKind
-from garage_lite.core.model.rowkeys import CascadeKind, Table
+from garage_lite.core.model.rowkeys import TABLE_AT, CascadeKind, Table
 from garage_lite.core.table.schema import View
 
 CASCADE_DELAY_MS: Final = BLOCK_DELETE_DELAY_MS // 2
@@ -38,7 +38,7 @@ class WriteBatch:
     """The keys in `rows` that the changes named directly, by bloom prefix."""
 
     def put(self, key: bytes, value: bytes | None) -> None:
-        suffix = rowkeys.SUFFIX_BYTES.get(key[0])
+        suffix = rowkeys.SUFFIX_BYTES.get(key[TABLE_AT])
         if suffix:
             self.by_prefix.setdefault(key[:-suffix], []).append(key)
         self.rows[key] = value
@@ -76,7 +76,7 @@ class WriteBatch:
         due_us = 0
         if not self.single_node:
             data = kind in (CascadeKind.DATA, CascadeKind.PARTS)
-            read = CASCADE_DELAY_MS if data and cause[0] == Table.OBJECT else 0
+            read = CASCADE_DELAY_MS if data and rowkeys.table_of(cause) == Table.OBJECT else 0
             fence = FENCE_DELAY_MS if kind == CascadeKind.FENCE else 0
             due_us = (self.now_ms + read + fence) * 1000
         self.rows[rowkeys.cascade_row(bucket, removed, kind, due_us)] = cause

@@ -29,7 +29,7 @@ from garage_lite.core.model.lifecycle import (
 )
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
-    TIMESTAMP_BYTES,
+    OBJECT_PREFIX,
     Table,
     VersionTimestamp,
     after_prefix,
@@ -38,6 +38,7 @@ from garage_lite.core.model.rowkeys import (
     object_name_of,
     object_prefix,
     object_row,
+    table_of,
     timestamp_of,
     upload_id_of,
     upload_name_of,
@@ -194,7 +195,7 @@ class LifecycleScan:
 
         After an error, the rows of the failed step are evaluated again.
         """
-        table = Table.UPLOAD if at is not None and at[0] == Table.UPLOAD else Table.OBJECT
+        table = Table.UPLOAD if at is not None and table_of(at) == Table.UPLOAD else Table.OBJECT
         start = self._starts[table]
         if start:
             step = self._uploads if table is Table.UPLOAD else self._objects
@@ -232,7 +233,7 @@ class LifecycleScan:
         return ScanResult(here, await self._delete(found))
 
     def _evaluate_row(self, key: bytes, value: bytes, now_ms: int, found: _Expired) -> None:
-        stem = key[:-TIMESTAMP_BYTES]
+        stem = key[OBJECT_PREFIX]
         if self._key is None or self._key.stem != stem:
             self._end_key(found)
             name = object_name_of(key)

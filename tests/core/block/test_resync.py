@@ -20,7 +20,6 @@ from garage_lite.core.block.resync import (
     Row,
     after_failure,
     backoff_us,
-    block_of,
     decide,
     decide_handoff,
     deletion_rows,
@@ -35,7 +34,7 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import Table, block_ref_row
+from garage_lite.core.model.rowkeys import Table, block_of, block_ref_row
 
 NOW = 1_700_000_000_000_000
 BLOCK = BlockHash(b"\xab" * 32)

@@ -29,7 +29,7 @@ from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, QuorumNotReached, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import decode_page
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, block_of, data_id_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Change, Update
@@ -161,16 +161,16 @@ def _split_references(rows: Sequence[Change]) -> tuple[list[ReferenceRow], list[
     Each reference is paired with the page in `rows` that lists its block.
     """
     pages = {
-        (row.key[34:50], block.hash): row.key
+        (data_id_of(row.key), block.hash): row.key
         for row in rows
-        if isinstance(row, Update) and row.key[0] == Table.PAGE
+        if isinstance(row, Update) and table_of(row.key) == Table.PAGE
         for block in decode_page(row.value)
     }
     references = []
     others: list[Change] = []
     for row in rows:
-        if isinstance(row, Update) and row.key[0] == Table.BLOCK_REF:
-            named = (row.key[34:], BlockHash(row.key[2:34]))
+        if isinstance(row, Update) and table_of(row.key) == Table.BLOCK_REF:
+            named = (data_id_of(row.key), block_of(row.key))
             references.append(ReferenceRow(row.key, row.value, pages.get(named)))
         else:
             others.append(row)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
-from typing import Final
 
 from garage_lite.core.block.refcount import live_count, references
 from garage_lite.core.block.resync import (
@@ -25,10 +24,8 @@ from garage_lite.core.disk.block.files import BlockFiles
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix
+from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
 from garage_lite.core.table.schema import Update
-
-_BLOCK_OF_REF: Final = slice(2, 34)
 
 
 def _always(block: BlockHash) -> bool:
@@ -88,8 +85,8 @@ class BlockStore:
         start = table if after is None else after_prefix(block_refs_prefix(after))
         for keys, _ in self.tables.durable().scan(start, after_prefix(table)):
             for key in keys:
-                if key[_BLOCK_OF_REF] != after:
-                    after = BlockHash(key[_BLOCK_OF_REF])
+                if key[BLOCK_HASH] != after:
+                    after = BlockHash(key[BLOCK_HASH])
                     yield after
             await asyncio.sleep(0)
 

@@ -33,9 +33,9 @@ from garage_lite.core.cluster.table.messages import (
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.cluster.table.service import LateRow, WriteFlags
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
-from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, NodeId
+from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, block_of, partition_of_row, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.table.preconditions import Precondition
@@ -58,7 +58,7 @@ def quorum_partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list
     active layout version."""
     found = set(lookup.nodes) - {node}
     for key in keys:
-        for one in lookup.write_sets(key[1], data=key[0] == Table.BLOCK_REF):
+        for one in lookup.write_sets(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF):
             if one.needed != 2 or node not in one.nodes:
                 return []
             found.intersection_update(one.nodes)
@@ -159,8 +159,8 @@ class PipelinedCommit:
                 for key in keys:
                     while not store.replica.durable.get(key):
                         await self._block_stored.wait()
-                    if key[0] == Table.BLOCK_REF:
-                        await self._check_file(BlockHash(key[2 : 2 + BLOCK_HASH_BYTES]))
+                    if table_of(key) == Table.BLOCK_REF:
+                        await self._check_file(block_of(key))
         except TimeoutError as error:
             raise Unavailable("the blocks of a write did not come") from error
         finally:

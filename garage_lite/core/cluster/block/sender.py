@@ -39,6 +39,7 @@ from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import StaleLayout, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.model.rowkeys import partition_of_row
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
@@ -92,7 +93,7 @@ class BlockSender:
         lookup = self._layout.lookup
         partition = partition_of(block)
         sets = [*lookup.write_sets(partition, data=True)]
-        for place in {row.key[1] for row in rows}:
+        for place in {partition_of_row(row.key) for row in rows}:
             sets += lookup.write_sets(place)
         owners = set(lookup.block_writers(partition))
         return all(owners == set(one.nodes) for one in sets)

@@ -56,7 +56,13 @@ from garage_lite.core.limits import (
     PENDING_LEASE_MS,
 )
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import Table, ref_check_row
+from garage_lite.core.model.rowkeys import (
+    Table,
+    block_of,
+    block_refs_prefix,
+    ref_check_row,
+    table_of,
+)
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import IncomingStream, RpcReply, RpcRequest, extend_deadline
 from garage_lite.core.ports import Buffer
@@ -90,8 +96,8 @@ _REF_KEY_BYTES: Final = 2 + BLOCK_HASH_BYTES + 16
 _PAGE_KEY_BYTES: Final = 2 + 32 + 16 + 8
 _PENDING_KEY_BYTES: Final = 2 + 32 + 16
 _COMPANION_ROWS: Final = (
-    (bytes((Table.PAGE,)), _PAGE_KEY_BYTES),
-    (bytes((Table.PENDING,)), _PENDING_KEY_BYTES),
+    (Table.PAGE, _PAGE_KEY_BYTES),
+    (Table.PENDING, _PENDING_KEY_BYTES),
 )
 """The table and key length of each kind of row that may accompany references."""
 
@@ -106,7 +112,7 @@ class ReferenceRow(NamedTuple):
 
     @property
     def block(self) -> BlockHash:
-        return BlockHash(self.key[2 : 2 + BLOCK_HASH_BYTES])
+        return block_of(self.key)
 
 
 class BlockService:
@@ -388,10 +394,10 @@ def _references(sent: list[Any], block: BlockHash | None = None) -> list[Referen
                 reference = ReferenceRow(key, value, page)
             case _:
                 raise InvalidArgument("a peer sent what is no reference")
-        fits = len(key) == _REF_KEY_BYTES and key[:2] == bytes((Table.BLOCK_REF, key[2]))
+        fits = len(key) == _REF_KEY_BYTES and key.startswith(block_refs_prefix(block_of(key)))
         if not fits or (block is not None and reference.block != block):
             raise InvalidArgument("a peer sent a row that is no reference to its block")
-        if page is not None and (len(page) != _PAGE_KEY_BYTES or page[0] != Table.PAGE):
+        if page is not None and (len(page) != _PAGE_KEY_BYTES or table_of(page) != Table.PAGE):
             raise InvalidArgument("a peer named a page that can't be")
         BlockRef.decode(value)
         found.append(reference)
@@ -404,7 +410,9 @@ def _companion_rows(sent: list[Any]) -> list[Change]:
     found: list[Change] = []
     for one in sent:
         match one:
-            case [bytes() as key, bytes() as value] if (key[:1], len(key)) in _COMPANION_ROWS:
+            case [bytes() as key, bytes() as value] if (
+                key and (table_of(key), len(key)) in _COMPANION_ROWS
+            ):
                 found.append(Update(key, value))
             case _:
                 raise InvalidArgument("a peer sent a row that does not come with blocks")

@@ -24,6 +24,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
+from garage_lite.core.model.rowkeys import partition_of_row, table_of
 from garage_lite.core.sync.digest import Shard, TableGroup, shard_of
 from garage_lite.core.sync.recovery import RecoveryProgress, recovered
 
@@ -246,6 +247,6 @@ class RecoveryTracker:
 def _shard_to_read(key: bytes) -> Shard | None:
     """Return the shard that a read depends on. Inline data and counters follow their versions."""
     shard = shard_of(key)
-    if shard is None and 0x10 <= key[0] < 0x20:
-        return Shard(TableGroup.METADATA, key[1])
+    if shard is None and 0x10 <= table_of(key) < 0x20:
+        return Shard(TableGroup.METADATA, partition_of_row(key))
     return shard

@@ -32,12 +32,17 @@ from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
+    TABLE_AND_PARTITION,
     TIMESTAMP_BYTES,
     Table,
+    bucket_of,
     in_bucket,
     inline_row,
     local_row,
+    object_prefix_of,
     object_row,
+    partition_of_row,
+    table_of,
     timestamp_of,
 )
 from garage_lite.core.net.rpc.peers import Cluster
@@ -275,7 +280,7 @@ class TableCoordinator:
             if is_local(key):
                 local.append(change)
                 continue
-            key_prefix = key[:2]
+            key_prefix = key[TABLE_AND_PARTITION]
             if key_prefix not in known:
                 known[key_prefix] = parts.setdefault(tuple(_writers(lookup, key)), [])
             known[key_prefix].append(change)
@@ -296,7 +301,7 @@ class TableCoordinator:
 
     async def get(self, key: bytes) -> bytes | None:
         """Return the value of a row. For a counter, return the maximum over its replicas."""
-        table = key[0]
+        table = table_of(key)
         if self._reads_locally(key):
             value = self._replica.durable.get(key)
         elif table == Table.COUNTER:
@@ -327,7 +332,7 @@ class TableCoordinator:
         if self._reads_locally(prefix):
             return self._replica.durable.with_prefix(prefix)
         merged = await self._read(prefix, ReadOp.PREFIX, prefix)
-        hides_empty = prefix[0] in EMPTY_IS_REMOVED
+        hides_empty = table_of(prefix) in EMPTY_IS_REMOVED
         return sorted(row for row in merged.rows.items() if row[1] or not hides_empty)
 
     def cached_version(self, prefix: bytes) -> ObjectVersion | None:
@@ -374,7 +379,7 @@ class TableCoordinator:
         start = in_bucket(Table.OBJECT, bucket)
         merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
         return version_history.group_by_object(
-            merged, prefixes + [key[:-TIMESTAMP_BYTES] for key in keys]
+            merged, prefixes + [object_prefix_of(key) for key in keys]
         )
 
     def scan(
@@ -386,7 +391,7 @@ class TableCoordinator:
         stores `pushed_rows` before it responds, and so checks all later writes against them.
         """
         if self._reads_locally(start):
-            return LocalScan(self._replica.durable.scan(start, end), start[0])
+            return LocalScan(self._replica.durable.scan(start, end), table_of(start))
         return QuorumScan(
             functools.partial(self._page, most=_PAGE_ROWS, pushed_rows=pushed_rows), start, end
         )
@@ -422,7 +427,7 @@ class TableCoordinator:
     ) -> MergedRead[NodeId]:
         tries = 0
         while (merged := await self._read(at, op, *arguments, pushed_rows=pushed_rows)).undecided:
-            registers = {row[:-TIMESTAMP_BYTES] for row in merged.undecided}
+            registers = {object_prefix_of(row) for row in merged.undecided}
             tries = await self._settle(registers, merged.acceptors, tries)
         return merged
 
@@ -529,11 +534,11 @@ def _with_checks(checks: Sequence[Precondition], latest: View, guard: Guard | No
 def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:
     if is_catalog(key):
         return lookup.catalog_write_sets()
-    return lookup.write_sets(key[1], data=key[0] == Table.BLOCK_REF)
+    return lookup.write_sets(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF)
 
 
 def _readers(lookup: Lookup, key: bytes) -> NodeSet:
-    readers = lookup.read_set(key[1], data=key[0] == Table.BLOCK_REF)
+    readers = lookup.read_set(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF)
     if readers is None:
         raise QuorumNotReached("no cluster layout was applied yet")
     return readers
@@ -547,7 +552,7 @@ def _current(prefix: bytes, rows: Sequence[Row]) -> tuple[bytes, bytes | None]:
     alive = live_versions([ObjectVersion.decode(timestamp_of(key), value) for key, value in rows])
     if not alive:
         return prefix + b"\xff" * TIMESTAMP_BYTES, None
-    inline = inline_row(BucketId(prefix[2:34]), alive[0].id)
+    inline = inline_row(bucket_of(prefix), alive[0].id)
     has_inline = alive[0].kind is VersionKind.INLINE
     return object_row(prefix, alive[0].timestamp), inline if has_inline else None
 
@@ -576,19 +581,19 @@ class TimedTableCoordinator(TableCoordinator):
         try:
             return await TableCoordinator.get(self, key)
         finally:
-            self._record_read(key[0], self._time() - begun)
+            self._record_read(table_of(key), self._time() - begun)
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
         begun = self._time()
         try:
             return await TableCoordinator.with_prefix(self, prefix)
         finally:
-            self._record_read(prefix[0], self._time() - begun)
+            self._record_read(table_of(prefix), self._time() - begun)
 
     def cached_version(self, prefix: bytes) -> ObjectVersion | None:
         version = self.version_cache.get(prefix)
         if version is not None:
-            self._record_read(prefix[0], 0.0)
+            self._record_read(table_of(prefix), 0.0)
         return version
 
     async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
@@ -596,14 +601,14 @@ class TimedTableCoordinator(TableCoordinator):
         try:
             return await TableCoordinator.versions(self, prefix, named)
         finally:
-            self._record_read(prefix[0], self._time() - begun)
+            self._record_read(table_of(prefix), self._time() - begun)
 
     async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         begun = self._time()
         try:
             return await super().folded(start, end, fold, most)
         finally:
-            self._record_read(start[0], self._time() - begun)
+            self._record_read(table_of(start), self._time() - begun)
 
     def scan(
         self, start: bytes, end: bytes, *, pushed_rows: Sequence[Update] = ()
@@ -634,7 +639,7 @@ class TimedTableCoordinator(TableCoordinator):
                 offered=offered,
             )
         finally:
-            tables = {change.key[0] for change in changes}
+            tables = {table_of(change.key) for change in changes}
             self.rows.counts.record_write(tables, self._time() - begun)
 
 
@@ -647,7 +652,7 @@ class _TimedBatches:
 
     def __init__(self, batches: AsyncIterator[Batch], start: bytes, counts: TableMetrics) -> None:
         self._batches = batches
-        self._table = start[0]
+        self._table = table_of(start)
         self._counts = counts
 
     def __aiter__(self) -> _TimedBatches:

@@ -12,7 +12,7 @@ from garage_lite.core.errors import (
     InvalidArgument,
     StorageFailed,
 )
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table
+from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, is_in_table
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.prefix_skip import Delimiter
 from garage_lite.core.table.read_merge import ReadResponse, SkippedRange
@@ -81,7 +81,7 @@ def read_keys(sent: list[Any]) -> list[bytes]:
 
 
 def object_key(key: bytes) -> bytes:
-    if key[:1] != bytes((Table.OBJECT,)) or len(key) <= 2 + TIMESTAMP_BYTES:
+    if not is_in_table(Table.OBJECT, key) or len(key) <= 2 + TIMESTAMP_BYTES:
         raise InvalidArgument("a peer asked for what is no object")
     return key
 

@@ -41,6 +41,11 @@ from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
     ballot_row,
+    catalog_row,
+    is_in_table,
+    partition_of_row,
+    partition_prefix,
+    table_of,
     timestamp_of,
 )
 from garage_lite.core.model.uploads import UploadState
@@ -301,7 +306,7 @@ class PaxosAcceptorService:
     async def _promised(self, register: bytes, state: Acceptor, down_to: bytes) -> Promised:
         """Build the response. The durable rows are at least as new as when the promise was made."""
         covered_to = None
-        if register[0] == Table.OBJECT:
+        if table_of(register) == Table.OBJECT:
             response = await self._rows.read(ReadOp.VERSIONS, register, [], down_to, False)
             rows, covered_to = dict(response.rows), response.covered_to
             for key in list(inline_rows(rows)):
@@ -392,7 +397,7 @@ class PaxosAcceptorService:
 
 def _floor_row(register: bytes) -> bytes:
     """Return the key of the promise floor, an acceptor for the partition's forgotten registers."""
-    return ballot_row(register)[:2]
+    return partition_prefix(Table.BALLOT, partition_of_row(register))
 
 
 def _acceptor_changes(register: bytes, before: Acceptor, after: Acceptor) -> list[Change]:
@@ -416,7 +421,7 @@ def _is_settled(row: Update) -> bool:
 
     Such a version was not chosen, even if it arrived together with a chosen one.
     """
-    if row.key[0] != Table.OBJECT:
+    if table_of(row.key) != Table.OBJECT:
         return True
     return ObjectVersion.decode(timestamp_of(row.key), row.value).order_final
 
@@ -481,8 +486,8 @@ def read_registers(packed: Any) -> list[bytes]:
 
 
 def _register(key: bytes) -> bytes:
-    is_object = key[:1] == bytes((Table.OBJECT,)) and key.endswith(KEY_END) and len(key) > 36
-    if is_object or (key[:2] == bytes((Table.ALIAS, 0)) and len(key) > 2):
+    is_object = is_in_table(Table.OBJECT, key) and key.endswith(KEY_END) and len(key) > 36
+    if is_object or (key.startswith(catalog_row(Table.ALIAS, b"")) and len(key) > 2):
         return key
     raise InvalidArgument("a peer spoke of what is no register")
 

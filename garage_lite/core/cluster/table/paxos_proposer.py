@@ -36,6 +36,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.model.rowkeys import partition_of_row
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.paxos import (
     NEVER,
@@ -241,7 +242,7 @@ def voters(lookup: Lookup, register: bytes) -> Sequence[NodeSet]:
     """Return the acceptor sets of a register."""
     if is_catalog(register):
         return lookup.catalog_write_sets()
-    return lookup.write_sets(register[1])
+    return lookup.write_sets(partition_of_row(register))
 
 
 def rules_of(register: bytes) -> RegisterRules:

@@ -17,7 +17,7 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.block_lists import decode_part_list
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
+    bloom_prefix_of,
     inline_row,
     pages_prefix,
     part_lists_prefix,
@@ -49,13 +49,13 @@ class PrefetchCache:
     def add(self, rows: Iterable[Row]) -> None:
         runs: dict[bytes, list[Row]] = {}
         for row in sorted(rows):
-            runs.setdefault(_start(row[0]), []).append(row)
+            runs.setdefault(bloom_prefix_of(row[0]), []).append(row)
         for start, run in runs.items():
             if self._rows.get(start) is None:
                 self._rows.put(start, run, sum(len(key) + len(value) for key, value in run))
 
     def get(self, key: bytes) -> bytes | None:
-        return dict(self._rows.get(_start(key)) or ()).get(key)
+        return dict(self._rows.get(bloom_prefix_of(key)) or ()).get(key)
 
     def first_rows(self, prefix: bytes) -> list[Row]:
         """Return the first rows of a multi-row list in ascending order, or none if it is not
@@ -64,10 +64,6 @@ class PrefetchCache:
         For `prefix`, see `rowkeys.pages_prefix` and `rowkeys.part_lists_prefix`.
         """
         return self._rows.get(prefix) or []
-
-
-def _start(key: bytes) -> bytes:
-    return key[: len(key) - SUFFIX_BYTES.get(key[0], 0)]
 
 
 def rows_to_prefetch(

@@ -35,7 +35,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_RESPONSE_BYTES_MAX, TRANSACTION_BYTES_MAX
-from garage_lite.core.model.rowkeys import Table, timestamp_of
+from garage_lite.core.model.rowkeys import Table, table_of, timestamp_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock
 from garage_lite.core.quorum import QuorumResult
@@ -161,7 +161,7 @@ class QuorumRows:
         """
         if not written.quorum_responded():
             return False  # Too few replicas have the write.
-        keys = [change.key for change in changes if change.key[0] == Table.OBJECT]
+        keys = [change.key for change in changes if table_of(change.key) == Table.OBJECT]
         known = {node: True for node, late in written.responses.items() if not late}
         elapsed_us = self._clock.monotonic_us() - begun_us
         payload = [lookup.versions[-1], keys, elapsed_us]
@@ -333,7 +333,7 @@ class QuorumRows:
             row.key: row.value
             for rows in companions.values()
             for row in rows
-            if row.key[0] == Table.INLINE
+            if table_of(row.key) == Table.INLINE
         }
 
     async def _fetch_companions(
@@ -357,12 +357,12 @@ class QuorumRows:
 
         for node, response in responses.items():
             missing = [key for key in ranges if key not in found and key in response.rows]
-            inline = [key for key in missing if ranges[key][0][0] == Table.INLINE]
+            inline = [key for key in missing if table_of(ranges[key][0]) == Table.INLINE]
             for at in range(0, len(inline), _INLINE_AT_ONCE):
                 some = {key: ranges[key][0] for key in inline[at : at + _INLINE_AT_ONCE]}
                 got = await held(node, ReadOp.GET, list(some.values()))
                 found.update({k: [Update(row, got[row])] for k, row in some.items() if row in got})
-            listed = [key for key in missing if ranges[key][0][0] != Table.INLINE]
+            listed = [key for key in missing if table_of(ranges[key][0]) != Table.INLINE]
             for at in range(0, len(listed), _LISTS_AT_ONCE):
                 await asyncio.gather(
                     *(fetch_list(node, k) for k in listed[at : at + _LISTS_AT_ONCE])

@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
+from garage_lite.core.model.rowkeys import table_of
 from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun
 from garage_lite.core.table.schema import EMPTY_IS_REMOVED
 
@@ -51,7 +52,7 @@ class QuorumScan:
         self._page = page
         self._start: bytes | None = start
         self._end = end
-        self._hides_empty = start[0] in EMPTY_IS_REMOVED
+        self._hides_empty = table_of(start) in EMPTY_IS_REMOVED
 
     def __aiter__(self) -> QuorumScan:
         return self

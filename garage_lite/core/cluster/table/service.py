@@ -44,10 +44,19 @@ from garage_lite.core.errors import (
     StaleLayout,
 )
 from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
-from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion, live_versions
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, timestamp_of, undecided_row
+from garage_lite.core.model.rowkeys import (
+    Table,
+    bucket_of,
+    object_prefix_of,
+    object_row_of,
+    partition_of_row,
+    table_of,
+    timestamp_of,
+    undecided_row,
+    with_table,
+)
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
@@ -205,7 +214,7 @@ class RowService:
         """
         then_us = self._clock.monotonic_us() - elapsed_us
         for key in keys:
-            prefix = key[:-TIMESTAMP_BYTES]
+            prefix = object_prefix_of(key)
             if not self.knows_newest(key):
                 return False
             if self._arrivals.was_highest(prefix, cas.name_of(key)):
@@ -234,7 +243,7 @@ class RowService:
         references = [
             (change.key, change.value)
             for change in changes
-            if isinstance(change, Update) and change.key[0] == Table.BLOCK_REF
+            if isinstance(change, Update) and table_of(change.key) == Table.BLOCK_REF
         ]
         now_us = self._clock.now_us()
         return [Update(*row) for row in arrival_rows(references, self._replica.latest.get, now_us)]
@@ -245,18 +254,18 @@ class RowService:
         now_us = self._clock.now_us()
         for change in changes:
             key = change.key
-            if key[0] != Table.OBJECT or isinstance(change, Removal):
+            if table_of(key) != Table.OBJECT or isinstance(change, Removal):
                 continue
             clock = timestamp_of(key).clock
             if not too_far_ahead(clock, now_us):
                 self._observe(clock)
             if not new and clock < now_us - MAX_LEAD_US:
                 continue  # No write in flight can concern a row this old.
-            newest_key = self._newest(key[:-TIMESTAMP_BYTES])
+            newest_key = self._newest(object_prefix_of(key))
             is_current = self.knows_newest(key)
             if clock > (before := _clock_of(newest_key)) and is_current:
                 arrived_us = self._clock.monotonic_us()
-                self._arrivals.record(key[:-TIMESTAMP_BYTES], cas.name_of(key), before, arrived_us)
+                self._arrivals.record(object_prefix_of(key), cas.name_of(key), before, arrived_us)
             if not new:
                 continue
             if not is_current:
@@ -275,7 +284,7 @@ class RowService:
         latest = self._replica.latest
         rows = latest.with_prefix(prefix, 1)
         for key, value in latest.with_prefix(undecided_row(prefix), 1):
-            rows.append((prefix[:1] + key[1:], value))
+            rows.append((with_table(table_of(prefix), key), value))
         return min(rows)[0] if rows else None
 
     async def _on_first(self, request: RpcRequest) -> bool:
@@ -301,10 +310,10 @@ class RowService:
         The request was so delayed that all other readers have moved to the new replicas, and the
         rows may have been dropped here.
         """
-        lookup, data = self.layout.lookup, key[0] == Table.BLOCK_REF
+        lookup, data = self.layout.lookup, table_of(key) == Table.BLOCK_REF
         if is_catalog(key) or not lookup.ready:
             return
-        if not lookup.holds(self.layout.node, key[1], data=data):
+        if not lookup.holds(self.layout.node, partition_of_row(key), data=data):
             raise StaleLayout("these rows are held elsewhere")
 
     # --- reading
@@ -390,7 +399,7 @@ class RowService:
     async def _range_skipping_prefixes(
         self, start: bytes, end: bytes, fold: Delimiter, most: int
     ) -> ReadResponse:
-        if self.readable(start)[0] not in SKIPPABLE_TABLES:
+        if table_of(self.readable(start)) not in SKIPPABLE_TABLES:
             raise InvalidArgument("a peer asked to fold what has no names")
         # Read these first, so that a proposal chosen during the scan is in one of the two results.
         undecided = self._undecided(start, end)
@@ -425,19 +434,22 @@ class RowService:
         found: tuple[tuple[bytes, bytes], ...] = ()
         if prefetch and (current := _current(rows)) is not None:
             # Read the current version's data now, while it is certain to exist.
-            found = rows_to_prefetch(view, BucketId(prefix[2:34]), current, prefetch)
+            found = rows_to_prefetch(view, bucket_of(prefix), current, prefetch)
         undecided = view.with_prefix(undecided_row(prefix))
         return ReadResponse(
-            rows, covered_to, tuple(prefix[:1] + key[1:] for key, _ in undecided), found
+            rows,
+            covered_to,
+            tuple(with_table(table_of(prefix), key) for key, _ in undecided),
+            found,
         )
 
     def _undecided(self, start: bytes, end: bytes) -> tuple[bytes, ...]:
         """Return the object rows in a range that this replica accepted and that are still
         undecided."""
-        if start[0] != Table.OBJECT:
+        if table_of(start) != Table.OBJECT:
             return ()
         scanned = self._replica.durable.scan(undecided_row(start), undecided_row(end))
-        return tuple(start[:1] + key[1:] for keys, _ in scanned for key in keys)
+        return tuple(object_row_of(key) for keys, _ in scanned for key in keys)
 
     async def _on_read(self, request: RpcRequest) -> list[Any]:
         match request.payload:

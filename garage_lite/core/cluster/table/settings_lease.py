@@ -406,7 +406,7 @@ def _parse_catalog_rows(rows: Iterable[Any]) -> list[Update]:
     found: list[Update] = []
     for row in rows:
         match row:
-            case [bytes() as key, bytes() as value] if key[1:] and is_catalog(key):
+            case [bytes() as key, bytes() as value] if len(key) > 1 and is_catalog(key):
                 found.append(Update(key, value))
             case _:
                 raise StorageFailed("a peer sent what is no row of settings")

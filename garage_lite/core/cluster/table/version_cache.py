@@ -14,7 +14,7 @@ from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.limits import KIB, MEMORY_VERSIONS
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
+from garage_lite.core.model.rowkeys import object_prefix_of
 
 _ENTRY_BYTES: Final = KIB
 """Memory used by a decoded version and its cache entry, excluding its headers."""
@@ -68,7 +68,7 @@ class VersionCache:
     def invalidate(self, row: bytes) -> None:
         """Drop the entry for an object row that has changed."""
         self.generation += 1
-        self._versions.drop(row[:-TIMESTAMP_BYTES])
+        self._versions.drop(object_prefix_of(row))
 
     def _reset(self) -> None:
         self.generation += 1

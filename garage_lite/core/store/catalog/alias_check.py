@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Alias, Bucket
-from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.model.rowkeys import Table, catalog_row, rest_of
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
     bucket_update,
@@ -25,8 +25,6 @@ from garage_lite.core.store.catalog.bucket_rows import (
     local_aliases_of,
 )
 from garage_lite.core.table.schema import Update, View
-
-_KEY_PREFIX_BYTES = len(catalog_row(Table.BUCKET, b""))
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +78,7 @@ def _rows(view: View, table: Table) -> Iterator[tuple[bytes, bytes]]:
     """Yield each row of the table as (key without the table prefix, value)."""
     for keys, values in view.scan(catalog_row(table, b""), bytes((table + 1, 0))):
         for key, value in zip(keys, values, strict=True):
-            yield key[_KEY_PREFIX_BYTES:], value
+            yield rest_of(key), value
 
 
 def _dangling_aliases(names: _Names, view: View, stamp: int) -> Iterator[tuple[bytes, Update]]:

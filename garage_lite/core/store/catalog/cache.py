@@ -21,10 +21,8 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.buckets import Alias, Bucket
-from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.model.rowkeys import Table, catalog_row, rest_of, table_of
 from garage_lite.core.model.settings import Setting
-
-_KEY_PREFIX_BYTES: int = len(catalog_row(Table.BUCKET, b""))
 
 
 class CatalogCache:
@@ -76,16 +74,16 @@ class CatalogCache:
 
         Rows of other tables are ignored. Raises StorageFailed if the row cannot be decoded.
         """
-        suffix = key[_KEY_PREFIX_BYTES:]
-        if key[0] == Table.BUCKET:
+        table, suffix = table_of(key), rest_of(key)
+        if table == Table.BUCKET:
             self._refresh_bucket(BucketId(suffix), value)
-        elif key[0] == Table.ALIAS:
+        elif table == Table.ALIAS:
             self._refresh_alias(_text(suffix), value)
-        elif key[0] == Table.KEY:
+        elif table == Table.KEY:
             self._refresh_key(_text(suffix), value)
-        elif key[0] == Table.TOKEN:
+        elif table == Table.TOKEN:
             self._refresh_token(_text(suffix), value)
-        elif key[0] == Table.SETTING:
+        elif table == Table.SETTING:
             self._refresh_setting(_text(suffix), value)
 
     def _refresh_bucket(self, bucket_id: BucketId, value: bytes | None) -> None:

@@ -23,7 +23,7 @@ from typing import Final
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, NotFound, OperationAborted
 from garage_lite.core.model.buckets import Alias
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.core.table.cas import AliasChange, AliasWrite, change_alias
 from garage_lite.core.table.schema import Update, View
 
@@ -34,7 +34,7 @@ Edit = Callable[[View, int], Sequence[Update]]
 
 def alias_keys_in(updates: Sequence[Update]) -> list[bytes]:
     """Return the keys of the alias rows among the updates. Each is a Paxos register."""
-    return [update.key for update in updates if update.key[0] == Table.ALIAS]
+    return [update.key for update in updates if table_of(update.key) == Table.ALIAS]
 
 
 async def decide_aliases(
@@ -55,7 +55,7 @@ async def decide_aliases(
             tables.next_timestamp(_alias_timestamp(known.get(first))),
         )
         wanted.update((update.key, update) for update in updates)
-        others = [update for update in updates if update.key[0] != Table.ALIAS]
+        others = [update for update in updates if table_of(update.key) != Table.ALIAS]
         own = [update for update in updates if update.key == first]
         return AliasWrite(own[0] if own else None, others)
 

@@ -22,7 +22,14 @@ from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BUCKET_ID_BYTES, PARTITIONS, BucketId, NodeId
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.k2v import Counts, max_counts
-from garage_lite.core.model.rowkeys import Table, after_prefix, k2v_partition_key_of, k2v_prefix
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_bucket,
+    after_prefix,
+    k2v_partition_key_of,
+    k2v_prefix,
+    partition_of_row,
+)
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.store.k2v.fan_out import FanOut
@@ -33,7 +40,6 @@ INDEX: Final = "k2v/index"
 CALL_SECONDS: Final = 10.0
 ROWS_MAX: Final = 1000
 """Maximum rows per response."""
-_KEY_PREFIX_BYTES: Final = 34
 _SCANS_PER_YIELD: Final = 16
 """Partitions scanned before yielding to the event loop."""
 
@@ -115,7 +121,7 @@ class K2vIndex:
         found = {node: page.counts[name] for node, page in pages.items() if name in page.counts}
         if self._tables.single_node:
             return list(found.values())
-        readers = self._layout.lookup.read_set(k2v_prefix(bucket, name)[1])
+        readers = self._layout.lookup.read_set(partition_of_row(k2v_prefix(bucket, name)))
         owners = readers.nodes if readers is not None else ()
         return [Counts(), *(counts for node, counts in found.items() if node in owners)]
 
@@ -181,7 +187,7 @@ def _rows(view: View, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes, 
     bucket."""
     for keys, values in view.scan(start, end):
         for key, value in zip(keys, values, strict=True):
-            yield key[_KEY_PREFIX_BYTES:], key, value
+            yield after_bucket(key), key, value
 
 
 def _decode_response(payload: Any) -> IndexPage:

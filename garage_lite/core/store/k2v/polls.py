@@ -26,7 +26,13 @@ from garage_lite.core.limits import (
     TRANSACTION_BYTES_MAX,
 )
 from garage_lite.core.model.k2v import Context, Item, SeenMarker
-from garage_lite.core.model.rowkeys import Table, k2v_prefix_of
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_bucket,
+    is_in_table,
+    k2v_prefix_of,
+    partition_of_row,
+)
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.store.k2v.fan_out import GRACE_SECONDS, FanOut
@@ -173,7 +179,9 @@ class Polls:
             return ()
         return list(
             dict.fromkeys(
-                node for one in self._layout.lookup.write_sets(key[1]) for node in one.nodes
+                node
+                for one in self._layout.lookup.write_sets(partition_of_row(key))
+                for node in one.nodes
             )
         )
 
@@ -198,7 +206,9 @@ class Polls:
                 return await self._remote_delta(node, version, bounds, packed, room())
 
             news = await self._fan_out.query(
-                lambda lookup: [lookup.read_set(prefix[1])], question, grace=GRACE_SECONDS
+                lambda lookup: [lookup.read_set(partition_of_row(prefix))],
+                question,
+                grace=GRACE_SECONDS,
             )
         rows = _merge_items(news)
         await self._read_repair(rows, news)
@@ -288,7 +298,7 @@ class Polls:
                 bytes() as marker,
                 bytes() as after,
                 *_,
-            ] if start[:1] == bytes((Table.K2V_ITEM,)) and len(start) > 34:
+            ] if is_in_table(Table.K2V_ITEM, start) and after_bucket(start):
                 self._layout.refuse_stale(request.peer, version)
                 self._tables.rows.readable(start)
                 news = await self._delta_page((start, end), marker, after)

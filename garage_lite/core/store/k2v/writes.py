@@ -34,7 +34,15 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, NodeId
 from garage_lite.core.limits import K2V_ITEM_BYTES_MAX, K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.k2v import DOTS_MAX, TIME_MAX, Context, Item
-from garage_lite.core.model.rowkeys import KEY_END, Table, local_row
+from garage_lite.core.model.rowkeys import (
+    KEY_END,
+    Table,
+    after_bucket,
+    bucket_of,
+    is_in_table,
+    local_row,
+    partition_of_row,
+)
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
@@ -110,7 +118,7 @@ class ItemWriter:
         partitions: dict[int, list[ItemWrite]] = {}
         for write in writes:
             self._check(write)
-            partitions.setdefault(write.key[1], []).append(write)
+            partitions.setdefault(partition_of_row(write.key), []).append(write)
         semaphore = asyncio.Semaphore(CONCURRENT_PARTITIONS_MAX)
 
         async def write_one(partition: int, its: list[ItemWrite]) -> None:
@@ -255,8 +263,8 @@ class ItemWriter:
         match request.payload:
             case [bytes() as bucket, list() as sent, *_] if 0 < len(sent) <= WRITES_MAX:
                 writes = [_decode_write(bucket, one) for one in sent]
-                partition = writes[0].key[1]
-                if any(write.key[1] != partition for write in writes):
+                partition = partition_of_row(writes[0].key)
+                if any(partition_of_row(write.key) != partition for write in writes):
                     raise InvalidArgument("a peer sent items of several partitions")
                 if not self._layout.lookup.holds(self._cluster.node, partition):
                     raise Unavailable("this node does not hold the items")
@@ -297,9 +305,9 @@ def _decode_write(bucket: bytes, sent: Any) -> ItemWrite:
             context = dict(zip(dots[::2], dots[1::2], strict=False))
             if (
                 len(bucket) == BUCKET_ID_BYTES
-                and key[:1] == bytes((Table.K2V_ITEM,))
-                and key[2:34] == bucket
-                and KEY_END in key[34:]
+                and is_in_table(Table.K2V_ITEM, key)
+                and bucket_of(key) == bucket
+                and KEY_END in after_bucket(key)
                 and numbers
                 and len(dots) == 2 * len(context) <= 2 * DOTS_MAX
                 and all(time <= TIME_MAX for time in context.values())

@@ -23,6 +23,7 @@ from garage_lite.core.model.rowkeys import (
     timestamp_of,
     upload_id_of,
     upload_name_of,
+    version_id_of,
 )
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 
@@ -68,7 +69,7 @@ async def _users_in(
     async for key, value in _rows(tables, Table.PART, bucket):
         part = UploadPart.decode(value) if value else None
         if part is not None and part.data in data:
-            uploads[VersionId(key[34:50])] = part.data
+            uploads[version_id_of(key)] = part.data
     async for key, value in _rows(tables, Table.UPLOAD, bucket):
         upload = upload_id_of(key)
         if upload in uploads:
@@ -78,7 +79,7 @@ async def _users_in(
     async for key, value in _rows(tables, Table.PART_LIST, bucket):
         named = {part.data for part in decode_part_list(value)} & data if value else set()
         if named:
-            versions.setdefault(VersionId(key[34:50]), set()).update(named)
+            versions.setdefault(version_id_of(key), set()).update(named)
     async for key, value in _rows(tables, Table.OBJECT, bucket):
         stamp = timestamp_of(key)
         if stamp.id in versions:

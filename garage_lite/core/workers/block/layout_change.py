@@ -29,7 +29,7 @@ from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.model.rowkeys import Table, after_prefix
+from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -45,7 +45,6 @@ POLL_SECONDS: Final = 30.0
 _ROW: Final = "blocks/partitions"
 _FILES_ROW: Final = "blocks/partitions-with-files"
 _LEAVES: Final = LEAVES // PARTITIONS
-_BLOCK_OF_REF: Final = slice(2, 34)
 
 
 class BlockMoveWorker:
@@ -185,8 +184,8 @@ class BlockMoveWorker:
         start = bytes((Table.BLOCK_REF, partition))
         for keys, _ in self._store.tables.durable().scan(start, after_prefix(start)):
             for key in keys:
-                if key[_BLOCK_OF_REF] != last:
-                    last = key[_BLOCK_OF_REF]
+                if key[BLOCK_HASH] != last:
+                    last = key[BLOCK_HASH]
                     if not self._store.files.has(BlockHash(last)):
                         yield BlockHash(last)
             await asyncio.sleep(0)

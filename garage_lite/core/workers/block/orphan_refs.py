@@ -31,12 +31,15 @@ from typing import Final
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState, decode_page
 from garage_lite.core.model.rowkeys import (
     Table,
+    block_of,
+    bucket_of,
     checked_ref,
+    data_id_of,
     local_row,
     pending_row,
     ref_check_row,
@@ -99,8 +102,8 @@ class RefCheckWorker:
         that."""
         tables = self._store.tables
         reference = checked_ref(key)
-        block, data = BlockHash(reference[2:34]), DataId(reference[34:])
-        bucket = BucketId(page_key[2:34])
+        block, data = block_of(reference), data_id_of(reference)
+        bucket = bucket_of(page_key)
         if _lists_block(tables.durable().get(page_key), block):
             return []
         # The partition may have moved in the meantime, and its new owners have no note of the

@@ -15,7 +15,7 @@ from typing import Final
 from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.repair import yield_to_loop
@@ -28,7 +28,6 @@ BATCH_BLOCKS: Final = 256
 BATCH_ROWS: Final = 512
 _REFS: Final = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
 _QUEUE: Final = bytes((Table.RESYNC_DUE,)), bytes((Table.RESYNC + 1,))
-_BLOCK_OF_REF: Final = slice(2, 34)
 
 
 class BlockCountRepair:
@@ -85,8 +84,8 @@ class BlockCountRepair:
         last = b""
         for keys, _ in self._store.tables.durable().scan(*_REFS):
             for key in keys:
-                if key[_BLOCK_OF_REF] != last:
-                    last = key[_BLOCK_OF_REF]
+                if key[BLOCK_HASH] != last:
+                    last = key[BLOCK_HASH]
                     yield BlockHash(last)
             await yield_to_loop()
         async for copy in walk(self._store):

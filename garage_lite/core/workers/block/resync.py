@@ -23,7 +23,6 @@ from garage_lite.core.block.resync import (
     ResyncEntry,
     Row,
     after_failure,
-    block_of,
     decide,
     decide_handoff,
     dequeue_rows,
@@ -38,7 +37,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
-from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
+from garage_lite.core.model.rowkeys import Table, after_prefix, block_of, local_row
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 from garage_lite.core.workers.runtime.variables import (

@@ -65,13 +65,13 @@ async def check_cause(tables: TableCoordinator, key: bytes) -> CascadeAction:
     if tables.single_node or cause == CONFIRMED:
         return CascadeAction.DELETE
     bucket, removed, kind = rowkeys.cascade_of(key)
-    if cause[0] == Table.OBJECT:
+    if rowkeys.table_of(cause) == Table.OBJECT:
         return await _check_version(tables, cause, removed)
-    if cause[0] == Table.PENDING:
+    if rowkeys.table_of(cause) == Table.PENDING:
         row = await tables.get(cause)
         gone = row is None or Pending.decode(row).state is PendingState.REMOVED
         return CascadeAction.DELETE if gone else CascadeAction.DROP
-    if cause[0] == Table.PART:
+    if rowkeys.table_of(cause) == Table.PART:
         return await _check_part(tables, bucket, cause, DataId(removed))
     return await _check_upload(tables, bucket, cause, kind)
 
@@ -86,7 +86,7 @@ async def decide_fence(tables: TableCoordinator, key: bytes) -> CascadeAction:
     row = tables.durable().get(cause) if cause is not None else None
     if cause is None or row is None:
         return CascadeAction.DROP
-    if cause[0] == Table.PENDING:
+    if rowkeys.table_of(cause) == Table.PENDING:
         pending = Pending.decode(row)
         fenced, rule = pending.state is PendingState.FENCED, PreconditionKind.NOT_DONE
         removed = replace(pending, state=PendingState.REMOVED).encode()
@@ -117,7 +117,7 @@ async def settle(tables: TableCoordinator, key: bytes) -> None:
     cause = tables.durable().get(key)
     if cause is None or tables.durable().get(cause) is None:
         return  # another replica has already done this
-    rows = await tables.versions(cause[: -rowkeys.TIMESTAMP_BYTES], [cause])
+    rows = await tables.versions(rowkeys.object_prefix_of(cause), [cause])
     confirmations: list[Update] = []
     for row, value in rows:
         version = ObjectVersion.decode(rowkeys.timestamp_of(row), value)
@@ -129,7 +129,7 @@ async def settle(tables: TableCoordinator, key: bytes) -> None:
 
 async def _check_version(tables: TableCoordinator, cause: bytes, removed: bytes) -> CascadeAction:
     """Allow the deletion if neither the version nor another version with the same data is live."""
-    rows = await tables.versions(cause[: -rowkeys.TIMESTAMP_BYTES], [cause])
+    rows = await tables.versions(rowkeys.object_prefix_of(cause), [cause])
     versions = [ObjectVersion.decode(rowkeys.timestamp_of(key), value) for key, value in rows]
     alive = any(version.id == removed for version in live_versions(versions))
     return CascadeAction.DROP if alive else CascadeAction.DELETE
@@ -166,8 +166,7 @@ async def _check_part(
     Once the newer part is on a quorum, it and a completion that names the replaced part are
     mutually exclusive. A part that turned out to be aborted replaced nothing.
     """
-    prefix = cause[: -2 - rowkeys.TIMESTAMP_BYTES]
-    upload = VersionId(prefix[-16:])
+    upload = rowkeys.version_id_of(cause)
     lists = rowkeys.part_lists_prefix(bucket, upload)
     newer = tables.durable().get(cause)
     if rows_of_data(tables, cause, data):
@@ -193,7 +192,7 @@ async def _check_part(
 
 def live_parts(tables: TableCoordinator, row: bytes) -> list[tuple[bytes, bytes]]:
     """Return the local rows with the same part number as `row`, newest first."""
-    number = row[: -rowkeys.TIMESTAMP_BYTES]
+    number = rowkeys.part_number_prefix_of(row)
     batches = tables.durable().scan(number, rowkeys.after_prefix(number))
     return [each for batch in batches for each in zip(*batch, strict=True) if each[1]]
 
@@ -346,7 +345,7 @@ class CascadeWorker:
             if any(values):
                 return True
             has_tombstones = has_tombstones or bool(values)
-        if (here.get(key) or CONFIRMED)[0] == Table.PART:
+        if rowkeys.table_of(here.get(key) or CONFIRMED) == Table.PART:
             # Only a part's rows show whether it was replaced. Its data is collected anyway when the
             # upload ends.
             return bool(self._replaced(key))
@@ -373,7 +372,7 @@ class CascadeWorker:
         number."""
         _, removed, kind = rowkeys.cascade_of(key)
         cause = self._tables.durable().get(key) or CONFIRMED
-        if kind != CascadeKind.DATA or cause[0] != Table.PART:
+        if kind != CascadeKind.DATA or rowkeys.table_of(cause) != Table.PART:
             return []
         return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
 
@@ -386,8 +385,9 @@ class CascadeWorker:
         if self._tables.single_node:
             await self._tables.write([*batch, *last], deletes_only=True)
             return
-        named = [one for one in batch if one.key[0] in (Table.BLOCK_REF, Table.CASCADE)]
-        rest = [one for one in batch if one.key[0] not in (Table.BLOCK_REF, Table.CASCADE)]
+        first = (Table.BLOCK_REF, Table.CASCADE)
+        named = [one for one in batch if rowkeys.table_of(one.key) in first]
+        rest = [one for one in batch if rowkeys.table_of(one.key) not in first]
         for changes in (named, rest, last):
             if changes:
                 await self._tables.write(changes, deletes_only=True)

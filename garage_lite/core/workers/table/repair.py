@@ -45,8 +45,6 @@ BATCH_REFS: Final = 4_096
 references."""
 _ALIVE: Final = (UploadState.OPEN, UploadState.FENCED)
 _PENDING_STATES: Final = (PendingState.WRITING, PendingState.FENCED)
-_BUCKET: Final = slice(2, 34)
-_ID: Final = slice(34, 50)
 
 Rows = AsyncIterator[tuple[bytes, bytes]]
 Scan = Callable[[bytes, bytes], Rows]
@@ -63,12 +61,12 @@ class _PerBucketScan:
         """Yield, per bucket, up to SLICE_IDS ids at a time for which this node has a live row."""
         bucket, ids = BucketId(b""), set[bytes]()
         async for key, value in self._scan_local(bytes((table,)), bytes((table + 1,))):
-            if key[_BUCKET] != bucket or len(ids) >= SLICE_IDS:
+            if rowkeys.bucket_of(key) != bucket or len(ids) >= SLICE_IDS:
                 if ids:
                     yield bucket, ids
-                bucket, ids = BucketId(key[_BUCKET]), set()
-            if value and key[_ID] not in ids:
-                ids.add(key[_ID])
+                bucket, ids = rowkeys.bucket_of(key), set()
+            if value and rowkeys.data_id_of(key) not in ids:
+                ids.add(rowkeys.data_id_of(key))
                 self.scanned += 1
         if ids:
             yield bucket, ids
@@ -197,7 +195,7 @@ class BlockRefRepair:
             return one[1], _data_of(one[0])
 
         for (bucket, data), group in groupby(sorted(references, key=owner), owner):
-            wanted = {BlockHash(key[2:34]): key for key, _ in group}
+            wanted = {rowkeys.block_of(key): key for key, _ in group}
             prefix = rowkeys.pages_prefix(bucket, data)
             _discard_listed(
                 wanted, (page for _, page in self._tables.durable().with_prefix(prefix))
@@ -218,7 +216,7 @@ def _discard_listed(wanted: dict[BlockHash, bytes], pages: Iterable[bytes]) -> N
 
 
 def _data_of(reference: bytes) -> DataId:
-    return DataId(reference[34:])
+    return rowkeys.data_id_of(reference)
 
 
 def _parts_of(bucket: BucketId, upload: bytes) -> bytes:

@@ -17,7 +17,13 @@ from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, timestamp_of, undecided_row
+from garage_lite.core.model.rowkeys import (
+    Table,
+    object_prefix_of,
+    table_of,
+    timestamp_of,
+    undecided_row,
+)
 from garage_lite.core.sync.digest import shard_of
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.table.tombstones import (
@@ -125,9 +131,9 @@ class TombstoneGcWorker:
 
         Such a marker is visible in version listings.
         """
-        if key[0] != Table.OBJECT or ObjectVersion.decode(timestamp_of(key), value).removed:
+        if table_of(key) != Table.OBJECT or ObjectVersion.decode(timestamp_of(key), value).removed:
             return False
-        return len(self._tables.durable().with_prefix(key[:-TIMESTAMP_BYTES], 2)) > 1
+        return len(self._tables.durable().with_prefix(object_prefix_of(key), 2)) > 1
 
     def _is_unsafe_to_drop(self, key: bytes) -> bool:
         """Return whether older rows may still be created, or acknowledged rows may be missing on
@@ -135,9 +141,9 @@ class TombstoneGcWorker:
         shard = shard_of(key)
         if shard is None or not self._recovering.confirmed or self._recovering.is_recovering(shard):
             return True
-        if key[0] != Table.OBJECT:
+        if table_of(key) != Table.OBJECT:
             return False
-        return bool(self._tables.durable().with_prefix(undecided_row(key[:-TIMESTAMP_BYTES]), 1))
+        return bool(self._tables.durable().with_prefix(undecided_row(object_prefix_of(key)), 1))
 
     async def wait(self) -> None:
         await asyncio.sleep(POLL_SECONDS)

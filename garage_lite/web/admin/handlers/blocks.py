@@ -9,7 +9,7 @@ from garage_lite.core.block.refcount import Reference, block_refs_prefix, refere
 from garage_lite.core.errors import NoSuchUpload
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import Table, block_ref_row
+from garage_lite.core.model.rowkeys import Table, block_of, block_ref_row
 from garage_lite.core.store.objects.block_users import BlockUser, ObjectUser, UploadUser, users_of
 from garage_lite.core.store.objects.delete import DeleteKey, delete_many
 from garage_lite.core.table.schema import Update
@@ -166,10 +166,10 @@ async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
     found: set[BlockHash] = set()
     view = context.storage.tables.durable()
     for keys, _ in view.scan(bytes((Table.BLOCK_REF, low[0])) + low, bytes((Table.BLOCK_REF + 1,))):
-        found.update(BlockHash(key[2:34]) for key in keys if key[2:34].hex().startswith(prefix))
+        found.update(block_of(key) for key in keys if block_of(key).hex().startswith(prefix))
         if len(found) > 1:
             raise bad_request(f"Several blocks begin with {text}")
-        if not keys or not keys[-1][2:34].hex().startswith(prefix):
+        if not keys or not block_of(keys[-1]).hex().startswith(prefix):
             break
     if not found:
         raise AdminError("NoSuchBlock", f"Block not found: {text}")

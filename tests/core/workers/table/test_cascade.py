@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.block.resync import block_of
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
@@ -25,7 +24,7 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
-from garage_lite.core.model.rowkeys import Table, VersionTimestamp
+from garage_lite.core.model.rowkeys import Table, VersionTimestamp, block_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
