@@ -10,8 +10,9 @@ These environment variables control the output:
     GARAGE_LITE_LOG, RUST_LOG     levels, such as "debug" or "info,core.cluster=debug"
     NO_COLOR=1                    no colours, even on a terminal
 
-GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are this package's module names without the
-package prefix. The Rust spelling, garage_lite::core::cluster, is also accepted.
+GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are logger names without the package prefix.
+The Rust spelling, garage_lite::core::cluster, is also accepted. Users filter by these names, so a
+module that moves keeps the logger name that it was released with.
 
 Line breaks and control characters in messages are escaped, so a client cannot forge a log line.
 """

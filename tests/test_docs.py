@@ -117,7 +117,7 @@ def test_environment() -> None:
 def test_series() -> None:
     """Names that the code composes are found by what follows the prefix."""
     code = (ROOT / "garage_lite/web/admin/metrics.py").read_text()
-    own = code[code.index("def _own(") :]
+    own = code[code.index("def _garage_lite_metrics(") :]
     literal = set(re.findall(r'"garage_lite_(\w+)"', own))
     composed = set(re.findall(r'\("(\w+)", "[A-Z]', own)) | {"metadata_failed"}
     shown = {f"garage_lite_{name}" for name in literal | composed}

@@ -11,9 +11,15 @@ import sys
 from garage_lite.core import limits
 
 
+def override(module, **values) -> None:
+    """Replace names of a module. A name that the module does not have is an error."""
+    assert values.keys() <= vars(module).keys(), values.keys() - vars(module).keys()
+    vars(module).update(values)
+
+
 def main() -> None:
-    # Before anything else is imported, which takes these for its own.
-    vars(limits).update(MEMORY_MEMTABLE=64 * limits.KIB, LOG_FILE_BYTES=2 * limits.MIB)
+    # Set before the other imports, which copy these values.
+    override(limits, MEMORY_MEMTABLE=64 * limits.KIB, LOG_FILE_BYTES=2 * limits.MIB)
     from garage_lite import cli
     from garage_lite.server import listeners
     from garage_lite.server import main as server_main
@@ -25,8 +31,12 @@ def main() -> None:
         tune()
         sys.setswitchinterval(sys.getswitchinterval() / 100)
 
-    vars(server_main).update(tune=hurry, CORES_TO_SPARE=1)
-    vars(listeners).update(TOLD_SECONDS=0.05, Watcher=lambda context: HealthMonitor(context, 0.02))
+    override(server_main, tune_interpreter=hurry, THREADED_CIPHER_CORES_MIN=1)
+    override(
+        listeners,
+        STATUS_REFRESH_SECONDS=0.05,
+        HealthMonitor=lambda context: HealthMonitor(context, 0.02),
+    )
     sys.exit(cli.main(sys.argv[1:]))
 
 

@@ -11,7 +11,7 @@ import asyncio, time
 from garage_lite.server import main as server
 
 async def serve():
-    ending = server.stop_signal()
+    ending = server.install_signal_handlers()
     print("ready", flush=True)
     await ending.wait()
     time.sleep(60)

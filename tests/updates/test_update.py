@@ -21,9 +21,13 @@ from tests.updates.programs import (
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "0.3.0"
-BROKEN: Changes = {"server.py": [("            tell_launcher()\n", "            sys.exit(3)\n")]}
+BROKEN: Changes = {
+    "server/main.py": [("            notify_launcher()\n", "            sys.exit(3)\n")]
+}
 HANGING: Changes = {
-    "server.py": [("            tell_launcher()\n", "            await asyncio.sleep(1e6)\n")]
+    "server/main.py": [
+        ("            notify_launcher()\n", "            await asyncio.sleep(1e6)\n")
+    ]
 }
 
 

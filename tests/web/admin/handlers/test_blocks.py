@@ -103,7 +103,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
             context = SimpleNamespace(
                 storage=node.storage,
                 blocks=node.storage.blocks.store,
-                directory=node.directory,
+                catalog=node.directory,
                 uploads=node.uploads,
                 resync=node.background.resync,
             )
