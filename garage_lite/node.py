@@ -35,7 +35,7 @@ from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import NodeKey
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers, Peers
+from garage_lite.core.net.rpc.peers import Cluster, Peers
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
@@ -68,9 +68,8 @@ class Platform:
     entropy: Entropy
     pause: Callable[[float], None] | None = None
     """Sleeps for the given number of seconds. Background threads call it between steps."""
-    peers: Callable[[NodeKey, Endpoints], Peers] | None = None
-    """Creates the interface to other nodes, which dispatches their calls to the given endpoints.
-    None for a node without peers."""
+    cluster: Cluster | None = None
+    """The interface to other nodes, or None for a node without a network."""
     minute_of_day: Callable[[int], int] = minute_of_day
     """Converts a time in microseconds to the minute of the day in the local time zone."""
     offset_ms: Callable[[int], int] = offset_ms
@@ -114,9 +113,8 @@ async def running_node(
         metadata = await _open_metadata(config, platform, log_file_bytes)
         stop.push_async_callback(metadata.close)
         replica = Replica(metadata)
-        endpoints = Endpoints()
-        peers = platform.peers(key, endpoints) if platform.peers is not None else NoPeers()
-        cluster = Cluster(key.node, endpoints, peers)
+        cluster = platform.cluster or Cluster.without_peers(key.node)
+        peers = cluster.peers
         layout = _layout(config, platform, replica, cluster)
         tables = TimedTableCoordinator(replica, layout, cluster, platform.clock, platform.entropy)
         stop.push_async_callback(tables.close)
@@ -124,7 +122,6 @@ async def running_node(
         await _claim_metadata(state, key, config.metadata_dir)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
-            cluster.has_duplicate_id = peers.warnings.has_duplicate_id
         block_files = await _open_blocks(config, platform, state, key)
         stop.push_async_callback(block_files.close)
         recovering = RecoveryTracker(metadata, state, layout)

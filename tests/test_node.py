@@ -9,10 +9,13 @@ from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
-from garage_lite.core.net.rpc.identity import load_or_create_node_key
+from garage_lite.core.net.mesh.local_node import MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc.identity import key_from_seed, load_or_create_node_key
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
+from tests.core.net.unchecked_cluster import unchecked_cluster
 
 
 def settings(directory: Path, **more: Any) -> dict[str, Any]:
@@ -58,10 +61,11 @@ async def test_the_hours_of_the_day_reach_both_limits(tmp_path: Path) -> None:
     minute = 12 * 60
     config = from_table(settings(tmp_path), None, GlobalFlags())
     clock, entropy = SystemClock(), SystemEntropy()
-    mesh = Mesh(MeshSettings(b"s" * 32, None), clock, entropy)
-    world = Platform(LocalFiles(), clock, entropy, peers=mesh.serve, minute_of_day=lambda _: minute)
+    key, endpoints = key_from_seed(b"k" * 32), Endpoints()
+    mesh = Mesh(MeshSettings(b"s" * 32, None), key, endpoints, clock, entropy)
+    cluster = unchecked_cluster(key.node, endpoints, mesh)
+    world = Platform(LocalFiles(), clock, entropy, cluster=cluster, minute_of_day=lambda _: minute)
     world.files.make_directory(config.metadata_dir)
-    key = load_or_create_node_key(world.files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, log_file_bytes=MIB) as node:
         peers, background = mesh._links.uplink.rate, node.storage.blocks.throttle.rate
         assert (peers(), background()) == (0, 0)

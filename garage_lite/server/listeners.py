@@ -83,7 +83,7 @@ async def open_listeners(
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         operations = operations_handler(bound_operations(admin))
         node.cluster.endpoints.serve(JSON_API, operations)
-        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh).handle)
+        node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
         name, node_platform = node.key.node.hex()[:16], node.platform
         spans = await stop.enter_async_context(

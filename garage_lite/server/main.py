@@ -29,8 +29,10 @@ from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.limits import KIB, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
-from garage_lite.core.net.mesh.mesh import PING_TIMEOUT_SECONDS, Mesh, MeshSettings
+from garage_lite.core.net.mesh.local_node import PING_TIMEOUT_SECONDS, MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
+from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.net.rpc.transport import cipher_in_threads
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
@@ -203,17 +205,19 @@ async def serving(
     listeners open. Raises GarageLiteError or OSError.
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
-    mesh = Mesh(mesh_settings(config), clock, entropy, partial(machine_hosts, files))
-    registries = configured_registries(config)
-    platform = Platform(files, clock, entropy, pause, mesh.serve)
-    key = load_or_create_node_key(platform.files, config.metadata_dir, platform.entropy)
+    settings, registries = mesh_settings(config), configured_registries(config)
+    key = load_or_create_node_key(files, config.metadata_dir, entropy)
+    endpoints = Endpoints()
+    mesh = Mesh(settings, key, endpoints, clock, entropy, partial(machine_hosts, files))
+    clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
+    platform = Platform(files, clock, entropy, pause, _checked_cluster(mesh, endpoints, clocks))
     async with running_node(config, key, platform) as node:
         node.storage.blocks.store.files.small_cache = SmallBlockCache(MEMORY_SMALL_BLOCKS)
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))
         async with (
             prepared(node),
-            _trusted_clock(node, mesh),
+            _monitored_clock(node, clocks),
             _bounded_heap(),
             open_listeners(node, mesh, notifier, console_listeners),
             _peer_discovery(mesh, registries),
@@ -225,14 +229,22 @@ async def serving(
             yield node
 
 
+def _checked_cluster(mesh: Mesh, endpoints: Endpoints, clocks: ClockMonitor) -> Cluster:
+    """Return the cluster interface, with the checks of this node's clock and id."""
+    return Cluster(
+        mesh.key.node,
+        endpoints,
+        mesh,
+        clock_is_sane=clocks.is_sane,
+        has_duplicate_id=mesh.warnings.has_duplicate_id,
+    )
+
+
 @contextlib.asynccontextmanager
-async def _trusted_clock(node: Node, mesh: Mesh) -> AsyncIterator[None]:
-    """Hold back writes while this node's clock cannot be trusted."""
-    floor_us = max(CLOCK_FLOOR_US, node.tables.newest_timestamp)
-    clocks = ClockMonitor(mesh, node.platform.clock, floor_us)
-    node.cluster.clock_is_sane = clocks.is_sane
+async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[None]:
+    """Keep comparing this node's clock with its newest timestamp and with its peers' clocks."""
     node.lifecycle.set_wall_clock(clocks.shared_us)
-    clocks.start()
+    clocks.start(node.tables.newest_timestamp)
     try:
         yield
     finally:

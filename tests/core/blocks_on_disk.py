@@ -21,7 +21,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Files
 from garage_lite.core.quorum import Consistency
 
@@ -71,7 +71,7 @@ def lone_blocks(
     """The blocks of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, tables.clock, node, Parameters(1), Consistency.CONSISTENT)
     store = BlockStore(replica, tables, files, BlockLocks(), leases)
-    return BlockCoordinator(store, Cluster(node, Endpoints(), NoPeers()), layout)
+    return BlockCoordinator(store, Cluster.without_peers(node), layout)
 
 
 def named(content: bytes) -> BlockHash:

@@ -9,7 +9,7 @@ from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Consistency
 from tests.core.tables_on_disk import TablesOnDisk
 
@@ -24,7 +24,7 @@ def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> AntiEntropy:
         disk.tables,
         state,
         layout,
-        Cluster(layout.node, Endpoints(), NoPeers()),
+        Cluster.without_peers(layout.node),
         RecoveryTracker(disk.store, state, layout),
         Throttle(disk.clock),
     )

@@ -12,7 +12,7 @@ from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import Consistency
 from garage_lite.system import SystemEntropy
@@ -25,7 +25,7 @@ def lone_tables(
 ) -> TableCoordinator:
     """The tables of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT)
-    return TableCoordinator(replica, layout, Cluster(node, Endpoints(), NoPeers()), clock, entropy)
+    return TableCoordinator(replica, layout, Cluster.without_peers(node), clock, entropy)
 
 
 class TurnedClock:

@@ -29,13 +29,14 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NotConnected
+from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, RpcReply, RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, SimLoop
 
@@ -127,7 +128,9 @@ class Member:
         copies = self._world.copies
         here = node_id(self.number)
         self.layout = ClusterLayout(self.replica, self.clock, here, Parameters(copies), mode)
-        self.cluster = cluster = Cluster(here, self.endpoints, SlowPeers(self._world, self.number))
+        self.cluster = cluster = unchecked_cluster(
+            here, self.endpoints, SlowPeers(self._world, self.number)
+        )
         self.tables = TableCoordinator(self.replica, self.layout, cluster, self.clock, entropy)
 
         async def pull(node: NodeId) -> None:

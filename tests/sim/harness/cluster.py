@@ -26,6 +26,7 @@ from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.node import Node, Platform, running_node
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimClock, SimEntropy, SimLoop
@@ -125,17 +126,15 @@ class SimNode:
         self._cluster.network.join(self.peers)
 
     async def _live(self, process: Process, ready: asyncio.Future[tuple[Node, SimPeers]]) -> None:
-        made: list[SimPeers] = []
-
-        def peers(key: NodeKey, endpoints: Endpoints) -> SimPeers:
-            made.append(self._cluster.network.attach(process, key.node, endpoints))
-            return made[0]
-
+        endpoints = Endpoints()
+        peers = self._cluster.network.attach(process, self.id, endpoints)
         entropy = SimEntropy(hash((self._cluster.seed, self.number, self.boots)))
-        world = Platform(self.files, self.clock, entropy, None, peers)
+        world = Platform(
+            self.files, self.clock, entropy, None, unchecked_cluster(self.id, endpoints, peers)
+        )
         config = config_for(self._cluster.copies, self._cluster.block_bytes)
         async with running_node(config, self.key, world, LOG_FILE_BYTES) as node:
-            ready.set_result((node, made[0]))
+            ready.set_result((node, peers))
             await self._stopping.wait()
 
     async def run(self, work: Callable[[Node], Awaitable[T]]) -> T:

@@ -18,7 +18,7 @@ from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.admin_tokens import AdminTokens
@@ -117,7 +117,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         sync_tables=background.sync_tables,
         is_recovering=background.is_recovering,
         is_catching_up=background.is_catching_up,
-        cluster=Cluster(HERE, Endpoints(), NoPeers()),
+        cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
             AdminTokens(tables, directory, PasswordHasher(storage.budget)),
             disk.clock,

@@ -8,12 +8,13 @@ from typing import Any
 from garage_lite.cli.remote import maintenance
 from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.operations import bound_operations, call
 from tests.core.cluster.direct_peers import Neighbourhood
 from tests.core.layout.build import GB, node
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone
 
 PEER, DEAD = node(2), node(3)
@@ -27,7 +28,7 @@ class Street:
         self.hood = Neighbourhood()
         here, there = Endpoints(), Endpoints()
         there.serve(JSON_API, self._answer)
-        cluster = Cluster(HERE, here, self.hood.peers_of(HERE, here))
+        cluster = unchecked_cluster(HERE, here, self.hood.peers_of(HERE, here))
         self.hood.peers_of(PEER, there)
         self.context = replace(lone.context, cluster=cluster)
         here.serve(JSON_API, operations_handler(bound_operations(self.context)))

@@ -1,7 +1,10 @@
 """The full mesh of links between the nodes of a cluster, which implements the `Peers` port. It
 knows nothing of the layout or of stored data.
 
-    mesh             `Mesh`: listens, dials and exchanges hellos
+    mesh             `Mesh`: builds, starts and stops the components below, and sends calls
+    local_node       this node's settings, addresses and published facts
+    connector        dials the known nodes, directly or through a relay
+    hello_exchange   the hello on a new link, with the admission and duplicate-id checks
     link             one link to a peer, with its heartbeat
     link_table       established links by node, and the status of each peer
     gossip           exchange of peer addresses and membership

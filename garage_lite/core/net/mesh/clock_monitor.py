@@ -67,7 +67,11 @@ class ClockMonitor:
             return None
         return self._clock.now_us() + nearest_median([0, *self._skews()])
 
-    def start(self) -> None:
+    def start(self, newest_timestamp_us: int) -> None:
+        """Check the clock now and periodically. From now on, a time before this node's newest
+        timestamp is not plausible either."""
+        self._floor_us = max(self._floor_us, newest_timestamp_us)
+        self.check()
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:

@@ -49,8 +49,8 @@ class Dialler(Protocol):
 class DialBack:
     """The service that dials peers back when they test their reachability."""
 
-    def __init__(self, mesh: Dialler) -> None:
-        self._mesh = mesh
+    def __init__(self, dialler: Dialler) -> None:
+        self._dialler = dialler
         self._in_flight = 0
 
     async def handle(self, request: RpcRequest) -> Any:
@@ -65,12 +65,12 @@ class DialBack:
             tried = await asyncio.gather(*(self._try(request.peer, each) for each in addresses))
         finally:
             self._in_flight -= 1
-        return [tried, self._mesh.seen_at(request.peer)]
+        return [tried, self._dialler.seen_at(request.peer)]
 
     async def _try(self, node: NodeId, address: TcpAddress) -> list[Any]:
         try:
             async with asyncio.timeout(DIAL_SECONDS):
-                await self._mesh.reach(Peer(node, address))
+                await self._dialler.reach(Peer(node, address))
         except TimeoutError:
             return [str(address), False, "no answer"]
         except Unreachable as error:

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Admission
+from garage_lite.core.net.mesh.local_node import LocalNode
 from garage_lite.core.net.rpc.transport import Link
-from garage_lite.core.ports import Clock
-from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.hello import Facts
+from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.peer_book import PeerBook
 
 log = logging.getLogger("garage_lite.core.cluster.reception")
@@ -26,14 +25,10 @@ log = logging.getLogger("garage_lite.core.cluster.reception")
 class JoinServer:
     """The handlers of the join endpoints."""
 
-    me: NodeId
-    network_key: bytes = field(repr=False)
+    local: LocalNode
     admission: Admission
     book: PeerBook
-    clock: Clock
     connected: Callable[[], Collection[NodeId]]
-    own_addresses: Callable[[str | None], tuple[TcpAddress, ...]]
-    facts: Callable[[], Facts]
 
     async def preview(self, link: Link) -> Any:
         """Check that the invited node may join, and return a preview of the cluster.
@@ -42,9 +37,9 @@ class JoinServer:
         """
         self.admission.check_invited(link.network_key, link.peer)
         return {
-            "now_us": self.clock.now_us(),
+            "now_us": self.local.clock.now_us(),
             "nodes": len(self.connected()) + 1,
-            "facts": self.facts(),
+            "facts": self.local.current_facts(),
         }
 
     async def join(self, link: Link) -> Any:
@@ -52,14 +47,15 @@ class JoinServer:
         Removed."""
         await self.admission.redeem(link.network_key, link.peer)
         log.info("Node %s joined by an invitation", link.peer.hex()[:16])
-        own = [Peer(self.me, address) for address in self.own_addresses(link.local_host)]
+        me = self.local.key.node
+        own = [Peer(me, address) for address in self.local.own_addresses(link.local_host)]
         others = [
             Peer(node, place)
             for node in self.connected()
             for place in self.book.addresses(node)[:1]
         ]
         return {
-            "rpc_secret": self.network_key.hex(),
+            "rpc_secret": self.local.settings.network_key.hex(),
             "rpc_admission": self.admission.mode.value,
             "peers": [str(peer) for peer in own + others],
         }

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from typing import Any, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from garage_lite.core.errors import InvalidArgument, InvariantBroken, NodeError, Unavailable
 from garage_lite.core.ids import NodeId
@@ -170,17 +170,33 @@ def _traced(tracer: Tracer, endpoint: str, handler: Handler) -> Handler:
 class Cluster:
     """An RPC client for any node of the cluster, including this one."""
 
-    def __init__(self, node: NodeId, endpoints: Endpoints, peers: Peers) -> None:
+    def __init__(
+        self,
+        node: NodeId,
+        endpoints: Endpoints,
+        peers: Peers,
+        *,
+        clock_is_sane: Callable[[], bool],
+        has_duplicate_id: Callable[[], bool],
+    ) -> None:
         self.node = node
         self.endpoints = endpoints
         self.peers = peers
         self.counts = CallCounts()
-        self.clock_is_sane: Callable[[], bool] = lambda: True
+        self.clock_is_sane: Final = clock_is_sane
         """Function that returns whether this node may timestamp a write now. If not, the caller is
         expected to raise ClockInsane."""
-        self.has_duplicate_id: Callable[[], bool] = lambda: False
+        self.has_duplicate_id: Final = has_duplicate_id
         """Function that returns whether peers reject this process because another one runs with the
         same node key."""
+
+    @classmethod
+    def without_peers(cls, node: NodeId) -> Cluster:
+        """Return the cluster of a node that has no network, and so no peer that could contradict
+        its clock or its id."""
+        return cls(
+            node, Endpoints(), NoPeers(), clock_is_sane=lambda: True, has_duplicate_id=lambda: False
+        )
 
     async def call(
         self,

@@ -16,6 +16,7 @@ from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.quorum import Consistency
 from tests.core.cluster.direct_peers import Neighbourhood
 from tests.core.layout.build import GB, node
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.tables_on_disk import TablesOnDisk
 
 
@@ -29,7 +30,7 @@ class Member:
         self.disk = await TablesOnDisk.open(path / str(number))
         endpoints = Endpoints()
         peers = street.peers_of(self.node, endpoints)
-        self.cluster = Cluster(self.node, endpoints, peers)
+        self.cluster = unchecked_cluster(self.node, endpoints, peers)
         replica, clock = self.disk.replica, self.disk.clock
         election = LayoutElection(replica, self.cluster, clock)
         self.layout = ClusterLayout(

@@ -8,7 +8,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TimedTableCoordinator
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints, NoPeers
+from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.metrics import TABLE_NAMES, TableMetrics
 from garage_lite.core.table.schema import Removal, Update, is_local
@@ -25,7 +25,7 @@ async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> 
     disk = await TablesOnDisk.open(tmp_path)
     replica, clock = disk.replica, disk.clock
     layout = ClusterLayout(replica, clock, LONE, Parameters(1), Consistency.CONSISTENT)
-    cluster = Cluster(LONE, Endpoints(), NoPeers())
+    cluster = Cluster.without_peers(LONE)
     tables = TimedTableCoordinator(replica, layout, cluster, clock, SystemEntropy())
     inline = bytes((Table.INLINE, 0)) + bytes(48)
     await tables.write([Update(inline, b"content")])

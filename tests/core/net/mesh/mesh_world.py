@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
+from garage_lite.core.net.mesh.local_node import MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, RpcRequest
@@ -65,8 +66,9 @@ class MeshNode:
     async def start(self, **settings: Any) -> Mesh:
         self.settings = replace(self.settings, **settings)
         endpoints = Endpoints()
-        mesh = Mesh(self.settings, SystemClock(), SystemEntropy(), lambda: self.hosts)
-        self.mesh = mesh.serve(self.key, endpoints)
+        self.mesh = Mesh(
+            self.settings, self.key, endpoints, SystemClock(), SystemEntropy(), lambda: self.hosts
+        )
         endpoints.serve("echo", self._echo)
         endpoints.serve(JSON_API, self._echo)
         endpoints.enable_tracing(Tracer(SystemClock(), SystemEntropy(), self.spans.append))

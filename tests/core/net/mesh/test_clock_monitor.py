@@ -13,11 +13,13 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ClockInsane
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
-from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
-from garage_lite.core.net.rpc.identity import load_or_create_node_key
+from garage_lite.core.net.mesh.local_node import MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.wire.clock_skew import GRACE_US, ClockState
 from garage_lite.node import Platform, running_node
-from garage_lite.server.main import _trusted_clock
+from garage_lite.server.main import CLOCK_FLOOR_US, _checked_cluster, _monitored_clock
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import SECRET, MeshNode, full_mesh, nodes, until
 from tests.test_node import settings
@@ -101,14 +103,16 @@ async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
     monkeypatch.setattr("garage_lite.core.net.mesh.clock_monitor.CHECK_SECONDS", 0.05)
     clock, entropy = WrongClock(-20_000 * DAY), SystemEntropy()
     config = from_table(settings(tmp_path), None, GlobalFlags())
-    mesh = Mesh(MeshSettings(SECRET, None), clock, entropy)
-    world = Platform(LocalFiles(), clock, entropy, peers=mesh.serve)
+    key, endpoints = key_from_seed(b"k" * 32), Endpoints()
+    mesh = Mesh(MeshSettings(SECRET, None), key, endpoints, clock, entropy)
+    clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
+    cluster = _checked_cluster(mesh, endpoints, clocks)
+    world = Platform(LocalFiles(), clock, entropy, cluster=cluster)
     world.files.make_directory(config.metadata_dir)
-    key = load_or_create_node_key(world.files, config.metadata_dir, entropy)
     async with (
         nodes(1) as (peer,),
         running_node(config, key, world, log_file_bytes=MIB) as node,
-        _trusted_clock(node, mesh),
+        _monitored_clock(node, clocks),
     ):
         with pytest.raises(ClockInsane):
             await node.buckets.create(global_alias="photos")
@@ -119,6 +123,15 @@ async def test_writes_wait_until_a_board_without_a_battery_agrees_with_a_peer(
         clock.off_us = 0
         await until(lambda: "clock" not in mesh.warnings.alarms)
         await node.buckets.create(global_alias="photos")
+
+
+async def test_a_time_before_the_newest_timestamp_is_not_trusted() -> None:
+    async with nodes(1) as (a,):
+        clocks = ClockMonitor(a.running, SystemClock(), CLOCK_FLOOR_US)
+        assert clocks.is_sane()
+        clocks.start(SystemClock().now_us() + DAY)
+        await clocks.stop()
+        assert not clocks.is_sane()
 
 
 async def test_a_lone_node_takes_its_clock_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,15 +6,16 @@ import pytest
 
 from garage_lite.core.errors import TooBusy
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DIALS_MAX, DialBack, request_dial_backs
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from tests.core.net.mesh.mesh_world import MeshNode, address_of, full_mesh, nodes
+from tests.core.net.unchecked_cluster import unchecked_cluster
 
 
 def helped_by(node: MeshNode) -> DialBack:
-    helper = DialBack(node.running)
+    helper = DialBack(node.running.connector)
     node.running._endpoints.serve(DIAL_BACK, helper.handle)
     return helper
 
@@ -28,7 +29,7 @@ async def test_peers_tell_which_addresses_lead_here() -> None:
         own, others = address_of(a), address_of(c)
         assert isinstance(own, TcpAddress) and isinstance(others, TcpAddress)
         closed = TcpAddress("127.0.0.1", 1)
-        cluster = Cluster(a.id, Endpoints(), a.running)
+        cluster = unchecked_cluster(a.id, Endpoints(), a.running)
         (answer,) = await request_dial_backs(cluster, [own, closed, others], a.running.round_trip)
         assert answer.peer == b.id.hex() and answer.seen == "127.0.0.1"
         assert [tried.reached for tried in answer.tried] == [True, False, False]

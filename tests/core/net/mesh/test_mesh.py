@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.net.mesh import mesh, relay
+from garage_lite.core.net.mesh import hello_exchange, relay
 from garage_lite.core.net.mesh.link import WIDE_CIPHERS_FACT
-from garage_lite.core.net.mesh.mesh import Mesh, MeshSettings
+from garage_lite.core.net.mesh.local_node import MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import JSON_API, CallTimedOut, RpcClient
@@ -62,7 +63,7 @@ async def test_one_link_carries_calls_both_ways() -> None:
 async def test_wide_frames_go_to_whom_they_suit() -> None:
     """The second is of a version that knew none, the third has no instructions for AES."""
     async with nodes(3) as (a, old, slow):
-        del old.running._facts[WIDE_CIPHERS_FACT]
+        del old.running._local.facts[WIDE_CIPHERS_FACT]
         slow.running.publish_fact(WIDE_CIPHERS_FACT, lambda: [SALSA.name])
         for other in (old, slow):
             await a.running.connect_to(other.peer)
@@ -432,7 +433,7 @@ async def test_one_identity_twice_is_told_to_both(caplog: pytest.LogCaptureFixtu
 async def test_a_refused_twin_is_one_until_it_is_accepted(
     who_calls: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(mesh, "ACCEPTED_SECONDS", 0.2)
+    monkeypatch.setattr(hello_exchange, "ACCEPTED_SECONDS", 0.2)
     async with nodes(2) as (a, b):
         await b.running.connect_to(a.peer)
         copy = MeshNode(2, MeshSettings(SECRET, ANYWHERE, bootstrap=(a.peer,)))
@@ -440,7 +441,7 @@ async def test_a_refused_twin_is_one_until_it_is_accepted(
         try:
             await until(copy.running.warnings.has_duplicate_id)
             with pytest.raises(PeerFailed, match="Two nodes have the one identity"):
-                await a.running._dial_at(b.id, [address_of(copy)])
+                await a.running.connector._dial_at(b.id, [address_of(copy)])
             assert copy.running.warnings.has_duplicate_id(), (
                 "who calls and hangs up accepts nothing"
             )
@@ -493,8 +494,7 @@ async def test_garbage_and_half_handshakes_harm_nobody(caplog: pytest.LogCapture
 
 
 async def test_calls_end_when_the_mesh_stops() -> None:
-    mesh = Mesh(MeshSettings(SECRET, ANYWHERE), SystemClock(), SystemEntropy())
-    endpoints = Endpoints()
-    mesh.serve(key_from_seed(b"1" * 32), endpoints)
+    key = key_from_seed(b"1" * 32)
+    mesh = Mesh(MeshSettings(SECRET, ANYWHERE), key, Endpoints(), SystemClock(), SystemEntropy())
     with pytest.raises(NotConnected):
         await mesh.call(key_from_seed(b"2" * 32).node, "echo", None)

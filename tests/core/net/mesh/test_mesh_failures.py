@@ -186,8 +186,7 @@ async def test_a_flood_of_links_from_one_peer_leaves_one(
     async with nodes(2) as (a, b):
         await b.running.connect_to(a.peer)
         for _ in range(20):
-            link = await b.running._open(a.id, address_of(a))
-            await b.running._send_hello(a.id, link, address_of(a))
+            await b.running.connector.connect(a.peer)
         assert await a.can_call(b)
         await until(lambda: len(a.running._links.links_to(b.id)) == 1)
         await until(lambda: len(b.running._links.links_to(a.id)) == 1)

@@ -7,9 +7,10 @@ import asyncio
 import pytest
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.rpc.peers import CallCounts, Cluster, Endpoints, NoPeers, NotConnected
+from garage_lite.core.net.rpc.peers import CallCounts, Endpoints, NoPeers, NotConnected
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, RpcReply, RpcRequest
 from garage_lite.core.wire.mux import PeerFailed
+from tests.core.net.unchecked_cluster import unchecked_cluster
 
 HERE, THERE = NodeId(bytes(32)), NodeId(b"\x5a" * 32)
 LABELS = ("rows/read", "5a" * 8)
@@ -42,7 +43,7 @@ async def test_only_calls_to_others_are_counted() -> None:
         return RpcReply(request.payload)
 
     endpoints.serve("rows/read", here)
-    cluster = Cluster(HERE, endpoints, NoPeers())
+    cluster = unchecked_cluster(HERE, endpoints, NoPeers())
     assert (await cluster.call(HERE, "rows/read", 1)).payload == 1
     with pytest.raises(NotConnected):
         await cluster.call(THERE, "rows/read", 1)

@@ -9,7 +9,7 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, peer_json, status_for_peers
 from garage_lite.web.admin.health.probes import safety
@@ -18,6 +18,7 @@ from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import Lone
 from tests.web.admin.schema_check import Checker
 
@@ -25,7 +26,7 @@ from tests.web.admin.schema_check import Checker
 def beside(lone: Lone, node: MeshNode) -> AdminContext:
     """The context of the lone node, were it that node of the mesh."""
     facts = replace(lone.context.facts, node=node.id)
-    cluster = Cluster(node.id, Endpoints(), node.running)
+    cluster = unchecked_cluster(node.id, Endpoints(), node.running)
     return replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
 
 

@@ -9,11 +9,12 @@ import pytest
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.roles import NodeRole, Parameters
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.web.admin.handlers import statistics
 from garage_lite.web.admin.operations import call
 from tests.core.cluster.direct_peers import Neighbourhood
 from tests.core.layout.build import GB, node
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone
 
 NODES = [node(number) for number in (1, 2, 3)]
@@ -82,7 +83,7 @@ async def test_health_counts_blocks_too(lone: Lone) -> None:
     await laid_out(lone, data_copies=1)
     street = Neighbourhood()
     endpoints = Endpoints()
-    cluster = Cluster(HERE, endpoints, street.peers_of(HERE, endpoints))
+    cluster = unchecked_cluster(HERE, endpoints, street.peers_of(HERE, endpoints))
     street.peers_of(NODES[1], Endpoints())
     health = await call(replace(lone.context, cluster=cluster), "GetClusterHealth", None)
     assert (health["connectedNodes"], health["storageNodes"]) == (2, 3)

@@ -12,11 +12,12 @@ from blake3 import blake3
 
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.net.rpc.peers import Cluster, Endpoints
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.system import SystemClock
 from garage_lite.web.admin.health.probes import display_name, safety
 from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes, until
+from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.web.admin.conftest import HERE, Lone, lone
 from tests.web.admin.handlers.test_objects import put
 
@@ -110,14 +111,14 @@ async def test_a_clock_that_differs_from_all_others_is_the_wrong_one(lone: Lone)
         late = SystemClock()
         now_us = late.now_us
         late.now_us = lambda: now_us() - 7_200_000_000  # type: ignore[method-assign]
-        a.running._clock = late
+        a.running._local.clock = late
         await a.running.connect_to(b.peer)
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
         seen = {}
         for node in (a, b):
             facts = replace(lone.context.facts, node=node.id)
-            cluster = Cluster(node.id, Endpoints(), node.running)
+            cluster = unchecked_cluster(node.id, Endpoints(), node.running)
             context = replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
             await until(lambda node=node: len(node.running.skews_us()) == 2)  # type: ignore[misc]
             found = (await call(context, "ListClusterTroubles", None))["troubles"]
