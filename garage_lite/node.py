@@ -70,6 +70,9 @@ class Platform:
     """Sleeps for the given number of seconds. Background threads call it between steps."""
     cluster: Cluster | None = None
     """The interface to other nodes, or None for a node without a network."""
+    cluster_time_us: Callable[[], int | None] | None = None
+    """Returns the time that the nodes agree on, or None while this node's clock is untrusted.
+    Without this function, the node's own clock is used while `cluster` considers it sane."""
     minute_of_day: Callable[[int], int] = minute_of_day
     """Converts a time in microseconds to the minute of the day in the local time zone."""
     offset_ms: Callable[[int], int] = offset_ms
@@ -116,15 +119,26 @@ async def running_node(
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
         layout = _layout(config, platform, replica, cluster)
-        tables = TimedTableCoordinator(replica, layout, cluster, platform.clock, platform.entropy)
-        stop.push_async_callback(tables.close)
-        state = NodeState(tables)
+        # The coordinator persists its newest timestamp last, when no peer can raise it any more.
+        stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
+        state = NodeState(replica, platform.clock)
         await _claim_metadata(state, key, config.metadata_dir)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
         block_files = await _open_blocks(config, platform, state, key)
         stop.push_async_callback(block_files.close)
-        recovering = RecoveryTracker(metadata, state, layout)
+        recovering = RecoveryTracker(metadata, state, layout, peers.connected)
+        gossip = LayoutGossip(layout, cluster)
+        tables = TimedTableCoordinator(
+            replica,
+            layout,
+            cluster,
+            platform.clock,
+            platform.entropy,
+            recovering,
+            gossip.exchange_with,
+        )
+        stop_last.push_async_callback(tables.close)
         k2v = K2v(replica, tables, layout, cluster, recovering)
         stop.push_async_callback(k2v.stop)
         store = _block_store(replica, tables, block_files, layout, recovering)
@@ -144,12 +158,14 @@ async def running_node(
         objects, uploads = Objects(storage), Uploads(storage)
         background = _background(config, platform, storage, sync, state, layout)
         await sync.start()
-        lifecycle = _add_timed_workers(background, config, platform, metadata, storage, directory)
+        lifecycle = _add_timed_workers(
+            background, config, platform, metadata, storage, directory, state
+        )
         stop.push_async_callback(background.stop)
         background.start()
         if isinstance(peers, Mesh):
             peers.set_rate_limit(background.peer_rate)
-        await _start_peering(stop, peers, state, LayoutGossip(layout, cluster), sync)
+        await _start_peering(stop, peers, state, gossip, sync)
         yield Node(
             config=config,
             key=key,
@@ -184,7 +200,6 @@ async def _start_peering(
 ) -> None:
     stop.push_async_callback(exchange.stop)
     exchange.start()
-    sync.tables.set_layout_puller(exchange.exchange_with)
     sync.tables.settings.start()
     if isinstance(peers, Mesh):
         await peers.start(state)
@@ -253,9 +268,14 @@ def _add_timed_workers(
     metadata: MetadataStore,
     storage: Storage,
     directory: CatalogCache,
+    state: NodeState,
 ) -> LifecycleWorker:
-    """Add the time-driven workers. Return the lifecycle worker, which still needs a trusted
-    clock."""
+    """Add the time-driven workers. Return the lifecycle worker."""
+
+    def own_time_us() -> int | None:
+        sane = platform.cluster is None or platform.cluster.clock_is_sane()
+        return platform.clock.now_us() if sane else None
+
     interval_ms = config.metadata_auto_snapshot_interval_ms
     if interval_ms is not None:
         background.runner.add(
@@ -264,7 +284,9 @@ def _add_timed_workers(
     day_ms = config.lifecycle_day_seconds * 1000
     calendar = Calendar(day_ms, platform.offset_ms) if config.use_local_tz else Calendar(day_ms)
     store = LifecycleServices(storage.tables, Objects(storage), Uploads(storage))
-    worker = LifecycleWorker(store, directory, NodeState(storage.tables), calendar)
+    worker = LifecycleWorker(
+        store, directory, state, calendar, platform.cluster_time_us or own_time_us
+    )
     background.runner.add(worker)
     background.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     return worker

@@ -210,7 +210,8 @@ async def serving(
     endpoints = Endpoints()
     mesh = Mesh(settings, key, endpoints, clock, entropy, partial(machine_hosts, files))
     clocks = ClockMonitor(mesh, clock, CLOCK_FLOOR_US)
-    platform = Platform(files, clock, entropy, pause, _checked_cluster(mesh, endpoints, clocks))
+    cluster = _checked_cluster(mesh, endpoints, clocks)
+    platform = Platform(files, clock, entropy, pause, cluster, clocks.shared_us)
     async with running_node(config, key, platform) as node:
         node.storage.blocks.store.files.small_cache = SmallBlockCache(MEMORY_SMALL_BLOCKS)
         if single_node:
@@ -243,7 +244,6 @@ def _checked_cluster(mesh: Mesh, endpoints: Endpoints, clocks: ClockMonitor) -> 
 @contextlib.asynccontextmanager
 async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[None]:
     """Keep comparing this node's clock with its newest timestamp and with its peers' clocks."""
-    node.lifecycle.set_wall_clock(clocks.shared_us)
     clocks.start(node.tables.newest_timestamp)
     try:
         yield

@@ -69,8 +69,12 @@ def lone_blocks(
     replica: Replica, tables: TableCoordinator, files: BlockFiles, node: NodeId, leases: BlockLeases
 ) -> BlockCoordinator:
     """The blocks of a node that has no peers and never had a layout."""
-    layout = ClusterLayout(replica, tables.clock, node, Parameters(1), Consistency.CONSISTENT)
-    store = BlockStore(replica, tables, files, BlockLocks(), leases)
+    layout = ClusterLayout(
+        replica, tables.clock, node, Parameters(1), Consistency.CONSISTENT, elect=None
+    )
+    store = BlockStore(
+        replica, tables, files, BlockLocks(), leases, owns=lambda _: True, complete=lambda _: True
+    )
     return BlockCoordinator(store, Cluster.without_peers(node), layout)
 
 

@@ -17,14 +17,16 @@ LONE = NodeId(b"n" * 32)
 
 
 def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> AntiEntropy:
-    state = NodeState(disk.tables)
-    layout = ClusterLayout(disk.replica, disk.clock, node, Parameters(1), Consistency.CONSISTENT)
+    state = NodeState(disk.replica, disk.clock)
+    layout = ClusterLayout(
+        disk.replica, disk.clock, node, Parameters(1), Consistency.CONSISTENT, elect=None
+    )
     return AntiEntropy.make(
         disk.store,
         disk.tables,
         state,
         layout,
         Cluster.without_peers(layout.node),
-        RecoveryTracker(disk.store, state, layout),
+        RecoveryTracker(disk.store, state, layout, frozenset),
         Throttle(disk.clock),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -9,23 +10,54 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.ids import NodeId
+from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import Consistency
+from garage_lite.core.table.schema import Update
 from garage_lite.system import SystemEntropy
 
 LONE: NodeId = NodeId(bytes(32))
+
+
+class NothingLost:
+    """The recovery status of a store that has never lost a row."""
+
+    def can_serve(self, key: bytes) -> bool:
+        return True
+
+    def knows_newest(self, key: bytes) -> bool:
+        return True
+
+    async def wait_for_confirmation(self) -> bool:
+        return False
+
+
+async def no_peer_to_pull_from(node: NodeId) -> None:
+    raise AssertionError("a node without peers fetched a layout")
+
+
+async def no_k2v_items(bucket: BucketId, pushed_rows: Sequence[Update]) -> bool:
+    """The K2V emptiness check of a node that does not run K2V."""
+    return False
 
 
 def lone_tables(
     replica: Replica, clock: Clock, entropy: Entropy, node: NodeId = LONE
 ) -> TableCoordinator:
     """The tables of a node that has no peers and never had a layout."""
-    layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT)
-    return TableCoordinator(replica, layout, Cluster.without_peers(node), clock, entropy)
+    layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT, elect=None)
+    return TableCoordinator(
+        replica,
+        layout,
+        Cluster.without_peers(node),
+        clock,
+        entropy,
+        NothingLost(),
+        no_peer_to_pull_from,
+    )
 
 
 class TurnedClock:

@@ -32,6 +32,7 @@ from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.xml import Element, parse
 from garage_lite.web.s3.service import serve_s3
 from tests.core.store.world import OPTIONS, TestClock, World
+from tests.core.tables_on_disk import no_k2v_items
 from tests.sigv4 import UNSIGNED, Signer
 
 REGION = "garage"
@@ -130,7 +131,7 @@ class S3World(World):
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         self.names = await CatalogCache.load(self.tables)
-        self.buckets = Buckets(self.tables)
+        self.buckets = Buckets(self.tables, holds_items=no_k2v_items)
         self.keys = AccessKeys(self.tables, self.names)
         self.key = await self.new_key("main")
         self.context = self._wrap(

@@ -103,8 +103,8 @@ class Buckets:
         self,
         tables: TableCoordinator,
         *,
+        holds_items: HoldsItems,
         allow_punycode: bool = False,
-        holds_items: HoldsItems | None = None,
     ) -> None:
         self._tables = tables
         self._holds_items = holds_items
@@ -236,7 +236,7 @@ class Buckets:
         listing = Listing(FencedScan(self._tables, pushed_rows))
         if (await listing.versions(bucket_id, limit=1)).entries:
             raise BucketNotEmpty
-        if self._holds_items is not None and await self._holds_items(bucket_id, pushed_rows):
+        if await self._holds_items(bucket_id, pushed_rows):
             raise BucketNotEmpty("The bucket holds K2V items.")
         async for _ in self._open_uploads(bucket_id, pushed_rows):
             raise UploadsInProgress

@@ -124,15 +124,21 @@ class LifecycleWorker:
     name = "object lifecycle worker"
 
     def __init__(
-        self, store: LifecycleServices, catalog: CatalogCache, rows: SmallState, calendar: Calendar
+        self,
+        store: LifecycleServices,
+        catalog: CatalogCache,
+        rows: SmallState,
+        calendar: Calendar,
+        wall_us: Callable[[], int | None],
     ) -> None:
+        """`wall_us` returns the trusted time. While it returns None, nothing expires."""
         clock = store.tables.clock
         self._store = store
         self._catalog = catalog
         self._rows = rows
         self.calendar = calendar
         self._monotonic_us = clock.monotonic_us
-        self._clock = SteadyClock(clock.now_us, clock.monotonic_us, calendar.day_ms * 1000)
+        self._clock = SteadyClock(wall_us, clock.monotonic_us, calendar.day_ms * 1000)
         self._pace = Tranquilizer()
         self._run = LifecycleRun.decode(rows.get(_ROW))
         self._gap_checked = False
@@ -142,10 +148,6 @@ class LifecycleWorker:
         self._bucket_count = 0
         self._scan: tuple[BucketId, LifecycleScan] | None = None
         self._checkpoint_us = 0
-
-    def set_wall_clock(self, wall_us: Callable[[], int | None]) -> None:
-        """Use this wall clock. While it returns None, nothing expires."""
-        self._clock.wall_us = wall_us
 
     async def work(self) -> StepResult:
         now_us = self._clock.now_us()

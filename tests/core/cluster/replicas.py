@@ -20,7 +20,7 @@ import msgpack
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.cluster.table.service import READ, ReadOp
+from garage_lite.core.cluster.table.service import READ, ReadOp, RecoveryStatus
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import CallerError, DamagedRow, GarageLiteError
@@ -37,6 +37,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
 from tests.core.net.unchecked_cluster import unchecked_cluster
+from tests.core.tables_on_disk import NothingLost
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, SimLoop
 
@@ -127,16 +128,20 @@ class Member:
         self.replica = Replica(self.store)
         copies = self._world.copies
         here = node_id(self.number)
-        self.layout = ClusterLayout(self.replica, self.clock, here, Parameters(copies), mode)
+        self.layout = ClusterLayout(
+            self.replica, self.clock, here, Parameters(copies), mode, elect=None
+        )
         self.cluster = cluster = unchecked_cluster(
             here, self.endpoints, SlowPeers(self._world, self.number)
         )
-        self.tables = TableCoordinator(self.replica, self.layout, cluster, self.clock, entropy)
+        recovery = self._world.recovery_status(self)
 
         async def pull(node: NodeId) -> None:
             await self.layout.merge(self._world.members[node[0] - 1].layout.history)
 
-        self.tables.set_layout_puller(pull)
+        self.tables = TableCoordinator(
+            self.replica, self.layout, cluster, self.clock, entropy, recovery, pull
+        )
 
     async def close(self) -> None:
         vars(self.store).pop("commit", None)
@@ -207,6 +212,10 @@ class Replicas:
             self.thaw(number)
         for member in self.members:
             await member.close()
+
+    def recovery_status(self, member: Member) -> RecoveryStatus:
+        """Return the recovery status for a member that is being opened."""
+        return NothingLost()
 
     def __getitem__(self, number: int) -> TableCoordinator:
         return self.members[number].tables

@@ -36,6 +36,7 @@ class Syncing(Replicas):
         self.sweepers: dict[int, TombstoneGcWorker] = {}
         self.exchanges: dict[int, LayoutGossip] = {}
         self.down: set[int] = set()
+        self._trackers: dict[int, RecoveryTracker] = {}
 
     async def __aenter__(self) -> Self:
         await super().__aenter__()
@@ -49,15 +50,23 @@ class Syncing(Replicas):
             await self.exchanges[number].stop()
         await super().__aexit__(*error)
 
+    def recovery_status(self, member: Member) -> RecoveryTracker:
+        state = NodeState(member.replica, member.clock)
+        tracker = RecoveryTracker(
+            member.store, state, member.layout, member.cluster.peers.connected
+        )
+        self._trackers[member.number] = tracker
+        return tracker
+
     async def _equip(self, member: Member) -> None:
-        state = NodeState(member.tables)
+        state = NodeState(member.replica, member.clock)
         sync = AntiEntropy.make(
             member.store,
             member.tables,
             state,
             member.layout,
             member.cluster,
-            RecoveryTracker(member.store, state, member.layout),
+            self._trackers[member.number],
             Throttle(member.clock),
         )
         self.sync[member.number] = sync

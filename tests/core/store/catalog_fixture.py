@@ -16,7 +16,7 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
-from tests.core.tables_on_disk import TablesOnDisk
+from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
 
 @dataclass
@@ -50,5 +50,10 @@ class Office:
 async def office(tmp_path: Path) -> AsyncIterator[Office]:
     disk = await TablesOnDisk.open(tmp_path)
     directory = await CatalogCache.load(disk.tables)
-    yield Office(disk, directory, Buckets(disk.tables), AccessKeys(disk.tables, directory))
+    yield Office(
+        disk,
+        directory,
+        Buckets(disk.tables, holds_items=no_k2v_items),
+        AccessKeys(disk.tables, directory),
+    )
     await disk.close()

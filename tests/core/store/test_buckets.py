@@ -285,7 +285,9 @@ async def test_a_version_or_a_delete_marker_keeps_the_bucket(office: Office) -> 
 async def test_tombstones_do_not_keep_the_bucket(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.put_row(bucket_id, b"k", 1)
-    await office.put_row(bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
+    await office.put_row(
+        bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL
+    )
     await office.put_row(bucket_id, b"other", 3, removed=True)
     await office.buckets.delete(bucket_id)
     assert office.directory.buckets() == []
@@ -318,12 +320,14 @@ async def test_what_is_cleared_away_during_the_deletion_does_not_keep_the_bucket
     """As the parts of an upload that was completed or aborted just before."""
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.put_row(bucket_id, b"k", 1)
-    await office.put_row(bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
+    await office.put_row(
+        bucket_id, b"k", 2, kind=VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL
+    )
 
     async def come_and_go() -> None:
         await office.put_row(bucket_id, b"other", 3)
         await office.put_row(
-            bucket_id, b"other", 4, kind=VersionKind.DELETE_MARKER, floor=Supersedes.ALL
+            bucket_id, b"other", 4, kind=VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL
         )
 
     interrupt(monkeypatch, come_and_go)

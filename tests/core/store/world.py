@@ -139,11 +139,12 @@ class World:
             files, str(self.directory / "meta"), self.clock, entropy, options
         )
         replica = Replica(self.metadata)
+        self.state = NodeState(replica, self.clock)
         self.tables = lone_tables(replica, self.clock, entropy)
         self.files = await BlockFiles.open(
             files,
             [DataDirectory(str(self.directory / "data"))],
-            NodeState(self.tables),
+            self.state,
             entropy,
             BlockOptions(fsync=self._fsync),
         )

@@ -11,7 +11,6 @@ from typing import Any, cast
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar, LifecycleRule, build_document
@@ -37,6 +36,7 @@ class Expiring(S3World):
     """A world with one bucket and a worker that thinks it is some days later."""
 
     worker: LifecycleWorker
+    clock_is_trusted = True
 
     async def __aenter__(self) -> Expiring:
         await super().__aenter__()
@@ -47,8 +47,10 @@ class Expiring(S3World):
 
     def restart(self, objects: Objects | None = None) -> None:
         store = LifecycleServices(self.tables, objects or self.objects, self.uploads)
-        self.worker = LifecycleWorker(store, self.names, NodeState(self.tables), Calendar())
-        self.worker.set_wall_clock(lambda: self.clock.now_us() + self.days * DAY_MS * 1000)
+        self.worker = LifecycleWorker(store, self.names, self.state, Calendar(), self.wall_us)
+
+    def wall_us(self) -> int | None:
+        return self.clock.now_us() + self.days * DAY_MS * 1000 if self.clock_is_trusted else None
 
     @property
     def settings(self) -> Bucket:
@@ -334,7 +336,7 @@ async def test_nothing_happens_by_a_clock_that_is_not_trusted(w: Expiring) -> No
     await w.rules(rule(days=1))
     await w.fill("k")
     await w.run()
-    w.worker.set_wall_clock(lambda: None)
+    w.clock_is_trusted = False
     w.days = 5
     await w.run()
     assert await w.listed() == ["k"]

@@ -57,7 +57,9 @@ async def put(node: Node, key: bytes, content: bytes) -> None:
 async def one_run(node: Node) -> str:
     """Let a worker of its own go through a day; what it says of it."""
     store = LifecycleServices(node.tables, node.objects, node.uploads)
-    worker = LifecycleWorker(store, node.directory, Memory(), Calendar(DAY_S * 1000))
+    worker = LifecycleWorker(
+        store, node.directory, Memory(), Calendar(DAY_S * 1000), node.platform.clock.now_us
+    )
     for _ in range(1000):
         if (await worker.work()).state is WorkerState.IDLE:
             return worker.progress().freeform[0]

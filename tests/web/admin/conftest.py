@@ -38,7 +38,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.blocks_on_disk import lone_blocks
 from tests.core.layout.build import GB, node
 from tests.core.single_node_sync import lone_sync
-from tests.core.tables_on_disk import TablesOnDisk
+from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
 HERE = node(1)
 TOKEN = "s3cr3t-admin-token"
@@ -77,14 +77,16 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     files, entropy = LocalFiles(), SystemEntropy()
     disk = await TablesOnDisk.open(tmp_path / "meta")
     tables = disk.tables
-    state = NodeState(tables)
+    state = NodeState(disk.replica, disk.clock)
     directories = [DataDirectory(str(tmp_path / "data"))]
     block_files = await BlockFiles.open(files, directories, state, entropy, BlockOptions())
     leases = BlockLeases()
     blocks = lone_blocks(disk.replica, tables, block_files, HERE, leases)
     storage = Storage(tables, blocks, MemoryBudget(16 * MIB), HERE, b"b" * 16)
     directory = await CatalogCache.load(tables)
-    layout = ClusterLayout(disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT)
+    layout = ClusterLayout(
+        disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
+    )
     sync = lone_sync(disk, HERE)
     background = Workers(
         blocks.store,
@@ -101,7 +103,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=directory,
-        buckets=Buckets(tables),
+        buckets=Buckets(tables, holds_items=no_k2v_items),
         keys=AccessKeys(tables, directory),
         uploads=Uploads(storage),
         storage=storage,

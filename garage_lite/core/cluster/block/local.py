@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from garage_lite.core.block.refcount import live_count, references
 from garage_lite.core.block.resync import (
@@ -28,10 +28,6 @@ from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, bloc
 from garage_lite.core.table.schema import Update
 
 
-def _always(block: BlockHash) -> bool:
-    return True
-
-
 @dataclass(frozen=True, slots=True)
 class BlockStore:
     """The blocks stored on this node."""
@@ -40,10 +36,10 @@ class BlockStore:
     tables: TableCoordinator
     files: BlockFiles
     locks: BlockLocks
-    leases: BlockLeases = field(default_factory=BlockLeases)
-    owns: Callable[[BlockHash], bool] = _always
+    leases: BlockLeases
+    owns: Callable[[BlockHash], bool]
     """Returns whether this node owns a block in any active layout version."""
-    complete: Callable[[BlockHash], bool] = _always
+    complete: Callable[[BlockHash], bool]
     """Returns whether this node has all references to a block. See `LocalBlockState.complete`."""
 
     def local_state(self, block: BlockHash) -> LocalBlockState:

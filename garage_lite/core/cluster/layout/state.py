@@ -73,7 +73,7 @@ class ClusterLayout:
         node: NodeId,
         configured: Parameters,
         mode: Consistency,
-        elect: Elect | None = None,
+        elect: Elect | None,
         *,
         grows: bool = False,
     ) -> None:

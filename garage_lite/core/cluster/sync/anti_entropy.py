@@ -44,14 +44,8 @@ class AntiEntropy:
         recovering: RecoveryTracker,
         throttle: Throttle,
     ) -> AntiEntropy:
-        """Create the components and register their endpoints.
-
-        From now on the node rejects reads of rows that it may have lost.
-        """
+        """Create the components and register their endpoints."""
         digests = RowDigests(store)
-        tables.rows.can_serve = recovering.can_serve
-        tables.rows.wait_for_confirmation = recovering.wait_for_confirmation
-        tables.rows.knows_newest = recovering.knows_newest
         counts = tables.rows.counts
         SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
         peers = PeerIncarnations(cluster, store, state, tables.clock, recovering)

@@ -77,7 +77,6 @@ class PeerIncarnations:
         self._listeners: list[Callable[[NodeId], None]] = []
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        recovering.connected = cluster.peers.connected
         cluster.endpoints.serve(HELLO, self._on_hello)
 
     def on_met(self, listener: Callable[[NodeId], None]) -> None:

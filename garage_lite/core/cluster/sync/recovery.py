@@ -43,7 +43,14 @@ _DAMAGE: Final = "recovered damage"
 class RecoveryTracker:
     """The recovery state of this node's shards."""
 
-    def __init__(self, store: MetadataStore, state: NodeState, layout: ClusterLayout) -> None:
+    def __init__(
+        self,
+        store: MetadataStore,
+        state: NodeState,
+        layout: ClusterLayout,
+        connected: Callable[[], Collection[NodeId]],
+    ) -> None:
+        """`connected` returns the connected peers, which may report on this node's store."""
         self._store = store
         self._state = state
         self._layout = layout
@@ -56,8 +63,7 @@ class RecoveryTracker:
         self._peer_reported = asyncio.Event()
         self._confirm_deadline = asyncio.get_running_loop().time() + UNCONFIRMED_SECONDS
         self._changing = asyncio.Lock()
-        self.connected: Callable[[], Collection[NodeId]] = frozenset
-        """Returns the connected peers, which may report on this node's store."""
+        self._connected = connected
         self.unresponsive: set[NodeId] = set()
         """The connected peers whose hello request failed."""
 
@@ -72,7 +78,7 @@ class RecoveryTracker:
         if self._peer_reported.is_set():
             return True
         late = asyncio.get_running_loop().time() >= self._confirm_deadline
-        return late and self.unresponsive.issuperset(self.connected())
+        return late and self.unresponsive.issuperset(self._connected())
 
     def is_recovering(self, shard: Shard) -> bool:
         """Return whether the shard is known to be possibly missing acknowledged rows."""
@@ -94,7 +100,7 @@ class RecoveryTracker:
             others = (
                 recovery_sources(lookup, shard, self._here).others
                 if lookup.ready
-                else self.connected()
+                else self._connected()
             )
             if others:
                 return False

@@ -22,7 +22,7 @@ from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.prefetch import Prefetch, PrefetchCache
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, Offered, QuorumRows
 from garage_lite.core.cluster.table.scan import LocalScan, QuorumScan, Row, fill_gaps
-from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
+from garage_lite.core.cluster.table.service import ReadOp, RecoveryStatus, RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.disk.replica import Guard, Listener, Replica
@@ -86,6 +86,8 @@ class TableCoordinator:
         cluster: Cluster,
         clock: Clock,
         entropy: Entropy,
+        recovery: RecoveryStatus,
+        pull_layout: Pull,
     ) -> None:
         """Create the coordinator and register the endpoints that serve this node's rows to
         peers."""
@@ -99,7 +101,14 @@ class TableCoordinator:
         stored = replica.durable.get(_NEWEST_TIMESTAMP)
         self._bound = int.from_bytes(stored, "big") if stored else 0
         self._timestamps = HybridClock(self._bound)
-        self.rows = RowService(replica, layout, clock, self._timestamps.observe)
+        self.rows = RowService(
+            replica,
+            layout,
+            clock,
+            self._timestamps.observe,
+            recovery,
+            lambda: self.settings.fresh(),
+        )
         """The replica service for this node's own rows."""
         self.rows.serve(cluster.endpoints)
         self._quorum = QuorumRows(cluster, self.rows, clock)
@@ -115,23 +124,15 @@ class TableCoordinator:
             self.catch_up,
         )
         """Compare-and-set by Paxos."""
-        self.settings = SettingsLease(
+        self.settings: SettingsLease = SettingsLease(
             replica, self.rows, self._quorum, layout, cluster, clock, entropy, self.catch_up
         )
         """The lease that guarantees that the local catalog is up to date."""
-        self.rows.refresh_catalog = self.settings.fresh
         self.prefetched = PrefetchCache()
         """Rows prefetched with versions for which this node is not a replica."""
-        self._pull: Pull | None = None
+        self._pull = pull_layout
         self.version_cache = VersionCache(layout, self._is_single_node)
         replica.object_written = self.version_cache.invalidate
-
-    def set_layout_puller(self, pull: Pull) -> None:
-        """Set the function that fetches the layout from a peer.
-
-        `pull(node)` is called when a replica rejects this node's layout as outdated.
-        """
-        self._pull = pull
 
     def now_ms(self) -> int:
         return self.clock.now_us() // 1000
@@ -289,8 +290,6 @@ class TableCoordinator:
     async def catch_up(self, node: NodeId) -> None:
         """Fetch the layout from `node`, which rejected this node's as outdated. Raises
         Unavailable."""
-        if self._pull is None:
-            raise QuorumNotReached("the cluster layout is changing")
         await self._pull(node)
 
     async def drop_local(self, key: bytes) -> None:
@@ -570,8 +569,10 @@ class TimedTableCoordinator(TableCoordinator):
         cluster: Cluster,
         clock: Clock,
         entropy: Entropy,
+        recovery: RecoveryStatus,
+        pull_layout: Pull,
     ) -> None:
-        super().__init__(replica, layout, cluster, clock, entropy)
+        super().__init__(replica, layout, cluster, clock, entropy, recovery, pull_layout)
         # Bound once, because every small request reads twice and the lookups add up.
         self._time = asyncio.get_running_loop().time
         self._record_read = replica.counts.record_read

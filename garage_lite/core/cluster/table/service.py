@@ -23,7 +23,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from enum import IntEnum
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 
 from garage_lite.core.block.resync import arrival_rows
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -112,6 +112,25 @@ class LateRow(NamedTuple):
     """Key of the newest row that the replica had before."""
 
 
+class RecoveryStatus(Protocol):
+    """Tells a replica whether it may have lost rows. See core/cluster/sync/recovery.py."""
+
+    def can_serve(self, key: bytes) -> bool:
+        """Return whether this node has all acknowledged rows of a key's shard."""
+        ...
+
+    def knows_newest(self, key: bytes) -> bool:
+        """Return whether this replica can determine that a new object row is on time."""
+        ...
+
+    async def wait_for_confirmation(self) -> bool:
+        """Wait briefly for a peer to confirm that this store has lost no rows, if none has yet.
+
+        Return whether the confirmation arrived.
+        """
+        ...
+
+
 class RowService:
     """Serves this node's rows to the local coordinator by direct calls, and to peers by RPC."""
 
@@ -121,24 +140,23 @@ class RowService:
         layout: ClusterLayout,
         clock: Clock,
         observe: Callable[[int], None],
+        recovery: RecoveryStatus,
+        refresh_catalog: Callable[[], Awaitable[None]],
     ) -> None:
-        """`observe` is called with every timestamp seen, so that this node's next one is
-        greater."""
+        """`observe` is called with every timestamp seen, so that this node's next one is greater.
+
+        Reads of rows that `recovery` cannot vouch for are rejected. `refresh_catalog` waits until
+        the local catalog contains every acknowledged change.
+        """
         self.counts = replica.counts
         self._replica = replica
         self.layout = layout
         self._clock = clock
         self._observe = observe
-        self.can_serve: Callable[[bytes], bool] = _always
-        """Returns whether this node has all acknowledged rows of a key's shard. If not, reads are
-        rejected."""
-        self.wait_for_confirmation: Callable[[], Awaitable[bool]] = _never
-        """Reads are rejected until a peer confirms that this store has lost no rows. If that is the
-        only obstacle, this waits briefly for the confirmation and returns whether it arrived."""
-        self.knows_newest: Callable[[bytes], bool] = _always
-        """Returns whether this replica can determine that a new object row is on time."""
-        self.refresh_catalog: Callable[[], Awaitable[None]] = _do_nothing
-        """Waits until the local catalog contains every acknowledged change."""
+        self.can_serve = recovery.can_serve
+        self._wait_for_confirmation = recovery.wait_for_confirmation
+        self._knows_newest = recovery.knows_newest
+        self._refresh_catalog = refresh_catalog
         self._arrivals = ArrivalTimes()
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -203,7 +221,7 @@ class RowService:
         QuorumNotReached.
         """
         if any(check.kind is PreconditionKind.VERSIONING_KNOWN for check in checks):
-            await self.refresh_catalog()
+            await self._refresh_catalog()
 
     def was_first(self, keys: Iterable[bytes], elapsed_us: int) -> bool:
         """Return whether each row's key had no equal or higher timestamp here `elapsed_us` ago.
@@ -215,7 +233,7 @@ class RowService:
         then_us = self._clock.monotonic_us() - elapsed_us
         for key in keys:
             prefix = object_prefix_of(key)
-            if not self.knows_newest(key):
+            if not self._knows_newest(key):
                 return False
             if self._arrivals.was_highest(prefix, cas.name_of(key)):
                 continue
@@ -262,7 +280,7 @@ class RowService:
             if not new and clock < now_us - MAX_LEAD_US:
                 continue  # No write in flight can concern a row this old.
             newest_key = self._newest(object_prefix_of(key))
-            is_current = self.knows_newest(key)
+            is_current = self._knows_newest(key)
             if clock > (before := _clock_of(newest_key)) and is_current:
                 arrived_us = self._clock.monotonic_us()
                 self._arrivals.record(object_prefix_of(key), cas.name_of(key), before, arrived_us)
@@ -324,14 +342,14 @@ class RowService:
 
         After a restart a short wait is usually enough, and another replica may be unresponsive.
         """
-        return self.can_serve(key) or (await self.wait_for_confirmation() and self.can_serve(key))
+        return self.can_serve(key) or (await self._wait_for_confirmation() and self.can_serve(key))
 
     async def read(self, op: ReadOp, *arguments: Any) -> ReadResponse:
         """Serve a read from the durable rows. Raises DamagedRow, StorageFailed or Recovering."""
         try:
             return await self._read(op, *arguments)
         except Recovering:
-            if not await self.wait_for_confirmation():
+            if not await self._wait_for_confirmation():
                 raise
         return await self._read(op, *arguments)
 
@@ -473,18 +491,6 @@ _NEED_COMPLETE_ROWS: Final = (
 rows must not pass them."""
 _READ_OPS: Final = frozenset(ReadOp)
 _PREFETCH_MODES: Final = frozenset(Prefetch)
-
-
-def _always(key: bytes) -> bool:
-    return True
-
-
-async def _never() -> bool:
-    return False
-
-
-async def _do_nothing() -> None:
-    return
 
 
 def _clock_of(key: bytes | None) -> int:

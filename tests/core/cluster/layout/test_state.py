@@ -39,7 +39,9 @@ async def disk(tmp_path: Path) -> AsyncIterator[TablesOnDisk]:
 
 
 def load(disk: TablesOnDisk, copies: int = 1) -> ClusterLayout:
-    return ClusterLayout(disk.replica, disk.clock, HERE, Parameters(copies), Consistency.CONSISTENT)
+    return ClusterLayout(
+        disk.replica, disk.clock, HERE, Parameters(copies), Consistency.CONSISTENT, elect=None
+    )
 
 
 async def test_staged_then_applied_then_still_there(disk: TablesOnDisk) -> None:
@@ -102,7 +104,9 @@ async def test_blocks_may_have_fewer_copies_than_metadata(
     disk: TablesOnDisk, caplog: pytest.LogCaptureFixture
 ) -> None:
     def configured(factors: Parameters) -> ClusterLayout:
-        return ClusterLayout(disk.replica, disk.clock, HERE, factors, Consistency.CONSISTENT)
+        return ClusterLayout(
+            disk.replica, disk.clock, HERE, factors, Consistency.CONSISTENT, elect=None
+        )
 
     await configured(Parameters(2)).stage({HERE: NodeRole("a", GB), THERE: NodeRole("b", GB)})
     await configured(Parameters(2)).apply(1)
@@ -213,7 +217,9 @@ async def test_a_damaged_row_stops_the_start(disk: TablesOnDisk) -> None:
 
 async def test_copies_may_grow_with_the_nodes(disk: TablesOnDisk) -> None:
     mode = Consistency.CONSISTENT
-    layout = ClusterLayout(disk.replica, disk.clock, HERE, Parameters(1), mode, grows=True)
+    layout = ClusterLayout(
+        disk.replica, disk.clock, HERE, Parameters(1), mode, elect=None, grows=True
+    )
     await layout.stage({HERE: NodeRole("a", GB)})
     await layout.apply(1)
     assert layout.history.current.copies == 1

@@ -13,7 +13,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.metrics import TABLE_NAMES, TableMetrics
 from garage_lite.core.table.schema import Removal, Update, is_local
 from garage_lite.system import SystemEntropy
-from tests.core.tables_on_disk import LONE, TablesOnDisk
+from tests.core.tables_on_disk import LONE, NothingLost, TablesOnDisk, no_peer_to_pull_from
 
 
 def test_every_table_that_nodes_share_has_a_name() -> None:
@@ -24,9 +24,11 @@ def test_every_table_that_nodes_share_has_a_name() -> None:
 async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
     replica, clock = disk.replica, disk.clock
-    layout = ClusterLayout(replica, clock, LONE, Parameters(1), Consistency.CONSISTENT)
+    layout = ClusterLayout(replica, clock, LONE, Parameters(1), Consistency.CONSISTENT, elect=None)
     cluster = Cluster.without_peers(LONE)
-    tables = TimedTableCoordinator(replica, layout, cluster, clock, SystemEntropy())
+    tables = TimedTableCoordinator(
+        replica, layout, cluster, clock, SystemEntropy(), NothingLost(), no_peer_to_pull_from
+    )
     inline = bytes((Table.INLINE, 0)) + bytes(48)
     await tables.write([Update(inline, b"content")])
     assert await tables.get(inline) == b"content"

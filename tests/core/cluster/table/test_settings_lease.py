@@ -24,6 +24,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas
+from tests.core.tables_on_disk import no_k2v_items
 from tests.sim.harness.loop import run
 
 HOLD_SECONDS = HOLD_US / 1_000_000
@@ -37,7 +38,7 @@ class Office:
         tables = w[number]
         self.settings = tables.settings
         self.directory = directory
-        self.buckets = Buckets(tables)
+        self.buckets = Buckets(tables, holds_items=no_k2v_items)
         self.keys = AccessKeys(tables, directory)
 
     def is_fresh(self) -> bool:

@@ -50,7 +50,10 @@ class K2vNodes(Replicas):
 
     def _begin(self, number: int) -> None:
         member = self.members[number]
-        recovering = RecoveryTracker(member.store, NodeState(member.tables), member.layout)
+        state = NodeState(member.replica, member.clock)
+        recovering = RecoveryTracker(
+            member.store, state, member.layout, member.cluster.peers.connected
+        )
         recovering.confirm()
         made = K2v(member.replica, member.tables, member.layout, member.cluster, recovering)
         self.k2v[number:] = [made, *self.k2v[number + 1 :]]

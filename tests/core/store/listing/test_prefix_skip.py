@@ -170,7 +170,7 @@ async def test_pages_of_versions_are_those_of_all_rows(
 
 def folders(count: int, each: int) -> Model:
     names = [b"%04d/%02d" % (folder, n) for folder in range(count) for n in range(each)]
-    return Model({name: [version(1, floor=Supersedes.ALL)] for name in names})
+    return Model({name: [version(1, supersedes=Supersedes.ALL)] for name in names})
 
 
 def alike(model: Model) -> Replicated:
@@ -193,7 +193,9 @@ async def test_what_is_deleted_at_one_replica_alone_costs_a_question_where_it_st
     model = folders(3, 2)
     rows = alike(model)
     for name in (b"0000/00", b"0001/00", b"0001/01"):
-        model.versions[name].insert(0, version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL))
+        model.versions[name].insert(
+            0, version(2, VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL)
+        )
     rows.replicas[0] = dict(model.rows())
     rows.replicas[2] = dict(model.rows())
     rows.among = (0, 1)
@@ -210,7 +212,7 @@ async def test_a_page_that_begins_below_what_replaces_a_floor_lists_what_is_unde
     """Read alone, the replaced version would remove the one below it."""
     first, floor = (
         version(1, null=False),
-        version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL),
+        version(2, VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL),
     )
     rows = alike(Model({b"key": [version(3, null=False, replaces=floor.timestamp), floor, first]}))
     page = await Listing(rows).versions(BUCKET, delimiter=b"/", limit=1)
@@ -227,7 +229,7 @@ async def test_replicas_that_each_take_another_removed_key_for_alive_list_nothin
     replicas = []
     for removed in (b"0000/01", b"0000/00"):
         known = Model(dict(model.versions))
-        gone = version(2, VersionKind.DELETE_MARKER, floor=Supersedes.ALL)
+        gone = version(2, VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL)
         known.versions[removed] = [gone, *model.versions[removed]]
         replicas.append(dict(known.rows()))
     for versions in (False, True):

@@ -154,7 +154,7 @@ def histories(draw: st.DrawFn) -> list[ObjectVersion]:
                 ),
                 null=null,
                 removed=draw(st.integers(0, 3)) == 0,
-                floor=draw(FLOORS[null]),
+                supersedes=draw(FLOORS[null]),
                 replaces=draw(st.sampled_from([None, None, *older])),
                 meta=ObjectMeta((("content-type", "text/plain"),) * draw(st.integers(0, 1))),
             )
@@ -264,7 +264,7 @@ async def test_versions_show_markers_null_ids_and_the_latest() -> None:
                 version(2, null=False),
                 version(1, null=True),
             ],
-            b"tombstone": [version(1, VersionKind.DELETE_MARKER, floor=Supersedes.ALL)],
+            b"tombstone": [version(1, VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL)],
         }
     )
     page = await listing_of(model, 2).versions(BUCKET)

@@ -18,7 +18,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
-from garage_lite.core.disk.block.locks import BlockLocks
+from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
@@ -55,7 +55,7 @@ class Node:
         self.disk = files
         self.replica = replica
         self.metadata = metadata
-        self.state = NodeState(tables)
+        self.state = NodeState(replica, SimClock())
         self.tables = tables
         self.clock = SimClock()
         self.peer: dict[BlockHash, bytes] = {}
@@ -86,6 +86,7 @@ class Node:
             node.tables,
             blocks,
             BlockLocks(),
+            BlockLeases(),
             owns=lambda block: node.owned,
             complete=lambda block: node.complete,
         )

@@ -16,7 +16,9 @@ HERE, THERE = node(1), node(2)
 
 async def layout_of(host: Node) -> ClusterLayout:
     """This node was alone, and another has taken its place."""
-    layout = ClusterLayout(host.replica, host.clock, HERE, Parameters(1), Consistency.CONSISTENT)
+    layout = ClusterLayout(
+        host.replica, host.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
+    )
     await layout.use_single_node(GB)
     return layout
 
