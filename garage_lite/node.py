@@ -32,7 +32,6 @@ from garage_lite.core.executor import ThreadPool
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.lifecycle import Calendar
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.peers import Cluster, Peers
@@ -48,6 +47,7 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers

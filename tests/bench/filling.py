@@ -22,13 +22,8 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
-from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
-    VersionTimestamp,
-    inline_row,
-    object_prefix,
-    object_row,
-)
+from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.engine import anonymous_kib
 from tests.bench.report import Processes, Report

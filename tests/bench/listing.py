@@ -22,8 +22,9 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, VersionTimestamp, object_prefix, object_row
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.engine import calibration_us
 from tests.core.tables_on_disk import lone_tables

@@ -38,7 +38,7 @@ from garage_lite.core.paxos import (
     Promises,
 )
 from garage_lite.core.table import cas
-from garage_lite.core.table.schema import merge_rows
+from garage_lite.core.table.specs import merge_rows
 from tests.core.paxos_checker import Operation, linearizable
 
 NODES: Final = 3

@@ -12,11 +12,11 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemEntropy
 
 LONE: NodeId = NodeId(bytes(32))

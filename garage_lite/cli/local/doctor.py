@@ -35,11 +35,12 @@ from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table, local_row
+from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.system import SystemClock, SystemEntropy
 
 METALOG: Final = "metalog"

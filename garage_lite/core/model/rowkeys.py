@@ -29,8 +29,8 @@ A timestamp is clock (8) | successor (2) | version id (16). It is stored with ev
 the newest version of a key sorts first. An escaped key writes 00 as 00 FF and ends with 00 01. This
 preserves the byte order of keys and ensures that no key is a prefix of another.
 
-The Bloom filters hash a key without its last `SUFFIX_BYTES` bytes. One lookup thus tests for any
-version of an object, any part of an upload, or any reference to a block.
+The Bloom filters hash a key without its last `suffix_bytes` (see core/table/specs.py). One lookup
+thus tests for any version of an object, any part of an upload, or any reference to a block.
 
 Only this module knows the position of a field in a key. Other modules call its accessors, or, in a
 loop that runs for every row written or listed, index with its named positions.
@@ -48,6 +48,8 @@ from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId
 
 
 class Table(IntEnum):
+    """The first byte of a row key. Every member is declared in core/table/specs.py."""
+
     BUCKET = 0x01
     ALIAS = 0x02
     KEY = 0x03
@@ -126,25 +128,16 @@ class CascadeKind:
 
 
 TIMESTAMP_BYTES: Final = 26
-SUFFIX_BYTES: Final[dict[int, int]] = {
-    Table.OBJECT: TIMESTAMP_BYTES,
-    Table.UPLOAD: 16,
-    Table.PART: 2 + TIMESTAMP_BYTES,
-    Table.PAGE: 8,
-    Table.PART_LIST: 8,
-    Table.BLOCK_REF: 16,
-    Table.DEEP_VERSION: TIMESTAMP_BYTES,
-    Table.UNDECIDED: TIMESTAMP_BYTES,
-}
-"""Number of trailing key bytes that the Bloom filters ignore, by table. The default is 0."""
+PART_NUMBER_BYTES: Final = 2
+END_OFFSET_BYTES: Final = 8
 
 TABLE_AT: Final = 0
-PARTITION_AT: Final = 1
 TABLE_AND_PARTITION: Final = slice(0, 2)
 BUCKET_ID: Final = slice(2, 34)
 BLOCK_HASH: Final = slice(2, 34)
+TRAILING_ID: Final = slice(-16, None)
 OBJECT_PREFIX: Final = slice(0, -TIMESTAMP_BYTES)
-"""Named positions in a key, for hot loops. Each has an accessor below that describes it."""
+"""Named positions in a key, for hot loops. The accessors below describe the fields."""
 
 KEY_END: Final = b"\x00\x01"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
@@ -231,11 +224,6 @@ def with_table(table: int, row_key: bytes) -> bytes:
     return bytes((table,)) + row_key[1:]
 
 
-def bloom_prefix_of(row_key: bytes) -> bytes:
-    """Return the key without its table's `SUFFIX_BYTES`."""
-    return row_key[: len(row_key) - SUFFIX_BYTES.get(row_key[0], 0)]
-
-
 def bucket_of(row_key: bytes) -> BucketId:
     """Return the bucket of a BUCKET row, or of any row or prefix that is stored per bucket."""
     return BucketId(row_key[2:34])
@@ -283,7 +271,7 @@ def object_prefix_of(row_key: bytes) -> bytes:
 
 
 def object_name_of_prefix(prefix: bytes) -> bytes:
-    """Return the object key in the `bloom_prefix_of` an OBJECT or UPLOAD row."""
+    """Return the object key in an OBJECT or UPLOAD row's key without its Bloom filter suffix."""
     return unescape(prefix[34:-2])
 
 

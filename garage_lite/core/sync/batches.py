@@ -11,9 +11,10 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.rowkeys import Table, table_of
-from garage_lite.core.sync.digest import TABLES, Shard, shard_of
+from garage_lite.core.sync.digest import Shard, shard_of
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SYNCED_TABLES
 
 RECORD_ROWS: Final = 96
 """Maximum rows per record. A record's derived changes are computed without yielding, so this bounds
@@ -74,7 +75,11 @@ def parse_sync_rows(sent: Sequence[Any], shard: Shard) -> list[SyncRow]:
     for row in sent:
         match row:
             case [bytes() as key, bytes()] | [bytes() as key, bytes(), bytes()]:
-                if len(key) > 2 and table_of(key) in TABLES[shard.group] and shard_of(key) == shard:
+                if (
+                    len(key) > 2
+                    and table_of(key) in SYNCED_TABLES[shard.group]
+                    and shard_of(key) == shard
+                ):
                     continue
         raise InvalidArgument("a peer sent what is no row of the place")
     return [tuple(row) for row in sent]

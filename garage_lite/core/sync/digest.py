@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Iterable
-from enum import IntEnum
 from functools import lru_cache
 from typing import Final, NamedTuple
 from zlib import crc32
@@ -21,42 +20,15 @@ from zlib import crc32
 from blake3 import blake3
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, Table, partition_of_row, table_of
-from garage_lite.core.table.schema import is_catalog, is_local
+from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, partition_of_row, table_of
+from garage_lite.core.table.schema import is_catalog
+from garage_lite.core.table.specs import SPECS, SYNCED_TABLES, TableGroup
 
 SLOTS: Final = 64
 """Slots per digest. If a shard of 100,000 rows differs in one row, about 1,600 keys are sent."""
 DIGEST_BYTES: Final = 8 * SLOTS
 SUMMARY_BYTES: Final = 16
 HASH_BYTES: Final = 8
-
-
-class TableGroup(IntEnum):
-    """Tables whose rows have the same replicas in each partition."""
-
-    CATALOG = 0
-    """Buckets, aliases, access keys, tokens and settings: one partition, stored on every node."""
-    METADATA = 1
-    DATA = 2
-    """Block references, which are placed with their blocks."""
-
-
-TABLES: Final = {
-    TableGroup.CATALOG: (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING),
-    TableGroup.METADATA: (
-        Table.OBJECT,
-        Table.UPLOAD,
-        Table.PART,
-        Table.PAGE,
-        Table.PART_LIST,
-        Table.PENDING,
-        Table.BUCKET_STATE,
-        Table.K2V_ITEM,
-    ),
-    TableGroup.DATA: (Table.BLOCK_REF,),
-}
-"""The tables that each group's digests cover, in key order."""
-_METADATA: Final = frozenset(TABLES[TableGroup.METADATA])
 
 
 class Shard(NamedTuple):
@@ -70,7 +42,7 @@ class Shard(NamedTuple):
         at = self.partition
         return [
             (bytes((table, at)), ((table << 8) + at + 1).to_bytes(2, "big"))
-            for table in TABLES[self.group]
+            for table in SYNCED_TABLES[self.group]
         ]
 
 
@@ -81,14 +53,12 @@ def shard_of(key: bytes) -> Shard | None:
 
 @lru_cache(maxsize=512)
 def _shard_of_prefix(key: bytes) -> Shard | None:
-    table = table_of(key)
-    if table in _METADATA:
-        return Shard(TableGroup.METADATA, partition_of_row(key))
-    if table == Table.BLOCK_REF:
-        return Shard(TableGroup.DATA, partition_of_row(key))
-    if is_catalog(key) and not is_local(key):
+    if is_catalog(key):
         return Shard(TableGroup.CATALOG, 0)
-    return None
+    spec = SPECS.get(table_of(key))
+    if spec is None or spec.group is None or not spec.synced:
+        return None
+    return Shard(spec.group, partition_of_row(key))
 
 
 def slot_of(key: bytes) -> int:

@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.ids import NodeId
-from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
+from garage_lite.core.table.specs import TableGroup
 
 TAG = 1
 

@@ -1,9 +1,10 @@
 """The rules of the replicated tables: how rows merge, what a write derives, and how responses
 combine. The package is pure and must not know about disks or the network.
 
-    schema           the merge function of each table; updates, removals and views
+    schema           updates, removals and views
+    specs            the declaration of each table: merge, trigger, tombstone rule, replication
     apply            turns updates into one WAL record, with all derived changes
-    apply_fast       fast path of apply for small writes and deletions
+    triggers         the changes that follow from a changed upload, part, reference or K2V item
     write_batch      the WAL record under construction
     preconditions    checks that each replica evaluates before it applies a write
     fences           keeps aborted data and uploads from being committed
@@ -12,7 +13,6 @@ combine. The package is pure and must not know about disks or the network.
     read_merge       merges replicas' responses and finds the rows for read repair
     prefix_skip      skips rows under common prefixes in listings
     arrival_times    when recent versions arrived, for ordering late writes
-    change_feed      recently changed rows, for peers that poll
     tombstones       when a tombstone may be garbage-collected
     metrics          per-table metrics under Garage's table names
     doctor           offline consistency check of a node's rows

@@ -2,7 +2,7 @@
 
 This module is pure: it takes the updates, a view of the rows and the time, and returns the rows to
 commit. A derived change is in the same record as the row that causes it, so a crash cannot separate
-them. The derived changes are:
+them. This module derives the changes of object versions, and triggers.py those of the other tables:
 
 - A superseded version is deleted at once with its inline data. A cascade deletes its blocks or
   parts.
@@ -21,59 +21,47 @@ them. The derived changes are:
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from typing import Final
 
-from garage_lite.core.block.resync import deletion_rows
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
+from garage_lite.core.model.block_lists import PendingState
 from garage_lite.core.model.counters import Counters, add_to_encoded
-from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.objects import (
     ObjectVersion,
     Supersedes,
     VersionKind,
+    decode_summary,
     live_versions,
     prunable_versions,
 )
 from garage_lite.core.model.rowkeys import (
+    BUCKET_ID,
     OBJECT_PREFIX,
     TABLE_AT,
+    TRAILING_ID,
     CascadeKind,
     Table,
     VersionTimestamp,
-    k2v_counter_row,
-    k2v_prefix_of,
+    counter_row,
+    inline_row,
     timestamp_of,
 )
-from garage_lite.core.model.uploads import CompletionResult, Upload, UploadPart, UploadState
-from garage_lite.core.table.apply_fast import try_fast_path
+from garage_lite.core.model.uploads import UploadState
 from garage_lite.core.table.cas import learn_from_version
 from garage_lite.core.table.fences import fence_against
-from garage_lite.core.table.schema import Change, Removal, Update, View, is_local, merge_rows
+from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Change, Removal, Update, View, is_local
+from garage_lite.core.table.specs import SPECS, SUFFIX_BYTES, merge_rows
+from garage_lite.core.table.triggers import mark_data_done, mark_upload_completed
 from garage_lite.core.table.version_history import VersionHistory
 from garage_lite.core.table.write_batch import WriteBatch
 
-
-def k2v_item_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Add the derived changes for a K2V item whose row became `new` (None if it was dropped).
-
-    A deleted item is kept until every replica has the deletion, and equally long on a single node.
-    A client that read the item earlier then writes after the deletion, not concurrently with it.
-    """
-    before, after = _counts(old), _counts(new)
-    if before != after:
-        row = k2v_counter_row(k2v_prefix_of(key))
-        stored = batch.get(row)
-        counted = Counts() if stored is None else Counts.decode(stored)
-        total = counted.plus(after.minus(before))
-        batch.rows[row] = total.encode() if any(total) else None
-    if new is not None and Item.decode(new).deleted:
-        batch.queue_tombstone(key)
-
-
-def _counts(row: bytes | None) -> Counts:
-    return Counts() if row is None else counts_of(Item.decode(row))
+# Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
+_OBJECT: Final = Table.OBJECT
+_MARKER: Final = VersionKind.DELETE_MARKER
+_INLINE: Final = VersionKind.INLINE
+_ALL: Final = Supersedes.ALL
+_TRIGGERS: Final = {table: spec.trigger for table, spec in SPECS.items()}
 
 
 def plan_changes(
@@ -104,19 +92,20 @@ def plan_changes(
             continue
         if not (single_node or decided) and _is_fenced(batch, change):
             continue
-        old = _old_object(batch, objects, key) if key[TABLE_AT] == Table.OBJECT else batch.get(key)
+        table = key[TABLE_AT]
+        old = _old_object(batch, objects, key) if table == _OBJECT else batch.get(key)
         new = None if isinstance(change, Removal) else merge_rows(key, old, change.value)
         if new != old:
             before.setdefault(key, old)
-            batch.put(key, new)
-        elif new is not None and key[TABLE_AT] == Table.OBJECT:
+            batch.put(key, new, SUFFIX_BYTES.get(table, 0))
+        elif new is not None and table == _OBJECT:
             repeated.append(key)
     for key in repeated:
         _object_repeated(batch, key)
     _derive(batch, before, objects)
     for bucket, change_of in batch.counters.items():
         if any(change_of):
-            row = rowkeys.counter_row(bucket)
+            row = counter_row(bucket)
             batch.rows[row] = add_to_encoded(view.get(row), change_of)
     return list(batch.rows.items())
 
@@ -133,13 +122,17 @@ def _is_fenced(batch: WriteBatch, change: Change) -> bool:
 def _old_object(
     batch: WriteBatch, objects: dict[bytes, VersionHistory], key: bytes
 ) -> bytes | None:
-    if key in batch.rows:
-        return batch.rows[key]
+    return batch.rows[key] if key in batch.rows else _history_of(batch, objects, key).value(key)
+
+
+def _history_of(
+    batch: WriteBatch, objects: dict[bytes, VersionHistory], key: bytes
+) -> VersionHistory:
     prefix = key[OBJECT_PREFIX]
     history = objects.get(prefix)
     if history is None:
         objects[prefix] = history = VersionHistory(batch.view, prefix)
-    return history.value(key)
+    return history
 
 
 def _derive(
@@ -148,22 +141,11 @@ def _derive(
     objects: dict[bytes, VersionHistory],
 ) -> None:
     for key, old in before.items():
-        table = key[TABLE_AT]
-        new = batch.rows[key]
-        if table == Table.PENDING:
-            _pending_changed(batch, objects, key, old, new)
-        elif table == Table.BLOCK_REF:
-            _block_ref_changed(batch, key, old, new)
-        elif table == Table.UPLOAD:
-            _upload_changed(batch, objects, key, old, new)
-        elif table == Table.PART:
-            _part_changed(batch, key, old, new)
-        elif table == Table.PAGE:
-            _page_changed(batch, key, new)
-        elif table == Table.K2V_ITEM:
-            k2v_item_changed(batch, key, old, new)
-        elif table == Table.PART_LIST and not new:
-            batch.drop_or_queue_tombstone(key)
+        trigger = _TRIGGERS.get(key[TABLE_AT])
+        if trigger is not None:
+            trigger(batch, key, old, batch.rows[key])
+    for key in batch.aborted:
+        _history_of(batch, objects, key).value(key)  # loads the version as it was before
     for prefix, history in objects.items():
         changed = batch.by_prefix.get(prefix)
         if changed:
@@ -276,7 +258,7 @@ def _object_repeated(batch: WriteBatch, key: bytes) -> None:
     version = _decoded(key, batch.get(key))
     if version is None or not version.removed or version.kind is not VersionKind.INLINE:
         return
-    inline = rowkeys.inline_row(rowkeys.bucket_of(key), version.id)
+    inline = inline_row(rowkeys.bucket_of(key), version.id)
     changed = batch.by_prefix.get(rowkeys.object_prefix_of(key), ())
     if batch.view.get(inline) is None and all(
         timestamp_of(one).id != version.id for one in changed
@@ -379,9 +361,6 @@ def _update_deep_index(
     batch.rows.update({rowkeys.deep_version_row(key): b"\x01" for key in after - before})
 
 
-# --- pending data, uploads and parts
-
-
 def _commit_version_data(batch: WriteBatch, key: bytes, version: ObjectVersion) -> ObjectVersion:
     """Mark the data of a newly received version as committed, so that it can no longer be aborted.
 
@@ -390,194 +369,66 @@ def _commit_version_data(batch: WriteBatch, key: bytes, version: ObjectVersion) 
     bucket = rowkeys.bucket_of(key)
     kept = True
     if version.kind is VersionKind.BLOCKS:
-        kept = _mark_data_done(batch, bucket, DataId(version.id), rowkeys.object_prefix_of(key))
+        kept = mark_data_done(batch, bucket, DataId(version.id), rowkeys.object_prefix_of(key))
     elif version.kind is VersionKind.MULTIPART:
-        kept = _mark_upload_completed(batch, bucket, key, version)
+        kept = mark_upload_completed(batch, bucket, key, version)
     if not kept and not version.aborted:
         version = version._replace(removed=True, aborted=True)
         batch.rows[key] = version.encode()
     return version
 
 
-def _mark_data_done(batch: WriteBatch, bucket: BucketId, data: DataId, owner: bytes) -> bool:
-    """Mark pending data as part of `owner`, an object prefix or the key of a part row.
+def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
+    """Fill an empty batch with the rows for `changes`.
 
-    Return False if the data was already aborted.
+    This handles nearly all small writes and deletions. A write qualifies if each of its versions
+    has no blocks, was not decided by Paxos, and either is the first version of its key or
+    supersedes the only existing one. Versions then need not be decoded or compared.
+    tests/core/table/test_apply_fast.py checks that both paths give the same result.
+
+    Return False if the write does not qualify; the caller must then discard the batch's rows.
+    Raises StorageFailed.
     """
-    row = rowkeys.pending_row(bucket, data)
-    old = batch.get(row)
-    if old is not None and Pending.decode(old).state is PendingState.REMOVED:
-        return False
-    if old is not None or not batch.single_node:
-        new = Pending.done(owner).encode()
-        if new != old:
-            batch.rows[row] = new
-            _pending_changed(batch, {}, row, old, new)
+    bucket = BucketId(changes[0].key[BUCKET_ID] if changes else b"")
+    seen_prefixes: set[bytes] = set()
+    inline_key = None
+    objects = total_bytes = 0
+    for change in changes:
+        if not isinstance(change, Update):
+            return False
+        key, value = change
+        batch.rows[key] = value
+        if key == inline_key:
+            inline_key = None
+            continue
+        # Writes carry the newest-timestamp row until it is durable.
+        if key[TABLE_AT] >= FIRST_LOCAL_TABLE:
+            batch.rows[key] = value or None
+            continue
+        prefix = key[OBJECT_PREFIX]
+        if key[TABLE_AT] != _OBJECT or key[BUCKET_ID] != bucket or prefix in seen_prefixes:
+            return False
+        seen_prefixes.add(prefix)
+        kind, size, floor = decode_summary(value)
+        total_bytes += size
+        if kind is _INLINE:
+            objects += 1
+            inline_key = inline_row(bucket, timestamp_of(key).id)
+        elif kind is not _MARKER:
+            return False
+        elif floor is _ALL:
+            batch.queue_tombstone(key)
+        if existing := batch.view.with_prefix(prefix, 2):
+            old_key, old_value = existing[0]
+            kind, size, _ = decode_summary(old_value)
+            is_older = old_key > key and old_key[TRAILING_ID] != key[TRAILING_ID]
+            if len(existing) > 1 or kind is None or floor is not _ALL or not is_older:
+                return False
+            batch.drop_data(bucket, kind, old_key)
+            batch.rows[old_key] = None
+            objects -= kind is not _MARKER
+            total_bytes -= size
+    if objects or total_bytes:
+        row = counter_row(bucket)
+        batch.rows[row] = add_to_encoded(batch.view.get(row), (objects, total_bytes))
     return True
-
-
-def _mark_upload_completed(
-    batch: WriteBatch, bucket: BucketId, key: bytes, version: ObjectVersion
-) -> bool:
-    """Mark an upload as completed by the version in row `key`. Return False if it was aborted."""
-    row = rowkeys.upload_row(bucket, rowkeys.object_name_of(key), timestamp_of(key).id)
-    old = batch.get(row)
-    state = UploadState.OPEN if old is None else Upload.decode(old).state
-    if state < UploadState.COMPLETED and not batch.single_node:
-        upload = Upload(UploadState.OPEN, 0, "") if old is None else Upload.decode(old)
-        became = CompletionResult(
-            version.etag,
-            version.parts,
-            b"",
-            version.meta.checksum,
-            version.mtime_ms,
-            version.timestamp,
-        )
-        new = replace(upload, state=UploadState.COMPLETED, completed=became).encode()
-        batch.rows[row] = new
-        _upload_changed(batch, {}, row, old, new)
-    return state is not UploadState.REMOVED
-
-
-def _abort_version(
-    batch: WriteBatch, objects: dict[bytes, VersionHistory], prefix: bytes, id_: bytes
-) -> None:
-    """Abort the version with this id. It never reached a quorum, and its data has been removed."""
-    history = objects.setdefault(prefix, VersionHistory(batch.view, prefix))
-    for key, _ in batch.view.with_prefix(prefix):
-        if timestamp_of(key).id == id_ and (value := history.value(key)) is not None:
-            version = ObjectVersion.decode(timestamp_of(key), value)
-            batch.put(key, version._replace(removed=True, aborted=True).encode())
-
-
-def _pending_changed(
-    batch: WriteBatch,
-    objects: dict[bytes, VersionHistory],
-    key: bytes,
-    old: bytes | None,
-    new: bytes | None,
-) -> None:
-    bucket, data = rowkeys.bucket_of(key), rowkeys.data_id_of(key)
-    was = None if old is None else Pending.decode(old)
-    now = None if new is None else Pending.decode(new)
-    if now is not None and now.state is PendingState.REMOVED:
-        batch.cascade(bucket, data, CascadeKind.DATA, key)
-        if was is not None and was.owner:
-            if rowkeys.table_of(was.owner) == Table.PART:
-                _abort_part(batch, was.owner)
-            else:
-                _abort_version(batch, objects, was.owner, data)
-    if now is not None and now.state is PendingState.FENCED:
-        batch.cascade(bucket, data, CascadeKind.FENCE, key)
-    if now is not None and now.state >= PendingState.DONE:
-        batch.drop_or_queue_tombstone(key)
-    batch.count(bucket, Counters(pending=_is_open(now) - _is_open(was)))
-
-
-def _is_open(pending: Pending | None) -> bool:
-    return pending is not None and pending.state < PendingState.DONE
-
-
-def _page_changed(batch: WriteBatch, key: bytes, new: bytes | None) -> None:
-    if not new:
-        batch.drop_or_queue_tombstone(key)
-    elif not batch.single_node:
-        row = rowkeys.pending_row(rowkeys.bucket_of(key), rowkeys.data_id_of(key))
-        pending = batch.get(row)
-        if pending is not None and Pending.decode(pending).state is PendingState.REMOVED:
-            batch.cascade(rowkeys.bucket_of(key), rowkeys.data_id_of(key), CascadeKind.DATA, row)
-
-
-def _block_ref_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Queue the block for resync if a deletion leaves it without live references.
-
-    This includes the deletion of a reference that this node never stored: the block file may have
-    arrived while a crash lost the reference.
-    """
-    was_deleted = old is not None and BlockRef.decode(old).deleted
-    deleted = new is None or BlockRef.decode(new).deleted
-    if not deleted:
-        return
-    if new is not None:
-        batch.queue_tombstone(key)
-    if not was_deleted and not any(
-        not BlockRef.decode(value).deleted
-        for _, value in batch.siblings(
-            rowkeys.block_refs_prefix_of(key),
-            batch.view.with_prefix(rowkeys.block_refs_prefix_of(key)),
-        )
-    ):
-        batch.rows.update(deletion_rows(rowkeys.block_of(key), batch.now_ms * 1000))
-
-
-def _upload_changed(
-    batch: WriteBatch,
-    objects: dict[bytes, VersionHistory],
-    key: bytes,
-    old: bytes | None,
-    new: bytes | None,
-) -> None:
-    bucket = rowkeys.bucket_of(key)
-    upload = rowkeys.upload_id_of(key)
-    was = None if old is None else Upload.decode(old).state
-    was_open = was is not None and was <= UploadState.FENCED
-    state = Upload.decode(new).state if new is not None else UploadState.REMOVED
-    batch.count(bucket, Counters(uploads=(state <= UploadState.FENCED) - was_open))
-    if new is None:
-        return
-    if state is UploadState.FENCED:
-        batch.cascade(bucket, upload, CascadeKind.FENCE, key)
-    elif state is UploadState.REMOVED:
-        batch.cascade(bucket, upload, CascadeKind.UPLOAD, key)
-        if was is UploadState.COMPLETED:
-            _abort_version(
-                batch, objects, rowkeys.object_prefix(bucket, rowkeys.upload_name_of(key)), upload
-            )
-        batch.queue_tombstone(key)
-    elif state is UploadState.COMPLETED:
-        batch.cascade(bucket, upload, CascadeKind.COMPLETED, key)
-        batch.queue_tombstone(key)
-
-
-def _part_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: bytes | None) -> None:
-    """Keep only the newest row of a part number, and delete the others with their data.
-
-    In a cluster the deletion waits until the newest row can no longer be aborted (see
-    core/workers/table/cascade.py).
-    """
-    bucket = rowkeys.bucket_of(key)
-    was = UploadPart.decode(old) if old else None
-    now = UploadPart.decode(new) if new else None
-    if was is None and now is not None and not _mark_data_done(batch, bucket, now.data, key):
-        batch.rows[key] = b""
-        now = None
-    if now is None:
-        if was is not None:
-            batch.count(bucket, Counters(parts=-1, part_bytes=-was.size))
-        if batch.rows[key] is not None:
-            batch.drop_or_queue_tombstone(key)
-        return
-    number_prefix = rowkeys.part_number_prefix_of(key)
-    rows = {
-        row: value
-        for keys, values in batch.view.scan(number_prefix, rowkeys.after_prefix(number_prefix))
-        for row, value in zip(keys, values, strict=True)
-    }
-    rows[key] = batch.rows[key] or b""
-    if was is None:
-        batch.count(bucket, Counters(parts=1, part_bytes=now.size))
-    newest = min(row for row, value in rows.items() if value)
-    for row in rows:
-        if row != newest and rows[row]:
-            replaced = UploadPart.decode(rows[row])
-            batch.cascade(bucket, replaced.data, CascadeKind.DATA, newest)
-            if batch.single_node:
-                batch.rows[row] = None
-                batch.count(bucket, Counters(parts=-1, part_bytes=-replaced.size))
-
-
-def _abort_part(batch: WriteBatch, key: bytes) -> None:
-    old = batch.get(key)
-    if old:
-        batch.rows[key] = b""
-        _part_changed(batch, key, old, b"")

@@ -60,7 +60,8 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.table.preconditions import bucket_exists
 from garage_lite.core.table.read_merge import inline_rows
-from garage_lite.core.table.schema import Update, View, merge_rows
+from garage_lite.core.table.schema import Update, View
+from garage_lite.core.table.specs import merge_rows
 
 SUCCESSOR_MAX: Final = 0xFFFF
 CLOCK_SKEW_MAX_US: Final = 3_600_000_000

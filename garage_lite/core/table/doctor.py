@@ -10,22 +10,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
-from garage_lite.core.block.resync import ResyncEntry
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId
-from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.block_lists import (
     BlockRef,
-    Pending,
-    PendingState,
     decode_page,
     decode_part_list,
 )
-from garage_lite.core.model.buckets import Alias, Bucket, BucketState
+from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, VersionKind
@@ -45,45 +40,13 @@ from garage_lite.core.model.rowkeys import (
     part_lists_prefix,
     rest_of,
     table_of,
-    timestamp_of,
 )
-from garage_lite.core.model.settings import Setting
-from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
-from garage_lite.core.table.metrics import TABLE_NAMES
-from garage_lite.core.table.schema import EMPTY_IS_REMOVED
+from garage_lite.core.table.specs import SPECS, TABLE_NAMES
 
 _ALIASES_MAX: Final = 10_000
 """Maximum number of buckets reported by name. Further buckets are reported by id."""
 _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
 """Nodes reject a new timestamp that is further ahead of their clock than this."""
-
-Decoder = Callable[[bytes, bytes], Any]
-_DECODERS: Final[Mapping[int, Decoder]] = {
-    Table.BUCKET: lambda key, value: Bucket.decode(bucket_of(key), value),
-    Table.ALIAS: lambda key, value: Alias.decode(value),
-    Table.KEY: lambda key, value: AccessKey.decode(rest_of(key).decode(), value),
-    Table.TOKEN: lambda key, value: AdminToken.decode(rest_of(key).decode(), value),
-    Table.SETTING: lambda key, value: (rest_of(key).decode(), Setting.decode(value))[1],
-    Table.OBJECT: lambda key, value: ObjectVersion.decode(timestamp_of(key), value),
-    Table.UPLOAD: lambda key, value: Upload.decode(value),
-    Table.PART: lambda key, value: UploadPart.decode(value),
-    Table.PAGE: lambda key, value: decode_page(value),
-    Table.PART_LIST: lambda key, value: decode_part_list(value),
-    Table.PENDING: lambda key, value: Pending.decode(value),
-    Table.COUNTER: lambda key, value: Counters.decode(value),
-    Table.BUCKET_STATE: lambda key, value: BucketState.decode(value),
-    Table.K2V_ITEM: lambda key, value: (k2v_prefix_of(key), Item.decode(value))[1],
-    Table.K2V_COUNTER: lambda key, value: Counts.decode(value),
-    Table.BLOCK_REF: lambda key, value: BlockRef.decode(value),
-    Table.RESYNC: lambda key, value: ResyncEntry.decode(value),
-}
-
-_UNFINISHED: Final[Mapping[int, Callable[[Any], Counters]]] = {
-    Table.UPLOAD: lambda upload: Counters(uploads=int(upload.state <= UploadState.FENCED)),
-    Table.PART: lambda part: Counters(parts=1, part_bytes=part.size),
-    Table.PENDING: lambda pending: Counters(pending=int(pending.state < PendingState.DONE)),
-}
-"""What a row adds to its bucket's counters. This must match apply.py."""
 
 
 class RowSource(Protocol):
@@ -175,14 +138,14 @@ class _RowChecker:
     def row(self, key: bytes, value: bytes) -> None:
         table = table_of(key) if key else 0
         self._counted[table] += 1
-        decoder = _DECODERS.get(table)
-        if decoder is None or (not value and table in EMPTY_IS_REMOVED):
+        spec = SPECS.get(table)
+        if spec is None or spec.decode is None or (not value and spec.empty_is_removed):
             return
         try:
-            decoded = decoder(key, value)
+            decoded = spec.decode(key, value)
         except (StorageFailed, ValueError, TypeError, LookupError) as error:
             where = f"row {key.hex()[:80]}"
-            name = TABLE_NAMES.get(table, f"{table:#x}")
+            name = spec.name or f"{table:#x}"
             self._findings.damage("row", where, f"of table {name}: {_describe(error)}")
             return
         if table == Table.ALIAS:
@@ -193,8 +156,8 @@ class _RowChecker:
             self._version(key, decoded)
         elif table == Table.K2V_ITEM:
             self._item(key, decoded)
-        elif table in _UNFINISHED:
-            self._count(bucket_of(key), _UNFINISHED[table](decoded))
+        elif spec.usage is not None:
+            self._count(bucket_of(key), spec.usage(decoded))
 
     def _count(self, bucket: bytes, more: Counters) -> None:
         self._recounted[bucket] = self._recounted.get(bucket, Counters()).plus(more)

@@ -10,28 +10,9 @@ from typing import Any, Final
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, Labels
-from garage_lite.core.model.rowkeys import TABLE_AT, Table, table_of
+from garage_lite.core.model.rowkeys import TABLE_AT, table_of
+from garage_lite.core.table.specs import TABLE_NAMES
 
-TABLE_NAMES: Final[Mapping[int, str]] = {
-    Table.BUCKET: "bucket_v2",
-    Table.ALIAS: "bucket_alias",
-    Table.KEY: "key",
-    Table.TOKEN: "admin_token",
-    Table.SETTING: "setting",
-    Table.OBJECT: "object",
-    Table.INLINE: "inline",
-    Table.UPLOAD: "multipart_upload",
-    Table.PART: "part",
-    Table.PAGE: "version",
-    Table.PART_LIST: "part_list",
-    Table.PENDING: "pending",
-    Table.COUNTER: "bucket_object_counter",
-    Table.BUCKET_STATE: "bucket_state",
-    Table.K2V_ITEM: "k2v_item",
-    Table.K2V_COUNTER: "k2v_index_counter_v2",
-    Table.BLOCK_REF: "block_ref",
-}
-"""Metric label of each table. It is Garage's name if Garage has such a table."""
 _LABELS: Final[Mapping[int, Labels]] = {table: (name,) for table, name in TABLE_NAMES.items()}
 
 

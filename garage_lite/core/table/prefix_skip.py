@@ -14,12 +14,11 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
     Table,
     after_prefix,
     bucket_prefix_of,
@@ -30,10 +29,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.table.read_merge import MergedRead, ReadResponse, SkippedRange
-
-SKIPPABLE_TABLES: Final = (Table.OBJECT, Table.UPLOAD)
-"""The tables that support common-prefix skipping."""
-"""Length of the table, partition and bucket at the start of a row key."""
+from garage_lite.core.table.specs import SUFFIX_BYTES
 
 
 class Delimiter(NamedTuple):

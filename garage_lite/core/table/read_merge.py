@@ -25,7 +25,8 @@ from garage_lite.core.model.rowkeys import (
     part_lists_prefix,
     timestamp_of,
 )
-from garage_lite.core.table.schema import Update, merge_rows
+from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import merge_rows
 
 Name = TypeVar("Name")
 

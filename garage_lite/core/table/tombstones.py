@@ -13,19 +13,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
-from garage_lite.core.model.k2v import Item
-from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import (
     Table,
     due_us_of,
     local_row,
     queued_item_of,
     table_of,
-    timestamp_of,
 )
-from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.table.schema import EMPTY_IS_REMOVED, Update
+from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SPECS
 
 DEAD_MS: Final = 10 * 86_400_000
 STAGGER_US: Final = 3_600_000_000
@@ -38,20 +34,12 @@ _AGAIN: Final = b"\x02"
 
 def is_tombstone_row(key: bytes, value: bytes) -> bool:
     """Return whether the row only records a removal."""
-    match table_of(key):
-        case Table.OBJECT:
-            version = ObjectVersion.decode(timestamp_of(key), value)
-            return version.removed or not version.has_data
-        case Table.BLOCK_REF:
-            return BlockRef.decode(value).deleted
-        case Table.UPLOAD:
-            return Upload.decode(value).state in (UploadState.COMPLETED, UploadState.REMOVED)
-        case Table.K2V_ITEM:
-            return Item.decode(value).deleted
-        case Table.PENDING:
-            return Pending.decode(value).state >= PendingState.DONE
-        case table:
-            return table in EMPTY_IS_REMOVED and not value
+    spec = SPECS.get(table_of(key))
+    if spec is None:
+        return False
+    if spec.is_tombstone is None or spec.decode is None:
+        return spec.empty_is_removed and not value
+    return spec.is_tombstone(spec.decode(key, value))
 
 
 def due_before(now_us: int) -> tuple[bytes, bytes]:

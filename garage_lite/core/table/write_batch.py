@@ -12,7 +12,7 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import VersionKind
-from garage_lite.core.model.rowkeys import TABLE_AT, CascadeKind, Table
+from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.table.schema import View
 
 CASCADE_DELAY_MS: Final = BLOCK_DELETE_DELAY_MS // 2
@@ -36,9 +36,11 @@ class WriteBatch:
     counters: dict[BucketId, Counters] = field(default_factory=dict)
     by_prefix: dict[bytes, list[bytes]] = field(default_factory=dict)
     """The keys in `rows` that the changes named directly, by bloom prefix."""
+    aborted: tuple[bytes, ...] = ()
+    """The keys of the object rows that a trigger has aborted."""
 
-    def put(self, key: bytes, value: bytes | None) -> None:
-        suffix = rowkeys.SUFFIX_BYTES.get(key[TABLE_AT])
+    def put(self, key: bytes, value: bytes | None, suffix: int) -> None:
+        """Set a row and index it in `by_prefix`. `suffix` is its table's `suffix_bytes`."""
         if suffix:
             self.by_prefix.setdefault(key[:-suffix], []).append(key)
         self.rows[key] = value

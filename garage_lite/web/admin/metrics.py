@@ -17,7 +17,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
-from garage_lite.core.table.metrics import TABLE_NAMES
+from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.prometheus import Exposition, Sample
 from garage_lite.web.admin.protocol.context import AdminContext

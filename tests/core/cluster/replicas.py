@@ -28,12 +28,13 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.limits import GIB
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import CALL_SECONDS, CallTimedOut, RpcReply, RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
 from tests.core.net.unchecked_cluster import unchecked_cluster

@@ -16,14 +16,14 @@ from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.limits import GIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.sync.digest import TABLES
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SYNCED_TABLES
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.cluster.replicas import Member, Replicas, node_id
 
-SHARED = [table for tables in TABLES.values() for table in tables] + [Table.INLINE]
+SHARED = [table for tables in SYNCED_TABLES.values() for table in tables] + [Table.INLINE]
 
 
 class Syncing(Replicas):

@@ -12,7 +12,6 @@ from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
     Table,
     VersionTimestamp,
     block_ref_row,
@@ -22,6 +21,7 @@ from garage_lite.core.model.rowkeys import (
     pending_row,
 )
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
 

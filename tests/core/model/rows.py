@@ -108,14 +108,14 @@ versions = st.builds(
     parts=st.integers(0, 10_000),
     null=st.booleans(),
     removed=st.booleans(),
-    settled=st.booleans(),
-    floor=st.sampled_from(Supersedes),
+    order_final=st.booleans(),
+    supersedes=st.sampled_from(Supersedes),
     meta=metas,
     replaces=st.none() | st.just(VersionTimestamp(7, 0, VersionId(b"o" * 16))),
     ballot=st.none() | st.tuples(numbers, ids(32)),
-    void=st.booleans(),
-    sure=st.booleans(),
-    registers=maps(documents),
+    aborted=st.booleans(),
+    quorum_confirmed=st.booleans(),
+    attributes=maps(documents),
 )
 completions = st.builds(
     CompletionResult, octets, numbers, ids(32), st.none() | checksums, numbers, st.just(STAMP)
@@ -129,7 +129,7 @@ uploads = st.builds(
     checksum_algorithm=st.none() | words,
     checksum_type=st.none() | st.sampled_from(ChecksumType),
     completed=st.none() | completions,
-    registers=maps(documents),
+    attributes=maps(documents),
 )
 parts = st.builds(
     UploadPart, ids(16).map(DataId), numbers, octets, numbers, st.none() | checksums, st.booleans()

@@ -48,7 +48,7 @@ def test_the_order_in_which_a_document_was_written_does_not_show(bucket: Bucket)
 
     for name in ("website", "cors", "lifecycle", "quotas"):
         register = getattr(bucket, name)
-        other = type(register)(register.stamp_us, shuffled(register.value))
+        other = type(register)(register.timestamp_us, shuffled(register.value))
         assert register.merge(other).pack() == other.merge(register).pack() == register.pack()
         assert msgpack.packb(register.pack()) == msgpack.packb(other.pack())
 

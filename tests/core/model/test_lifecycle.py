@@ -118,31 +118,31 @@ def marker(day: int) -> VersionSummary:
 
 
 def test_only_the_current_version_expires() -> None:
-    assert verdicts(data(0), data(0), days=3) == ("ES", False)
-    assert verdicts(data(7), days=3) == ("S", False)
-    assert verdicts(marker(0), data(0), days=3) == ("SS", False)
+    assert verdicts(data(0), data(0), days=3) == ("EK", False)
+    assert verdicts(data(7), days=3) == ("K", False)
+    assert verdicts(marker(0), data(0), days=3) == ("KK", False)
     assert verdicts(data(0), date="2024-10-14") == ("E", False)
-    assert verdicts(data(0), date="2024-10-15") == ("S", False)
+    assert verdicts(data(0), date="2024-10-15") == ("K", False)
 
 
 def test_a_version_is_noncurrent_since_the_next_one() -> None:
-    assert verdicts(data(5), data(0), noncurrent_days=4) == ("SR", False)
-    assert verdicts(data(6), data(0), noncurrent_days=4) == ("SS", False)
-    assert verdicts(marker(1), data(0), marker(0), noncurrent_days=4) == ("SRR", False)
+    assert verdicts(data(5), data(0), noncurrent_days=4) == ("KR", False)
+    assert verdicts(data(6), data(0), noncurrent_days=4) == ("KK", False)
+    assert verdicts(marker(1), data(0), marker(0), noncurrent_days=4) == ("KRR", False)
 
 
 def test_the_newest_noncurrent_versions_may_stay() -> None:
     versions = [data(0)] * 10
     found, _ = verdicts(*versions, noncurrent_days=1, newer_noncurrent=5)
-    assert found == "SSSSSSRRRR"
+    assert found == "KKKKKKRRRR"
 
 
 def test_a_marker_that_hides_nothing_goes() -> None:
-    assert verdicts(marker(9), expired_marker=True) == ("S", True)
-    assert verdicts(marker(9), data(0), expired_marker=True) == ("SS", False)
-    assert verdicts(data(9), expired_marker=True) == ("S", False)
-    assert verdicts(marker(0), days=5) == ("S", True), "one that is old enough, too"
-    assert verdicts(marker(6), days=5) == ("S", False)
+    assert verdicts(marker(9), expired_marker=True) == ("K", True)
+    assert verdicts(marker(9), data(0), expired_marker=True) == ("KK", False)
+    assert verdicts(data(9), expired_marker=True) == ("K", False)
+    assert verdicts(marker(0), days=5) == ("K", True), "one that is old enough, too"
+    assert verdicts(marker(6), days=5) == ("K", False)
     assert verdicts(expired_marker=True) == ("", False)
 
 

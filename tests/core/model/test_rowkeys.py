@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId, partition_of
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES, Table, VersionTimestamp
+from garage_lite.core.model.rowkeys import Table, VersionTimestamp
+from garage_lite.core.table.specs import SUFFIX_BYTES
 
 BUCKET = BucketId(b"\x42" * 32)
 VERSION = VersionId(b"\x07" * 16)

@@ -30,13 +30,7 @@ from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum, ObjectVersion
-from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
-    Table,
-    catalog_row,
-    counter_row,
-    local_row,
-)
+from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
@@ -45,6 +39,7 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.system import SystemEntropy

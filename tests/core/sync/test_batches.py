@@ -18,7 +18,8 @@ from garage_lite.core.sync.batches import (
     size_of,
     with_inline,
 )
-from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
+from garage_lite.core.table.specs import TableGroup
 
 BUCKET = BucketId(b"\x07" * 32)
 PLACE = Shard(TableGroup.METADATA, 7)

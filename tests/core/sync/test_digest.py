@@ -12,21 +12,20 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.sync.digest import (
     DIGEST_BYTES,
-    TABLES,
     DigestCache,
     Shard,
     ShardDigest,
-    TableGroup,
     compare,
     row_hash,
     shard_of,
     slot_of,
 )
+from garage_lite.core.table.specs import SYNCED_TABLES, TableGroup
 
 PLACE = Shard(TableGroup.METADATA, 7)
 keys = st.builds(
     lambda table, own: bytes((table, 7)) + own,
-    st.sampled_from(TABLES[TableGroup.METADATA]),
+    st.sampled_from(SYNCED_TABLES[TableGroup.METADATA]),
     st.binary(min_size=1, max_size=3),
 )
 values = st.binary(max_size=3)
@@ -154,7 +153,7 @@ def test_the_ranges_of_a_place_hold_its_rows_and_no_others(
 ) -> None:
     ranges = Shard(realm, partition).ranges()
     assert ranges == sorted(ranges)
-    for table in TABLES[realm]:
+    for table in SYNCED_TABLES[realm]:
         for other in {partition, (partition + 1) % 256, (partition - 1) % 256}:
             for own in (b"\x00", b"\xff" * 60):
                 key = bytes((table, other)) + own

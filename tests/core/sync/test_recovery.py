@@ -9,8 +9,9 @@ import pytest
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import NodeId
 from garage_lite.core.quorum import Consistency, quorums
-from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
 from garage_lite.core.sync.recovery import Incarnation, RecoveryProgress, RecoverySources, recovered
+from garage_lite.core.table.specs import TableGroup
 
 PLACE = Shard(TableGroup.DATA, 9)
 

@@ -19,7 +19,7 @@ from garage_lite.core.model.rowkeys import (
     object_prefix,
     object_row,
 )
-from garage_lite.core.table.apply_fast import try_fast_path
+from garage_lite.core.table.apply import try_fast_path
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import VersionHistory
 from garage_lite.core.table.write_batch import WriteBatch

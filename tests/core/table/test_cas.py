@@ -35,7 +35,7 @@ from garage_lite.core.table.cas import (
     undecided_rows,
 )
 from garage_lite.core.table.preconditions import bucket_exists
-from garage_lite.core.table.schema import merge_rows
+from garage_lite.core.table.specs import merge_rows
 
 PREFIX = object_prefix(BucketId(b"b" * 32), b"key")
 BALLOT = Ballot(9, b"n")

@@ -26,7 +26,6 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
     Table,
     VersionTimestamp,
     block_ref_row,
@@ -45,6 +44,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
+from garage_lite.core.table.specs import SUFFIX_BYTES
 
 BUCKET = BucketId(b"B" * 32)
 NOW_US = 2_000_000_000_000_000

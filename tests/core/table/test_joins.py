@@ -18,12 +18,8 @@ from garage_lite.core.model.block_lists import PendingState
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, VersionTimestamp, timestamp_of
 from garage_lite.core.table.apply import plan_changes
-from garage_lite.core.table.schema import (
-    EMPTY_IS_REMOVED,
-    FIRST_LOCAL_TABLE,
-    Update,
-    merge_rows,
-)
+from garage_lite.core.table.schema import FIRST_LOCAL_TABLE, Update
+from garage_lite.core.table.specs import EMPTY_IS_REMOVED, merge_rows
 from tests.core.model import rows as drawn
 from tests.core.model.rows import BUCKET, STAMP
 from tests.core.table.views import DictView

@@ -85,7 +85,7 @@ def arrivals(draw: st.DrawFn) -> list[ObjectVersion]:
                 size=number,
                 null=null,
                 removed=draw(st.integers(0, 3)) == 0,
-                floor=max(floor, replaced.supersedes if replaced else Supersedes.NONE),
+                supersedes=max(floor, replaced.supersedes if replaced else Supersedes.NONE),
                 replaces=replaced.timestamp if replaced else None,
             )
         )
@@ -166,7 +166,7 @@ MANY = 100_000
 def many() -> DictView:
     """A key with a null version from before versioning, and 100,000 more."""
     view = DictView()
-    for new in [version(1, null=True, floor=Supersedes.ALL), *map(version, range(2, 8))]:
+    for new in [version(1, null=True, supersedes=Supersedes.ALL), *map(version, range(2, 8))]:
         view.apply(put(new))
     view.rows |= {row(v): v.encode() for v in map(version, range(8, MANY))}
     view.settle()
@@ -178,10 +178,10 @@ def many() -> DictView:
     [
         put(version(MANY)),
         put(version(MANY, kind=VersionKind.DELETE_MARKER, size=0)),
-        put(version(MANY, null=True, floor=Supersedes.NULL)),
+        put(version(MANY, null=True, supersedes=Supersedes.NULL)),
         put(version(MANY - 1, removed=True)),
         put(version(500, removed=True)),
-        put(version(1, null=True, floor=Supersedes.ALL, removed=True)),
+        put(version(1, null=True, supersedes=Supersedes.ALL, removed=True)),
         put(version(MANY)._replace(timestamp=VersionTimestamp(600, 1, VersionId(bytes(16))))),
         put(version(1, null=True)._replace(timestamp=VersionTimestamp(0, 1, VersionId(bytes(16))))),
     ],
@@ -206,7 +206,7 @@ def test_100_000_versions_below_are_not_read_to_find_one(many: DictView) -> None
 
 
 def test_a_suspended_bucket_replaces_the_null_version_under_100_000(many: DictView) -> None:
-    planned = dict(many.plan(put(version(MANY, null=True, floor=Supersedes.NULL))))
+    planned = dict(many.plan(put(version(MANY, null=True, supersedes=Supersedes.NULL))))
     null = ObjectVersion.decode(version(1).timestamp, planned[row(version(1))] or b"")
     assert null.removed and null.supersedes is Supersedes.ALL
     assert planned[inline_row(BUCKET, version(1).id)] is None
@@ -214,7 +214,7 @@ def test_a_suspended_bucket_replaces_the_null_version_under_100_000(many: DictVi
 
 def test_a_row_that_rises_to_the_top_needs_no_buried_row() -> None:
     view = DictView()
-    view.apply(put(version(1, null=True, floor=Supersedes.ALL)))
+    view.apply(put(version(1, null=True, supersedes=Supersedes.ALL)))
     for number in range(2, 8):
         view.apply(put(version(number)))
     assert list(view.of(Table.DEEP_VERSION)) == [deep_version_row(row(version(1)))]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
-from garage_lite.core.model.rowkeys import SUFFIX_BYTES
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.schema import Change
+from garage_lite.core.table.specs import SUFFIX_BYTES
 
 
 class DictView:

@@ -40,6 +40,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Change
+from garage_lite.core.table.specs import is_placed_with_blocks
 
 log = logging.getLogger("garage_lite.core.cluster.offers")
 
@@ -58,7 +59,7 @@ def quorum_partners(lookup: Lookup, node: NodeId, keys: Sequence[bytes]) -> list
     active layout version."""
     found = set(lookup.nodes) - {node}
     for key in keys:
-        for one in lookup.write_sets(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF):
+        for one in lookup.write_sets(partition_of_row(key), data=is_placed_with_blocks(key)):
             if one.needed != 2 or node not in one.nodes:
                 return []
             found.intersection_update(one.nodes)

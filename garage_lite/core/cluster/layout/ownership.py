@@ -7,8 +7,9 @@ from collections.abc import Collection, Sequence
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.quorum import Consistency, quorums
-from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
 from garage_lite.core.sync.recovery import RecoverySources
+from garage_lite.core.table.specs import TableGroup
 
 
 def replica_sets(lookup: Lookup, shard: Shard) -> Sequence[NodeSet]:

@@ -25,8 +25,10 @@ from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.model.rowkeys import partition_of_row, table_of
-from garage_lite.core.sync.digest import Shard, TableGroup, shard_of
+from garage_lite.core.sync.digest import Shard, shard_of
 from garage_lite.core.sync.recovery import RecoveryProgress, recovered
+from garage_lite.core.table.schema import is_local
+from garage_lite.core.table.specs import SPECS, TableGroup
 
 log = logging.getLogger("garage_lite.core.cluster.recovering")
 
@@ -253,6 +255,8 @@ class RecoveryTracker:
 def _shard_to_read(key: bytes) -> Shard | None:
     """Return the shard that a read depends on. Inline data and counters follow their versions."""
     shard = shard_of(key)
-    if shard is None and 0x10 <= table_of(key) < 0x20:
-        return Shard(TableGroup.METADATA, partition_of_row(key))
+    if shard is None and not is_local(key):
+        spec = SPECS.get(table_of(key))
+        if spec is not None and spec.group is not None:
+            return Shard(spec.group, partition_of_row(key))
     return shard

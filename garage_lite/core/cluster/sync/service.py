@@ -27,9 +27,10 @@ from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.sync.batches import SyncRow, size_of, with_inline
-from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, TableGroup, shard_of
+from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, shard_of
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import View
+from garage_lite.core.table.specs import TableGroup
 
 DIGESTS: Final = "sync/digests"
 HASHES: Final = "sync/hashes"

@@ -52,15 +52,8 @@ from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.preconditions import Precondition, check_all
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
 from garage_lite.core.table.read_merge import MergedRead, highest_counters
-from garage_lite.core.table.schema import (
-    EMPTY_IS_REMOVED,
-    Change,
-    Removal,
-    Update,
-    View,
-    is_catalog,
-    is_local,
-)
+from garage_lite.core.table.schema import Change, Removal, Update, View, is_catalog, is_local
+from garage_lite.core.table.specs import EMPTY_IS_REMOVED, is_placed_with_blocks
 from garage_lite.core.table.version_history import rows_that_decide
 
 _NEWEST_TIMESTAMP: Final = local_row(Table.NODE, b"newest stamp")
@@ -533,11 +526,11 @@ def _with_checks(checks: Sequence[Precondition], latest: View, guard: Guard | No
 def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:
     if is_catalog(key):
         return lookup.catalog_write_sets()
-    return lookup.write_sets(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF)
+    return lookup.write_sets(partition_of_row(key), data=is_placed_with_blocks(key))
 
 
 def _readers(lookup: Lookup, key: bytes) -> NodeSet:
-    readers = lookup.read_set(partition_of_row(key), data=table_of(key) == Table.BLOCK_REF)
+    readers = lookup.read_set(partition_of_row(key), data=is_placed_with_blocks(key))
     if readers is None:
         raise QuorumNotReached("no cluster layout was applied yet")
     return readers

@@ -16,13 +16,9 @@ from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.block_lists import decode_part_list
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
-from garage_lite.core.model.rowkeys import (
-    bloom_prefix_of,
-    inline_row,
-    pages_prefix,
-    part_lists_prefix,
-)
+from garage_lite.core.model.rowkeys import inline_row, pages_prefix, part_lists_prefix
 from garage_lite.core.table.schema import View
+from garage_lite.core.table.specs import bloom_prefix_of
 
 Row = tuple[bytes, bytes]
 

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 from garage_lite.core.model.rowkeys import table_of
 from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun
-from garage_lite.core.table.schema import EMPTY_IS_REMOVED
+from garage_lite.core.table.specs import EMPTY_IS_REMOVED
 
 Row = tuple[bytes, bytes]
 ReadPage = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]

@@ -64,9 +64,10 @@ from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.arrival_times import ArrivalTimes
 from garage_lite.core.table.fences import fence_against, fence_error, is_contested
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, check_all
-from garage_lite.core.table.prefix_skip import SKIPPABLE_TABLES, Delimiter, PrefixSkipper
+from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper
 from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Change, Removal, Update, is_catalog
+from garage_lite.core.table.specs import LISTABLE_TABLES, is_placed_with_blocks
 from garage_lite.core.table.version_history import history_for
 
 WRITE: Final = "rows/write"
@@ -328,7 +329,7 @@ class RowService:
         The request was so delayed that all other readers have moved to the new replicas, and the
         rows may have been dropped here.
         """
-        lookup, data = self.layout.lookup, table_of(key) == Table.BLOCK_REF
+        lookup, data = self.layout.lookup, is_placed_with_blocks(key)
         if is_catalog(key) or not lookup.ready:
             return
         if not lookup.holds(self.layout.node, partition_of_row(key), data=data):
@@ -417,7 +418,7 @@ class RowService:
     async def _range_skipping_prefixes(
         self, start: bytes, end: bytes, fold: Delimiter, most: int
     ) -> ReadResponse:
-        if table_of(self.readable(start)) not in SKIPPABLE_TABLES:
+        if table_of(self.readable(start)) not in LISTABLE_TABLES:
             raise InvalidArgument("a peer asked to fold what has no names")
         # Read these first, so that a proposal chosen during the scan is in one of the two results.
         undecided = self._undecided(start, end)

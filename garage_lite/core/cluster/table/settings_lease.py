@@ -64,7 +64,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import QuorumResult
-from garage_lite.core.table.change_feed import ChangeFeed
+from garage_lite.core.sync.change_feed import ChangeFeed
 from garage_lite.core.table.schema import Change, Update, is_catalog
 from garage_lite.core.wire.send_queue import URGENT
 

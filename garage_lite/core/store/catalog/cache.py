@@ -23,6 +23,7 @@ from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row, rest_of, table_of
 from garage_lite.core.model.settings import Setting
+from garage_lite.core.table.specs import SYNCED_TABLES, TableGroup
 
 
 class CatalogCache:
@@ -45,7 +46,7 @@ class CatalogCache:
         """Return a cache that holds all existing rows and follows later changes to `tables`."""
         catalog = cls(tables.settings)
         tables.on_applied(catalog.refresh)
-        for table in (Table.BUCKET, Table.ALIAS, Table.KEY, Table.TOKEN, Table.SETTING):
+        for table in SYNCED_TABLES[TableGroup.CATALOG]:
             start, end = catalog_row(table, b""), bytes((table + 1, 0))
             async for keys, values in tables.scan(start, end):
                 for key, value in zip(keys, values, strict=True):

@@ -34,33 +34,18 @@ from garage_lite.core.errors import DamagedRow, Unavailable
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
-from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import TABLES, Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
+from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger("garage_lite.core.workers.sync")
 
-_AUXILIARY_TABLES: Final = {
-    TableGroup.CATALOG: (),
-    TableGroup.METADATA: (
-        Table.INLINE,
-        Table.COUNTER,
-        Table.K2V_COUNTER,
-        Table.DEEP_VERSION,
-        Table.BALLOT,
-        Table.UNDECIDED,
-    ),
-    TableGroup.DATA: (),
-}
-"""Auxiliary tables of each table group. They are partitioned like the group's tables and are
-meaningless without them."""
-
 
 def any_rows(store: MetadataStore, shard: Shard) -> bool:
     """Return whether this node has any row of the shard. Raises StorageFailed."""
-    for table in _tables(shard):
+    for table in GROUP_TABLES[shard.group]:
         start = bytes((table, shard.partition))
         end = ((table << 8) + shard.partition + 1).to_bytes(2, "big")
         for keys, _ in store.scan(start, end):
@@ -74,11 +59,9 @@ async def drop_rows(store: MetadataStore, shard: Shard) -> None:
 
     Writers see the drop immediately, and it is durable on return. Raises DiskFull or StorageFailed.
     """
-    await asyncio.gather(*(store.drop_partition(t, shard.partition) for t in _tables(shard)))
-
-
-def _tables(shard: Shard) -> tuple[Table, ...]:
-    return (*TABLES[shard.group], *_AUXILIARY_TABLES[shard.group])
+    await asyncio.gather(
+        *(store.drop_partition(t, shard.partition) for t in GROUP_TABLES[shard.group])
+    )
 
 
 ROUND_SECONDS: Final = 600.0

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.metrics import TABLE_NAMES
+from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
 from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
 from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect

@@ -11,7 +11,8 @@ import pytest
 from garage_lite.core.cluster.sync.digests import RowDigests
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, TableGroup, row_hash, slot_of
+from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, row_hash, slot_of
+from garage_lite.core.table.specs import TableGroup
 from tests.core.disk.lsm.metadata_world import open_store
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run

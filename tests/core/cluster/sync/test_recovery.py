@@ -12,8 +12,9 @@ from garage_lite.core.ids import DataId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import object_prefix, pending_row
-from garage_lite.core.sync.digest import Shard, TableGroup
+from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import TableGroup
 from tests.core.cluster.sync.test_anti_entropy import bucket, deletion, ident, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.files import SimFiles

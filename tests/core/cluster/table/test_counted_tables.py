@@ -10,8 +10,9 @@ from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.metrics import TABLE_NAMES, TableMetrics
+from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import Removal, Update, is_local
+from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.system import SystemEntropy
 from tests.core.tables_on_disk import LONE, NothingLost, TablesOnDisk, no_peer_to_pull_from
 

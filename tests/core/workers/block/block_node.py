@@ -24,13 +24,9 @@ from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import (
-    SUFFIX_BYTES,
-    Table,
-    block_ref_row,
-    block_refs_prefix,
-)
+from garage_lite.core.model.rowkeys import Table, block_ref_row, block_refs_prefix
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.variables import LiveVariables
 from tests.core.blocks_on_disk import named

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from garage_lite.core.table.change_feed import ChangeFeed
+from garage_lite.core.sync.change_feed import ChangeFeed
 
 KEYS = st.lists(st.sampled_from([b"a", b"b", b"c", b"d", b"e"]), max_size=30)
 
