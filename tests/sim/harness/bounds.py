@@ -7,7 +7,7 @@ Knows where the nodes keep what waits; a gauge that no longer finds it fails the
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from garage_lite.core.block.pacing import BATCH_BLOCKS_MAX
 from garage_lite.core.cluster.block import pipelined_commit
@@ -35,10 +35,8 @@ EVERY_TURNS: Final = 150
 """Of the event loop; a queue that is filled in one turn is still full some turns later."""
 
 
-class Level(NamedTuple):
-    what: str
-    value: int
-    most: int
+Level = tuple[str, int, int]
+"""What is measured, its value and its limit."""
 
 
 def levels(node: SimNode) -> Iterator[Level]:
@@ -48,8 +46,8 @@ def levels(node: SimNode) -> Iterator[Level]:
         return
     yield from _of_sessions([link.session for link in peers.links.values() if link.session])
     budget: Any = peers.budget
-    yield Level("messages taken beyond the budget", -budget._messages, 0)
-    yield Level("windows granted beyond the budget", -budget._windows, 0)
+    yield ("messages taken beyond the budget", -budget._messages, 0)
+    yield ("windows granted beyond the budget", -budget._windows, 0)
     yield from _of_tables(running, len(peers.network.running_nodes))
     yield from _of_blocks(running)
 
@@ -57,56 +55,54 @@ def levels(node: SimNode) -> Iterator[Level]:
 def _of_sessions(sessions: Sequence[Any]) -> Iterator[Level]:
     for session in sessions:
         outbox, inbox = session._outbox, session._inbox
-        yield Level("bytes to be sent", outbox.queued_bytes, SEND_BYTES_MAX + MESSAGE_BYTES_MAX)
-        yield Level(
-            "bytes of control", outbox.queued_control_bytes, CONTROL_BYTES_MAX + BODY_BYTES_MAX
-        )
-        yield Level("own calls", session._own_calls, CALLS_MAX)
-        yield Level("calls of a peer", inbox._peer_calls, 2 * CALLS_MAX)
+        yield ("bytes to be sent", outbox.queued_bytes, SEND_BYTES_MAX + MESSAGE_BYTES_MAX)
+        yield ("bytes of control", outbox.queued_control_bytes, CONTROL_BYTES_MAX + BODY_BYTES_MAX)
+        yield ("own calls", session._own_calls, CALLS_MAX)
+        yield ("calls of a peer", inbox._peer_calls, 2 * CALLS_MAX)
         for call in session._calls.values():
             if call.stream is not None:
                 held = sum(map(len, call.stream._pieces))
-                yield Level("bytes of a stream", held, WINDOW_BYTES)
+                yield ("bytes of a stream", held, WINDOW_BYTES)
 
 
 def _of_tables(node: Node, nodes: int) -> Iterator[Level]:
     tables: Any = node.tables
     for calls in (tables._quorum._calls, tables.registers._calls):
         for size in calls._lingering.values():
-            yield Level("bytes of lingering writes", size, LINGERING_BYTES_MAX)
+            yield ("bytes of lingering writes", size, LINGERING_BYTES_MAX)
     metadata: Any = node.metadata
     most = COMMIT_QUEUE_BYTES_MAX + TRANSACTION_BYTES_MAX
-    yield Level("bytes waiting for the log", metadata._waiting_bytes, most)
+    yield ("bytes waiting for the log", metadata._waiting_bytes, most)
     changes = len(tables.settings._feed._changes)
-    yield Level("changes of settings remembered", changes, SETTINGS_FEED_ROWS_MAX)
+    yield ("changes of settings remembered", changes, SETTINGS_FEED_ROWS_MAX)
     for worker in _workers(node, AntiEntropyWorker):
-        yield Level("places to sync", worker.shards_left, 2 * PARTITIONS * (nodes + 1))
+        yield ("places to sync", worker.shards_left, 2 * PARTITIONS * (nodes + 1))
 
 
 def _of_blocks(node: Node) -> Iterator[Level]:
-    yield Level("bytes of bodies beyond the budget", -node.storage.budget.free, 0)
+    yield ("bytes of bodies beyond the budget", -node.storage.budget.free, 0)
     blocks: Any = node.storage.blocks
     sender = blocks.sender
     stragglers = sender.stragglers
     if len(stragglers._blocks) > 1:
-        yield Level("bytes of stragglers", stragglers.held, stragglers.total)
-    yield Level("nodes being told of references", len(sender._background), BACKGROUND_CALLS_MAX)
-    yield Level("blocks being tidied", len(blocks.fetcher._cleanup_tasks), CLEANUP_TASKS_MAX)
+        yield ("bytes of stragglers", stragglers.held, stragglers.total)
+    yield ("nodes being told of references", len(sender._background), BACKGROUND_CALLS_MAX)
+    yield ("blocks being tidied", len(blocks.fetcher._cleanup_tasks), CLEANUP_TASKS_MAX)
     for flight in sender._windows.values():
-        yield Level("windows of blocks under way", flight.windows_bytes, WINDOWS_BYTES_MAX)
-    yield Level(
-        "offers waiting for blocks", blocks.pipelined_commit._waiting, pipelined_commit.WAITING_MAX
+        yield ("windows of blocks under way", flight.windows_bytes, WINDOWS_BYTES_MAX)
+    yield (
+        "offers waiting for blocks",
+        blocks.pipelined_commit._waiting,
+        pipelined_commit.WAITING_MAX,
     )
     service = sender._service
     for permits in (service.incoming, service.outgoing, service.background):
-        yield Level("bytes of blocks beyond the permits", -permits.free, 0)
-        yield Level("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
+        yield ("bytes of blocks beyond the permits", -permits.free, 0)
+        yield ("blocks waiting for permits", len(permits._waiting), WAITING_MAX)
     resync = node.background.resync
-    yield Level(
-        "blocks resynced at once", len(resync._busy), BATCH_BLOCKS_MAX + RESYNC_WORKERS_MAX - 1
-    )
-    yield Level("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
-    yield Level("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
+    yield ("blocks resynced at once", len(resync._busy), BATCH_BLOCKS_MAX + RESYNC_WORKERS_MAX - 1)
+    yield ("blocks read ahead for resync", len(resync._ahead), AHEAD_BLOCKS)
+    yield ("leases of readers", len(blocks.leases._granted), READ_LEASES_MAX)
 
 
 def _workers(node: Node, kind: type[Any]) -> list[Any]:
@@ -122,17 +118,12 @@ class Watch:
         self.over: dict[str, str] = {}
         self.highest: dict[str, int] = {}
         self._cluster = cluster
-        self._turns = 0
-
-    def turn(self) -> None:
-        """The loop has made one more turn."""
-        self._turns += 1
-        if self._turns % EVERY_TURNS == 0:
-            self.look()
 
     def look(self) -> None:
         for node in self._cluster.nodes:
             for what, value, most in levels(node):
+                if value <= 0:  # most are, and no limit is negative
+                    continue
                 if value > self.highest.get(what, 0):
                     self.highest[what] = value
                 if value > most:

@@ -28,6 +28,9 @@ class Inode:
     pending: list[tuple[int, bytes] | int] = field(default_factory=list)
     """Since the last sync: (offset, data) written, or a size truncated to."""
 
+    def __deepcopy__(self, memo: dict[int, Any]) -> Inode:
+        return Inode(self.number, self.content.copy(), self.durable.copy(), self.pending.copy())
+
 
 Names = dict[str, "Inode | Directory | None"]
 
@@ -70,9 +73,11 @@ def _apply_names(entries: dict[str, Inode | Directory], changes: Names) -> None:
 
 
 def _apply_write(content: bytearray, offset: int, data: bytes) -> None:
-    if offset > len(content):
-        content.extend(bytes(offset - len(content)))
-    content[offset : offset + len(data)] = data
+    if offset >= len(content):
+        content += bytes(offset - len(content))
+        content += data
+    else:
+        content[offset : offset + len(data)] = data
 
 
 def _apply_truncate(content: bytearray, size: int) -> None:

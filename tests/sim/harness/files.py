@@ -143,7 +143,7 @@ class SimFiles:
         self._spoilt.append((self.disk.file(path).number, byte - byte % PAGE_BYTES))
 
     def is_spoilt(self, inode: Inode, offset: int, length: int) -> bool:
-        return any(
+        return bool(self._spoilt) and any(
             number == inode.number and offset < page + PAGE_BYTES and page < offset + length
             for number, page in self._spoilt
         )

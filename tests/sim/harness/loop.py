@@ -12,21 +12,27 @@ even what it would do at a clean end).
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import gc
-import heapq
 import itertools
 import random
-from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections import defaultdict, deque
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from functools import partial
+from heapq import heappop, heappush
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
 TURNS_MAX: Final = 2_000_000
 """Ten times what the longest run takes."""
+CLOCK_RESOLUTION_SECONDS: Final = 1e-9
+
+
+class Stuck(RuntimeError):
+    """The simulation is deadlocked or does not end."""
 
 
 class Process:
@@ -36,7 +42,7 @@ class Process:
         self.name = name
         self.frozen = False
         self.dead = False
-        self.held: list[asyncio.Handle] = []
+        self.held: list[_Handle] = []
         """What would have run since it was frozen or killed."""
         self.context = contextvars.Context()
         self.context.run(_PROCESS.set, self)
@@ -71,16 +77,48 @@ def _nothing() -> None:
     pass
 
 
-class _Task(asyncio.Task[T]):
-    """Has its place in a set by when it was made. By its address, as other tasks have, a set of
-    them would be cancelled or looked through in another order in each run."""
+class _Handle(float):
+    """A scheduled callback. It replaces asyncio's Handle and TimerHandle, which are slower.
 
-    def __init__(self, number: int, coroutine: Coroutine[Any, Any, T], **settings: Any) -> None:
-        self._number = number
-        super().__init__(coroutine, **settings)
+    Its value is the time at which it is due, so the timer heap is ordered without calling Python
+    code. Handles must be compared with `is`.
+    """
+
+    __slots__ = ("args", "callback", "context")
+
+    callback: Callable[..., object] | None
+    args: tuple[Any, ...]
+    context: contextvars.Context
+
+    def __bool__(self) -> bool:
+        return True
+
+    def when(self) -> float:
+        return float(self)
+
+    def cancel(self) -> None:
+        self.callback = None
+        self.args = ()
+
+    def cancelled(self) -> bool:
+        return self.callback is None
+
+
+_NO_HANDLE: Final = _Handle()
+
+
+class _Task(asyncio.Task[T]):
+    """A task that hashes by creation order.
+
+    Other tasks hash by address, so a set of them would be iterated in another order in each run.
+    """
+
+    __slots__ = ("number",)
+
+    number: int
 
     def __hash__(self) -> int:
-        return self._number
+        return self.number
 
 
 class SimLoop(asyncio.BaseEventLoop):
@@ -90,9 +128,13 @@ class SimLoop(asyncio.BaseEventLoop):
         super().__init__()
         self.random = random.Random(seed)
         self._now = 0.0
-        self._clock_resolution = 1e-9
-        self._free_at: dict[int, float] = {}
-        self._jobs: dict[Executor, deque[Callable[[], None]]] = {}
+        self._soon: list[_Handle] = []
+        self._timers: list[_Handle] = []
+        # Every future calls these two. Built-in callables are cheaper than the inherited methods.
+        self.get_debug = bool  # type: ignore[method-assign]
+        self.create_future = partial(asyncio.Future, loop=self)  # type: ignore[method-assign]
+        self._free_at: dict[Executor, float] = {}
+        self._jobs: defaultdict[Executor, deque[tuple[Any, ...]]] = defaultdict(deque)
         self._turns = 0
         self._task_numbers = itertools.count()
         self.turn_seconds = 0.0
@@ -100,11 +142,12 @@ class SimLoop(asyncio.BaseEventLoop):
         a callback and those that it sets off, as they do on a busy machine."""
         self.job_seconds = 5e-4
         """How long a job of an executor takes, at most."""
-        self.after_turn: Callable[[], None] = _nothing
-        """Looks on; must not change anything."""
+        self._observer: Callable[[], None] = _nothing
+        self._observe_every = 0
+        self._observe_at = 0
         self.halted: list[Process] = []
         """Every process that was ever frozen or killed."""
-        self.unforeseen: list[str] = []
+        self.unforeseen: list[BaseException] = []
         """What callbacks raised, which nobody can catch."""
         self.unburied: set[asyncio.Task[Any]] = set()
         """Tasks of the killed, among others: nothing else holds them, and one that is collected
@@ -113,22 +156,64 @@ class SimLoop(asyncio.BaseEventLoop):
     def time(self) -> float:
         return self._now
 
+    def observe(self, observer: Callable[[], None], turns: int) -> None:
+        """Call `observer` after every `turns` turns from now on. It must not change anything."""
+        self._observer = observer
+        self._observe_every = turns
+        self._observe_at = self._turns + turns - 1
+
     def call_soon(  # type: ignore[override]
         self,
         callback: Callable[..., object],
         *args: Any,
         context: contextvars.Context | None = None,
-    ) -> asyncio.Handle:
-        """As the base class does it, without what it does for debugging: half of all that a run
-        costs is steps of the loop."""
-        handle = asyncio.Handle(callback, args, self, context)
-        self._ready.append(handle)  # type: ignore[attr-defined]
+    ) -> _Handle:
+        handle = _Handle()
+        handle.callback = callback
+        handle.args = args
+        handle.context = contextvars.copy_context() if context is None else context
+        self._soon.append(handle)
+        return handle
+
+    def call_at(  # type: ignore[override]
+        self,
+        when: float,
+        callback: Callable[..., object],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> _Handle:
+        handle = _Handle(when)
+        handle.callback = callback
+        handle.args = args
+        handle.context = contextvars.copy_context() if context is None else context
+        heappush(self._timers, handle)
+        return handle
+
+    def call_later(  # type: ignore[override]
+        self,
+        delay: float,
+        callback: Callable[..., object],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> _Handle:
+        handle = _Handle(self._now + delay)
+        handle.callback = callback
+        handle.args = args
+        handle.context = contextvars.copy_context() if context is None else context
+        heappush(self._timers, handle)
         return handle
 
     def create_task(  # type: ignore[override]
-        self, coro: Coroutine[Any, Any, T], **settings: Any
+        self,
+        coro: Coroutine[Any, Any, T],
+        *,
+        name: str | None = None,
+        context: contextvars.Context | None = None,
     ) -> asyncio.Task[T]:
-        return _Task(next(self._task_numbers), coro, loop=self, **settings)
+        task: _Task[T] = _Task.__new__(_Task)
+        task.number = next(self._task_numbers)  # Task.__init__ already hashes the task
+        asyncio.Task.__init__(task, coro, loop=self, name=name or "simulated", context=context)
+        return task
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., T], *args: Any
@@ -136,21 +221,20 @@ class SimLoop(asyncio.BaseEventLoop):
         future: asyncio.Future[T] = self.create_future()
         begin = self._now
         if executor is not None:
-            begin = max(begin, self._free_at.get(id(executor), 0.0))
+            begin = max(begin, self._free_at.get(executor, 0.0))
         begin += self.random.uniform(1e-6, self.job_seconds)
-        job = partial(self._run_job, future, func, args)
         if executor is None:
-            self.call_at(begin, job)
+            self.call_at(begin, self._run_job, future, func, args)
         else:
-            self._free_at[id(executor)] = begin
-            jobs = self._jobs.setdefault(executor, deque())
-            jobs.append(job)  # several may be due in one turn
-            self.call_at(begin, lambda: jobs.popleft()())
+            self._free_at[executor] = begin
+            jobs = self._jobs[executor]
+            jobs.append((future, func, args))  # several may be due in one turn
+            self.call_at(begin, lambda: self._run_job(*jobs.popleft()))
         return future
 
     def busy(self, executor: Executor, seconds: float) -> None:
         """It begins no other job for so long."""
-        self._free_at[id(executor)] = self._now + seconds
+        self._free_at[executor] = self._now + seconds
 
     def _run_job(self, future: asyncio.Future[T], func: Callable[..., T], args: Any) -> None:
         deliver: Callable[[], None]
@@ -170,11 +254,6 @@ class SimLoop(asyncio.BaseEventLoop):
 
         self.call_later(self.random.uniform(1e-6, 5e-4), deliver)
 
-    def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if "handle" in context:
-            self.unforeseen.append(f"{context['message']}: {context.get('exception')!r}")
-        super().call_exception_handler(context)
-
     def _process_events(self, event_list: list[Any]) -> None:
         pass
 
@@ -188,43 +267,67 @@ class SimLoop(asyncio.BaseEventLoop):
             self.create_task(agen.aclose())
 
     def _run_once(self) -> None:
-        """One turn, as the base class does it, but in a random order and by virtual time."""
-        self._turns += 1
-        if self._turns > TURNS_MAX:
-            self._turns = 0
-            raise RuntimeError("the simulation does not come to an end")
-        timers: list[asyncio.TimerHandle] = self._scheduled  # type: ignore[attr-defined]
-        ready = self._ready  # type: ignore[attr-defined]
-        while timers and timers[0].cancelled():
-            heapq.heappop(timers)._scheduled = False  # type: ignore[attr-defined]
-        if not ready and not self._stopping:  # type: ignore[attr-defined]
-            if not timers:
-                raise RuntimeError("deadlock: nothing is left to happen, and somebody waits")
-            self._now = max(self._now, timers[0].when())
-        while timers and timers[0].when() <= self._now + self._clock_resolution:
-            timer = heapq.heappop(timers)
-            timer._scheduled = False  # type: ignore[attr-defined]
-            ready.append(timer)
-        turn = list(ready)
-        ready.clear()
-        if len(turn) > 1:
-            draw = self.random.random
-            turn.sort(key=lambda _: draw())  # several times as fast as shuffle()
-        for handle in turn:
-            if self.halted:
-                process = handle._context.get(_PROCESS)
-                if process is not None and (process.frozen or process.dead):
-                    process.held.append(handle)
-                    continue
-            if not handle.cancelled():
-                handle._run()
-        if self.turn_seconds:
-            self._now += self.turn_seconds * self.random.random() ** 4  # most are short
-        self.after_turn()
+        """Run turns until the loop is stopped. A turn runs all that is due, in a random order."""
+        timers, soon, halted = self._timers, self._soon, self.halted
+        draw = self.random.random
+        random_key = partial(next, iter(draw, None))  # several times as fast as shuffle()
+        while True:
+            self._turns += 1
+            if self._turns > TURNS_MAX:
+                self._turns = 0
+                raise Stuck("the simulation does not come to an end")
+            while timers and timers[0].callback is None:
+                heappop(timers)
+            if not soon and not self._stopping:  # type: ignore[attr-defined]
+                if not timers:
+                    raise Stuck("deadlock: nothing is left to happen, and somebody waits")
+                if timers[0] > self._now:
+                    self._now = float(timers[0])
+            due = self._now + CLOCK_RESOLUTION_SECONDS
+            while timers and timers[0] <= due:
+                soon.append(heappop(timers))
+            turn = soon
+            self._soon = soon = []
+            if len(turn) > 1:
+                turn.sort(key=random_key)
+            for handle in turn:
+                if halted:
+                    process = handle.context.get(_PROCESS)
+                    if process is not None and (process.frozen or process.dead):
+                        process.held.append(handle)
+                        continue
+                if handle.callback is not None:
+                    try:
+                        if handle.args:
+                            handle.context.run(handle.callback, *handle.args)
+                        else:
+                            handle.context.run(handle.callback)
+                    except (Exception, asyncio.CancelledError) as error:
+                        self._callback_failed(handle, error)
+            if self.turn_seconds:
+                self._now += self.turn_seconds * draw() ** 4  # most are short
+            if self._turns == self._observe_at:
+                self._observe_at += self._observe_every
+                self._observer()
+            # Dropping a callback can finalize an async generator, which schedules a task.
+            turn.clear()
+            handle = _NO_HANDLE
+            if self._stopping:  # type: ignore[attr-defined]
+                return
+
+    def _callback_failed(self, handle: _Handle, error: BaseException) -> None:
+        self.unforeseen.append(error)
+        message = f"Exception in callback {handle.callback!r}"
+        self.call_exception_handler({"message": message, "exception": error})
+
+    def close(self) -> None:
+        super().close()
+        self._soon.clear()
+        self._timers.clear()
 
     def resume(self, process: Process) -> None:
         """What was held runs soon, in any order."""
-        self._ready.extend(process.held)  # type: ignore[attr-defined]
+        self._soon.extend(process.held)
         process.held.clear()
 
     def bury(self) -> None:
@@ -234,14 +337,33 @@ class SimLoop(asyncio.BaseEventLoop):
         self.halted.clear()
 
 
+@contextlib.contextmanager
+def collecting_afterwards() -> Iterator[None]:
+    """Suspend the garbage collector, and collect the young objects once on exit.
+
+    Collections during a run free next to nothing, and finalizers that run at arbitrary moments
+    would make it unrepeatable. A cluster that is unreachable on exit is traversed only once.
+    """
+    if not gc.isenabled():
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.collect(1)
+        gc.enable()
+
+
 def run(main: Coroutine[Any, Any, T], seed: int = 0) -> T:
     """Run a coroutine to its end in a world of its own."""
+    with collecting_afterwards():
+        return _run(main, seed)
+
+
+def _run(main: Coroutine[Any, Any, T], seed: int) -> T:
     loop = SimLoop(seed)
     asyncio.set_event_loop(loop)
-    # Its rounds are a fifth of what a run costs, and free next to nothing before the end. What the
-    # run before left behind goes now: while it ended somebody still held it.
-    gc.collect(1)
-    gc.disable()
     try:
         return loop.run_until_complete(main)
     finally:
@@ -252,7 +374,6 @@ def run(main: Coroutine[Any, Any, T], seed: int = 0) -> T:
             loop.run_until_complete(asyncio.gather(*pending, return_exceptions=True))
         asyncio.set_event_loop(None)
         loop.close()
-        gc.enable()
 
 
 class SimClock:

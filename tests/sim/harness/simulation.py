@@ -12,13 +12,13 @@ from typing import Final
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.node import Node
 from tests.sim.harness import faults
-from tests.sim.harness.bounds import Watch
+from tests.sim.harness.bounds import EVERY_TURNS, Watch
 from tests.sim.harness.clients import Client, Journal, WrongContent
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import alike
 from tests.sim.harness.faults import Trouble, Troublemaker
 from tests.sim.harness.history import printed
-from tests.sim.harness.loop import SimLoop, run
+from tests.sim.harness.loop import SimLoop, collecting_afterwards, run
 from tests.sim.harness.network import Weather
 
 BUCKET: Final = "photos"
@@ -49,7 +49,7 @@ class Run:
     def __post_init__(self) -> None:
         self.weather = self.cluster.network.weather
         self.watch = Watch(self.cluster)
-        self.cluster.loop.after_turn = self.watch.turn
+        self.cluster.loop.observe(self.watch.look, EVERY_TURNS)
 
     def client(self, name: str, home: int | None = None) -> Client:
         return Client(name, self.cluster, self.bucket, self.journal, home)
@@ -154,25 +154,37 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemake
 
 def simulate(workload: Workload, seed: int) -> None:
     """Raises Violation, with the history, or whatever broke in the nodes themselves."""
+    with collecting_afterwards():
+        _simulate(workload, seed)
+
+
+def _simulate(workload: Workload, seed: int) -> None:
     runs: list[tuple[Run, Troublemaker]] = []
     slips, log = _Slips(), logging.getLogger("garage_lite")
 
     async def work() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        loop.unforeseen = slips.found
         log.addHandler(slips)
         try:
             await _work(workload, seed, runs)
         finally:
             log.removeHandler(slips)  # before the killed are woken to be cancelled
 
+    # An unexpected exception takes precedence, because any other failure may only be its effect.
     try:
         run(work(), seed)
-    except (WrongContent, TimeoutError) as error:
-        raise Violation(f"{error!r}\n{_story(runs)}") from error
+    except Exception as error:
+        if slips.found:
+            raise slips.found[0] from slips.found[0].__cause__
+        if isinstance(error, WrongContent | TimeoutError):
+            raise Violation(f"{error!r}\n{_story(runs)}") from error
+        raise
     if slips.found:
         raise slips.found[0]
     made, _ = runs[0]
-    cluster = made.cluster
-    wrong = [*made.wrong, *cluster.network.damaged, *cluster.loop.unforeseen]
+    wrong = [*made.wrong, *made.cluster.network.damaged]
     wrong += sorted(made.watch.over.values())
     wrong += [line for check in workload.checks for line in check(made)]
     wrong += [str(op) for op in made.journal.operations if "NotImplemented" in op.note]

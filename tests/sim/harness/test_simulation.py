@@ -70,7 +70,7 @@ def test_what_nobody_catches_is_a_fault() -> None:
         run.cluster.loop.call_soon(slip)
         await asyncio.sleep(1)
 
-    with pytest.raises(Violation, match="nobody sees it"):
+    with pytest.raises(KeyError, match="nobody sees it"):
         simulate(replace(WORKLOADS["calm"], drive=drive, rest=None), 1)
 
 
