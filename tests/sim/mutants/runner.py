@@ -10,6 +10,7 @@ see that rule being broken. The list is tests/sim/mutants/mutations.py.
 
 from __future__ import annotations
 
+import functools
 import itertools
 import json
 import logging
@@ -22,7 +23,8 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from tests.sim.harness.simulation import simulate
+from tests.sim.harness.loop import Stuck
+from tests.sim.harness.simulation import Violation, simulate
 from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 
 Patch = Callable[[pytest.MonkeyPatch], None]
@@ -59,15 +61,18 @@ def known() -> dict[str, Place]:
 
 
 def hunt(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | None:
-    """Run until a run complains that does not complain without the mutant; None: it survived all
-    places, or for so long."""
+    """Run places until one has a violation that it does not have without the mutant.
+
+    Return None if the mutant survives all places, or for `seconds` of CPU time. Raises TypeError,
+    AttributeError or NameError if the patch no longer fits the code.
+    """
     until = time.process_time() + seconds
     for place in places:
         with pytest.MonkeyPatch.context() as patching:
             mutant.patch(patching)
-            by = _complaint(place)
-        if by is not None and _complaint(place) is None:
-            return Caught(place, by)
+            error = _failure(place)
+        if isinstance(error, Violation | Stuck) and _passes_unpatched(place):
+            return Caught(place, f"{type(error).__name__}: {error}".splitlines()[0])
         if time.process_time() > until:
             break
     return None
@@ -78,7 +83,12 @@ def everywhere(mutant: Mutant) -> Iterable[Place]:
     return (Place(name, seed) for seed in itertools.count() for name in mutant.workloads)
 
 
-def _complaint(place: Place) -> str | None:
+@functools.cache
+def _passes_unpatched(place: Place) -> bool:
+    return _failure(place) is None
+
+
+def _failure(place: Place) -> Exception | None:
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr("tests.sim.harness.loop.TURNS_MAX", TURNS_MAX)
         try:
@@ -86,14 +96,15 @@ def _complaint(place: Place) -> str | None:
         except (TypeError, AttributeError, NameError):
             raise  # the mutant itself is broken
         except Exception as error:
-            return f"{type(error).__name__}: {error}".splitlines()[0]
+            return error
     return None
 
 
 def main(arguments: list[str]) -> int:
     from tests.sim.mutants.mutations import MUTANTS
 
-    logging.disable(logging.CRITICAL)
+    # Do not disable logging: the simulator finds unexpected exceptions in the nodes' logs.
+    logging.basicConfig(level=logging.ERROR, handlers=[logging.NullHandler()])
     names = [argument for argument in arguments if not argument.startswith("--")]
     places = known() if CAUGHT.exists() else {}
     survived = []

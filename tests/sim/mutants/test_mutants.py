@@ -9,8 +9,10 @@ import itertools
 
 import pytest
 
+from garage_lite.core.cluster.sync.digests import RowDigests
 from tests.sim.mutants.mutations import MUTANTS
-from tests.sim.mutants.runner import Mutant, everywhere, hunt, known
+from tests.sim.mutants.patches import setting
+from tests.sim.mutants.runner import Mutant, Place, everywhere, hunt, known
 
 SECONDS = 120.0
 CAUGHT = known()
@@ -26,3 +28,22 @@ def test_a_mutant_is_caught(mutant: Mutant) -> None:
 
 def test_every_mutant_has_a_name_of_its_own() -> None:
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS) >= 40
+
+
+def _failing_digests(error: Exception) -> Mutant:
+    """Return a mutant that raises in a background worker, where the node only logs the error."""
+
+    def fail(*_: object) -> None:
+        raise error
+
+    return Mutant("broken", ("calm",), setting(RowDigests, "without_reading", fail))
+
+
+@pytest.mark.parametrize("kind", [AttributeError, NameError, TypeError])
+def test_a_patch_that_no_longer_fits_is_an_error(kind: type[Exception]) -> None:
+    with pytest.raises(kind, match="stale"):
+        hunt(_failing_digests(kind("stale")), [Place("calm", 1)], SECONDS)
+
+
+def test_an_exception_that_is_no_violation_catches_no_mutant() -> None:
+    assert hunt(_failing_digests(KeyError()), [Place("calm", 1)], SECONDS) is None
