@@ -18,9 +18,9 @@ KEY_BYTES_MAX: Final = 1024
 METADATA_BYTES_MAX: Final = 2 * KIB
 """Maximum total size of the x-amz-meta-* names and values."""
 PUT_BYTES_MAX: Final = 5 * GIB
+"""Maximum size of one PUT, one copy or one part."""
 OBJECT_BYTES_MAX: Final = 5 * TIB
 PART_BYTES_MIN: Final = 5 * MIB
-PART_BYTES_MAX: Final = 5 * GIB
 PART_NUMBER_MAX: Final = 10_000
 LIST_KEYS_MAX: Final = 1000
 DELETE_KEYS_MAX: Final = 1000

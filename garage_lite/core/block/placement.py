@@ -26,7 +26,6 @@ TAG = 1
 SLICES: Final = 1024
 DIRECTORIES_MAX: Final = 255
 ID_BYTES: Final = 16
-_NOWHERE: Final = 255
 
 
 def slice_of(block: BlockHash) -> int:

@@ -244,10 +244,6 @@ class SSTableCheck:
         ):
             self.problems.append("its footer does not name its indexes")
 
-    @property
-    def is_intact(self) -> bool:
-        return not self.problems
-
 
 # --- WAL
 

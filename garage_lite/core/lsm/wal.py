@@ -54,8 +54,6 @@ _PREFIX: Final = struct.Struct("<IIQI")
 _crc_bytes: Final[Callable[[int], bytes]] = struct.Struct("<I").pack
 _packer: Final = msgpack.Packer(use_bin_type=True, autoreset=True)
 
-WalRows = list[tuple[bytes, bytes | None]]
-
 
 class WalRecord(NamedTuple):
     generation: int

@@ -111,14 +111,6 @@ class AccessKeys:
 
         await write_edit(self._tables, edit)
 
-    async def delete_expired(self) -> list[str]:
-        """Delete all expired keys and return their ids."""
-        now_ms = self._tables.now_ms()
-        expired = [key.id for key in self._catalog.access_keys() if key.expired(now_ms)]
-        for key_id in expired:
-            await self.delete(key_id)
-        return expired
-
     def find(self, pattern: str) -> AccessKey:
         """Find a key by an operator's search pattern, using Garage's rule.
 

@@ -244,12 +244,6 @@ class PeerBook:
             pause = RELAYED_MS
         known.dial_at_ms = now_ms + int(pause * (0.5 + fraction / 2))
 
-    def dial_now(self, node: NodeId, now_ms: int) -> None:
-        """Schedule an immediate dial and reset the backoff."""
-        known = self.nodes.get(node)
-        if known is not None:
-            known.attempts, known.dial_at_ms = 0, now_ms
-
     # --- gossip
 
     def gossip(self, now_ms: int, only: Collection[NodeId] | None = None) -> list[Any]:

@@ -15,7 +15,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
-from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
+from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -118,10 +118,6 @@ class Workers:
         Such a node counts in quorums but is not yet a complete replica.
         """
         return self.sync.is_behind or self.resync.is_fetching
-
-    def rebalance(self) -> None:
-        """Start a worker that moves every block to the data directory where it belongs."""
-        self.runner.add(RebalanceWorker(self.store, self.variables))
 
     async def _on_corrupt_block(self, block: BlockHash) -> None:
         await self.store.queue_resync(block)

@@ -87,15 +87,6 @@ async def test_a_deleted_key_leaves_no_secret_behind(office: Office) -> None:
     assert all(key.secret.encode() not in row for row in rows.values())
 
 
-async def test_only_expired_keys_are_deleted_as_expired(office: Office) -> None:
-    now_ms = office.disk.tables.now_ms()
-    kept = await office.keys.create("kept", expiration_ms=now_ms + 1)
-    gone = await office.keys.create("gone", expiration_ms=now_ms)
-    await office.keys.create("forever")
-    assert await office.keys.delete_expired() == [gone.id]
-    assert office.directory.key(kept.id) == kept
-
-
 async def test_keys_are_found_by_id_name_or_start(office: Office) -> None:
     for key_id, name in (("GKaaaa01", "alice"), ("GKaabb02", "Bob"), ("GKaaaa01-long", "x")):
         await office.keys.import_key(key_id, "s" * 16, name)

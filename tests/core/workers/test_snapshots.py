@@ -9,7 +9,6 @@ import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.options import MetadataOptions
-from garage_lite.core.disk.lsm.snapshot import restore_snapshot
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.workers.runtime.runner import IDLE
@@ -21,6 +20,7 @@ from garage_lite.core.workers.snapshots import (
     with_jitter,
 )
 from garage_lite.system import SystemEntropy
+from tests.core.disk.lsm.restoring import restore_snapshot
 from tests.core.store.world import TestClock
 from tests.durability.small_disk import small_disk
 

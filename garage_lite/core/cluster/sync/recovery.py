@@ -139,10 +139,6 @@ class RecoveryTracker:
             return True
         return False if wanted.others <= intact | partial else None
 
-    def may_lack_references(self) -> bool:
-        """Return whether any block references may be missing here."""
-        return any(shard.group is TableGroup.DATA for shard in self.remaining())
-
     def knows_references(self, block: BlockHash) -> bool:
         """Return whether this node has all its references to the block. If not, it keeps the
         block."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -19,15 +19,14 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.lsm.recovery import (
     MANIFEST,
     is_unfinished,
-    read_whole,
     remove_snapshot,
     write_manifest,
 )
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
-from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, parse_file_number
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.manifest import LsmManifest, decode_manifest
+from garage_lite.core.lsm.manifest import LsmManifest
 from garage_lite.core.ports import Files, OpenMode
 
 _COPY_BYTES: Final = MIB
@@ -88,29 +87,6 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str) -> None:
             finished.append(path)
     for path in finished[: max(0, len(finished) - keep)]:
         remove_snapshot(files, path)
-
-
-def restore_snapshot(files: Files, snapshot: str, directory: str, new_id: bytes) -> None:
-    """Restore a snapshot into `directory`, which must be empty or missing.
-
-    The restored store gets a new store id, so that peers do not mistake it for the store that
-    continued after the snapshot. Raises DataDirError, StorageFailed (damaged manifest), OSError.
-    """
-    if not files.exists(f"{snapshot}/{MANIFEST}"):
-        raise DataDirError(f"{snapshot} is not a metadata snapshot: it has no manifest")
-    manifest = decode_manifest(read_whole(files, f"{snapshot}/{MANIFEST}"))
-    files.make_directory(directory)
-    if files.names(directory):
-        raise DataDirError(
-            f"{directory} is not empty: move the old metadata away before a snapshot is restored"
-        )
-    uses = [
-        u
-        for name in files.names(snapshot)
-        if (u := parse_file_number(name, LOG_PREFIX)) is not None
-    ]
-    log = [WalPart(use, None) for use in uses]
-    take_snapshot(files, snapshot, directory, replace(manifest, store_id=new_id), log)
 
 
 def _link(files: Files, source: str, target: str) -> None:

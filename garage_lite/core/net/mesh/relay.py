@@ -36,6 +36,7 @@ from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BULK
 
 transport_log = logging.getLogger("garage_lite.core.cluster.relay_transport")
+"""Logs nothing. It exists because released log filters may name it."""
 log = logging.getLogger("garage_lite.core.cluster.relay")
 
 PIECE_BYTES_MAX: Final = 64 * KIB

@@ -16,7 +16,7 @@ from typing import Any
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
-from garage_lite.core.errors import InvalidArgument, NoSuchBucket, StorageFailed
+from garage_lite.core.errors import NoSuchBucket, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.admin_tokens import AdminToken
@@ -170,22 +170,6 @@ class CatalogCache:
         except NoSuchBucket:
             await self.fetch_latest()
         return self.resolve(name, access_key_id)
-
-    def resolve_for_admin(self, text: str) -> Bucket:
-        """Resolve an operator's bucket reference: a global alias, or a hex id or id prefix.
-
-        Never use this for client requests, because an alias may be a secret while an id is not.
-        Raises NoSuchBucket, or InvalidArgument if several ids have the prefix.
-        """
-        alias = self._aliases.get(text)
-        if alias is not None and alias.target.value is not None:
-            return self.resolve(text)
-        matches = [bucket for bucket in self.buckets() if text and bucket.id.hex().startswith(text)]
-        if len(matches) > 1:
-            raise InvalidArgument(f"{len(matches)} bucket ids start with {text}.")
-        if not matches:
-            raise NoSuchBucket
-        return matches[0]
 
     def key(self, access_key_id: str) -> AccessKey | None:
         """Return the key, or None if it is unknown or deleted. An expired key is returned."""

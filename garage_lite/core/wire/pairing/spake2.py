@@ -29,8 +29,6 @@ from nacl.pwhash import argon2id
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB
 
-POINT_BYTES: Final = 32
-CONFIRMATION_BYTES: Final = 32
 CODE_HASH_BYTES: Final = 8 * MIB
 CODE_PASSES: Final = 2
 _COFACTOR: Final = (8).to_bytes(32, "little")

@@ -55,7 +55,7 @@ def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all(
                 await w[2].rows.read(ReadOp.PREFIX, PREFIX)
             await asyncio.sleep(2)
             assert recovering(w, 2)
-            assert w.sync[2].recovering.may_lack_references()
+            assert any(one.group is TableGroup.DATA for one in w.sync[2].recovering.remaining())
             assert not w.sync[2].recovering.knows_references(reference(5).key[2:34])  # type: ignore[arg-type]
             with pytest.raises(Recovering):
                 await w[2].rows.read(ReadOp.PREFIX, PREFIX)

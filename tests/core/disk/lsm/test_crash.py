@@ -13,7 +13,6 @@ import random
 
 import pytest
 
-from garage_lite.core.disk.lsm.snapshot import restore_snapshot
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
     Model,
@@ -23,6 +22,7 @@ from tests.core.disk.lsm.metadata_world import (
     everything,
     open_store,
 )
+from tests.core.disk.lsm.restoring import restore_snapshot
 from tests.sim.harness.files import Crash, SimFiles
 from tests.sim.harness.loop import run
 

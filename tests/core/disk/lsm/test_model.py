@@ -14,7 +14,6 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from garage_lite.core.disk.lsm.snapshot import restore_snapshot
 from garage_lite.core.disk.lsm.store import MetadataStore
 from tests.core.disk.lsm.metadata_world import (
     Model,
@@ -25,6 +24,7 @@ from tests.core.disk.lsm.metadata_world import (
     everything,
     open_store,
 )
+from tests.core.disk.lsm.restoring import restore_snapshot
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimLoop
 

@@ -16,7 +16,6 @@ import pytest
 
 from garage_lite.core.disk.fs.files import JournalFile, LocalFiles
 from garage_lite.core.disk.lsm import sstable_files
-from garage_lite.core.disk.lsm.snapshot import restore_snapshot
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore, Row
 from garage_lite.core.errors import DamagedRow, DataDirError, DiskFull, StorageFailed, Unavailable
@@ -31,6 +30,7 @@ from tests.core.disk.lsm.metadata_world import (
     everything,
     open_store,
 )
+from tests.core.disk.lsm.restoring import restore_snapshot
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimEntropy, run
 
@@ -238,10 +238,6 @@ def test_a_snapshot_needs_a_plain_name_that_is_free() -> None:
         for name in ("2026-11-22T10.00", "", ".", "..", "a/b", "-x", "a" * 200):
             with pytest.raises(DataDirError):
                 await store.snapshot(name)
-        with pytest.raises(DataDirError, match="not a metadata snapshot"):
-            restore_snapshot(files, "/nowhere", "/else", b"x" * 16)
-        with pytest.raises(DataDirError, match="not empty"):
-            restore_snapshot(files, "/var/meta/snapshots/2026-11-22T10.00", "/var/meta", b"x" * 16)
         await store.close()
 
     on_sim(scenario)

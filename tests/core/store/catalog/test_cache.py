@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.crdt import Lww, LwwMap
-from garage_lite.core.errors import InvalidArgument, NoSuchBucket, StorageFailed
+from garage_lite.core.errors import NoSuchBucket, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Alias, Bucket, Permission
@@ -76,19 +76,6 @@ def test_a_deleted_key_has_no_names() -> None:
 def test_clients_reach_only_by_name(name: str) -> None:
     with pytest.raises(NoSuchBucket):
         told(*ROWS).resolve(name, "GKone")
-
-
-def test_operators_reach_by_name_or_by_the_start_of_an_id() -> None:
-    directory = told(*ROWS, alias_row("0101", BLUE))
-    assert directory.resolve_for_admin("red").id == RED
-    assert directory.resolve_for_admin(BLUE.hex()).id == BLUE
-    assert directory.resolve_for_admin("01010").id == RED
-    assert directory.resolve_for_admin("0101").id == BLUE
-    with pytest.raises(InvalidArgument):
-        directory.resolve_for_admin("01")
-    for text in ("", "zz", "ff"):
-        with pytest.raises(NoSuchBucket):
-            directory.resolve_for_admin(text)
 
 
 def test_a_deleted_bucket_is_gone_under_all_its_names() -> None:
