@@ -15,7 +15,7 @@ nothing of HTTP, S3's wire format or the command line.
     tracing     tracing spans
     findings    results of offline checks
     executor    thread pool for blocking work
-    tasks       running coroutines concurrently
+    tasks       background tasks, cancellation and concurrent steps
     model/      row types: objects, uploads, buckets, access keys
     layout/     assignment of partitions to nodes
     lsm/        file formats and algorithms of the LSM tree

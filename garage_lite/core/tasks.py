@@ -1,19 +1,88 @@
-"""Functions that run the parts of one step concurrently."""
+"""Starts, waits for and cancels asyncio tasks.
+
+A TaskSet keeps its tasks in the order in which they were started, so that a simulated run does not
+depend on their addresses.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, overload
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 CONCURRENCY_MAX: Final = 32
 """Low enough to leave most of a link's RPC slots to other callers."""
 
 
-async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, None]]) -> None:
-    """Run all coroutines concurrently. On the first error, cancel the others and raise it.
+class TaskSet:
+    """The running background tasks of one owner. It keeps them from being garbage-collected."""
+
+    def __init__(self, on_error: Callable[[BaseException], None] | None = None) -> None:
+        """`on_error` receives the error of each task that fails. Without it, the error goes to
+        whoever awaits the task, or else to asyncio's log."""
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._on_error = on_error
+
+    def __len__(self) -> int:
+        return len(self._tasks)
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.create_task(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._done)
+        return task
+
+    async def wait(self) -> None:
+        """Wait until no task is running, including those spawned in the meantime."""
+        while self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def cancel(self) -> None:
+        """Cancel the running tasks and wait for them to end."""
+        await cancel_and_wait(*self._tasks)
+
+    def _done(self, task: asyncio.Task[Any]) -> None:
+        del self._tasks[task]
+        if self._on_error is not None and not task.cancelled():
+            error = task.exception()
+            if error is not None:
+                self._on_error(error)
+
+
+async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
+    """Cancel the tasks and wait for them to end, discarding their outcomes.
+
+    None stands for a task that was never started.
+    """
+    started = [task for task in tasks if task is not None]
+    for task in started:
+        task.cancel()
+    await asyncio.gather(*started, return_exceptions=True)
+
+
+@contextlib.asynccontextmanager
+async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+    """Run `work` in a task while the context is active, then `cancel_and_wait` for it."""
+    task = asyncio.create_task(work)
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
+
+
+@overload
+async def gather_or_cancel(
+    work: tuple[Coroutine[Any, Any, T], Coroutine[Any, Any, U]],
+) -> tuple[T, U]: ...
+@overload
+async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, T]]) -> tuple[T, ...]: ...
+async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, Any]]) -> tuple[Any, ...]:
+    """Run all coroutines concurrently and return their results. On the first error, cancel the
+    others and raise it.
 
     This does not use TaskGroup. Before Python 3.13, a failed TaskGroup leaves a pending
     cancellation on the waiting task, and the next timeout in that task cancels the task instead of
@@ -21,16 +90,13 @@ async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, None]]) -> None:
     """
     tasks = [asyncio.create_task(one) for one in work]
     if not tasks:
-        return
+        return ()
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-        for task in tasks:
-            if task.done():
-                task.result()
+        # A task is unfinished only if another has failed, and that one's result() raises.
+        return tuple([task.result() for task in tasks if task.done()])
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
 
 async def map_bounded(

@@ -1,0 +1,76 @@
+"""Task sets, cancellation and concurrent steps."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from garage_lite.core.tasks import TaskSet, cancel_and_wait, gather_or_cancel, in_background
+
+
+async def until_cancelled(ended, name):
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(0)
+        ended.append(name)
+
+
+async def fail():
+    raise KeyError("failed")
+
+
+async def test_a_task_set_cancels_in_starting_order_and_waits():
+    ended, errors = [], []
+    tasks = TaskSet(errors.append)
+    for number in range(50):
+        tasks.spawn(until_cancelled(ended, number))
+    await asyncio.sleep(0)
+    assert len(tasks) == 50
+    await tasks.cancel()
+    assert (ended, errors, len(tasks)) == (list(range(50)), [], 0)
+
+
+async def test_a_task_set_waits_for_later_tasks_and_reports_their_errors():
+    errors = []
+    tasks = TaskSet(errors.append)
+
+    async def spawn_another():
+        tasks.spawn(asyncio.wait_for(fail(), 60))
+
+    tasks.spawn(spawn_another())
+    await tasks.wait()
+    assert [type(error) for error in errors] == [KeyError]
+
+
+async def test_without_a_handler_the_error_goes_to_whoever_awaits_the_task():
+    with pytest.raises(KeyError):
+        await TaskSet().spawn(fail())
+
+
+async def test_a_task_that_was_never_started_is_skipped():
+    task = asyncio.create_task(asyncio.sleep(60))
+    await cancel_and_wait(None, task)
+    assert task.cancelled()
+
+
+async def test_background_work_ends_with_its_context_even_on_an_error():
+    ended = []
+    with pytest.raises(KeyError):
+        async with in_background(until_cancelled(ended, "work")):
+            await asyncio.sleep(0)
+            await fail()
+    assert ended == ["work"]
+
+
+async def test_results_are_returned_in_argument_order():
+    assert await gather_or_cancel((asyncio.sleep(0.01, "a"), asyncio.sleep(0, "b"))) == ("a", "b")
+    assert await gather_or_cancel([]) == ()
+
+
+async def test_the_first_error_cancels_the_other_steps():
+    ended = []
+    with pytest.raises(KeyError):
+        await gather_or_cancel([until_cancelled(ended, "other"), fail()])
+    assert ended == ["other"]
