@@ -28,6 +28,7 @@ from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.limits import LINGERING_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import QuorumResult, quorum_result
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.mux import PeerFailed
 
 DEADLINE_SECONDS: Final = 10.0
@@ -229,9 +230,7 @@ class QuorumCalls:
 
     async def close(self) -> None:
         """Cancel all requests in flight."""
-        for task in self._running:
-            task.cancel()
-        await asyncio.gather(*self._running, return_exceptions=True)
+        await cancel_and_wait(*self._running)
 
     # --- requests to one node
 

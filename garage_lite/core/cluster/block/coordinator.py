@@ -11,9 +11,8 @@ concurrently if not. Either way, a put takes one round trip.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Final, TypeVar
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.fetcher import BlockCosts, BlockFetcher
@@ -33,9 +32,9 @@ from garage_lite.core.model.rowkeys import Table, block_of, data_id_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.tasks import gather_or_cancel
 
 T = TypeVar("T")
-U = TypeVar("U")
 
 _CLOSE_SECONDS: Final = 5.0
 
@@ -92,7 +91,9 @@ class BlockCoordinator:
         if self.sender.has_same_replicas(block, others):
             await self.sender.put(block, stored, references, others)
         else:
-            await _gather_pair(self.sender.put(block, stored, references), self._write(others))
+            await gather_or_cancel(
+                (self.sender.put(block, stored, references), self._write(others))
+            )
 
     async def get(self, block: BlockHash) -> bytes:
         """Return a block's verified content, from the local disk or from the nearest node that has
@@ -123,9 +124,11 @@ class BlockCoordinator:
             await self.store.tables.write(rows)
             return [block for block in dict.fromkeys(blocks) if not await self._has(block)]
         references, others = _split_references(rows)
-        missing, _ = await _gather_pair(
-            self._retry_on_new_layout(lambda: self.sender.add_references(references)),
-            self._write(others),
+        missing, _ = await gather_or_cancel(
+            (
+                self._retry_on_new_layout(lambda: self.sender.add_references(references)),
+                self._write(others),
+            )
         )
         return missing
 
@@ -175,20 +178,3 @@ def _split_references(rows: Sequence[Change]) -> tuple[list[ReferenceRow], list[
         else:
             others.append(row)
     return references, others
-
-
-async def _gather_pair(
-    first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, U]
-) -> tuple[T, U]:
-    """Run both coroutines concurrently. If one fails, cancel the other and raise the error."""
-    tasks = asyncio.create_task(first), asyncio.create_task(second)
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-        failed = next((task for task in tasks if task.done() and task.exception()), None)
-        if failed is not None:
-            await failed
-        return tasks[0].result(), tasks[1].result()
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)

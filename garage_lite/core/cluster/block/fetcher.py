@@ -21,8 +21,9 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from functools import partial
+from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import TransferCost
@@ -43,7 +44,7 @@ from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
-from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.tasks import TaskSet, gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK
 
@@ -75,7 +76,7 @@ class BlockFetcher:
         self._throttle = throttle
         self._latencies = LatencyEstimates()
         self._maglev = Maglev(())
-        self._cleanup_tasks: set[asyncio.Task[Any]] = set()
+        self._cleanup_tasks = TaskSet(partial(log.debug, "after a read that was given up: %s"))
 
     def sources(self, block: BlockHash) -> list[NodeId]:
         """Return the reachable peers that may have a block, in the order in which to try them."""
@@ -116,9 +117,7 @@ class BlockFetcher:
         return (await self._race(block, background=True))[0]
 
     async def close(self) -> None:
-        for task in self._cleanup_tasks:
-            task.cancel()
-        await asyncio.gather(*self._cleanup_tasks, return_exceptions=True)
+        await self._cleanup_tasks.cancel()
 
     # --- hedging across nodes
 
@@ -192,7 +191,7 @@ class BlockFetcher:
         log.info("block %s: node %s: %s", block.hex(), node.hex()[:16], error)
         self._latencies.record_failure(node, self._now_us())
         if isinstance(error, BlockCorrupt) and len(self._cleanup_tasks) < CLEANUP_TASKS_MAX:
-            self._start_cleanup(
+            self._cleanup_tasks.spawn(
                 self._cluster.call(node, CHECK, block, timeout=CHECK_SECONDS, priority=BACKGROUND)
             )
 
@@ -220,7 +219,7 @@ class BlockFetcher:
             ended = True
         finally:
             if not ended and len(self._cleanup_tasks) < CLEANUP_TASKS_MAX:
-                self._start_cleanup(_drain(reply.stream))
+                self._cleanup_tasks.spawn(_drain(reply.stream))
         self._latencies.record_response(attempt.node, attempt.begun_us - start_us)
         return stored, await self._store.files.expand(block, stored)
 
@@ -251,16 +250,6 @@ class BlockFetcher:
         compressed = pieces[0][:1] == b"\1"
         pieces[0] = pieces[0][1:]
         return StoredBlock(compressed, pieces)
-
-    def _start_cleanup(self, work: Coroutine[Any, Any, Any]) -> None:
-        task = asyncio.create_task(work)
-        self._cleanup_tasks.add(task)
-        task.add_done_callback(self._on_cleanup_done)
-
-    def _on_cleanup_done(self, task: asyncio.Task[Any]) -> None:
-        self._cleanup_tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.debug("after a read that was given up: %s", error)
 
 
 class _Attempt:

@@ -28,6 +28,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.limits import MEMORY_STRAGGLERS
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES, WINDOW_BYTES
 
 BLOCKS_MIN: Final = 3
@@ -159,9 +160,7 @@ class Stragglers:
         tasks = {one.task for sends in self._blocks for one in sends}
         if tasks:
             _, late = await asyncio.wait(tasks, timeout=seconds)
-            for task in late:
-                task.cancel()
-            await asyncio.gather(*late, return_exceptions=True)
+            await cancel_and_wait(*late)
 
 
 def _is_stuck(sends: frozenset[BlockSend], now: float) -> bool:

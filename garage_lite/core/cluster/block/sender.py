@@ -45,6 +45,7 @@ from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.schema import Change
+from garage_lite.core.tasks import TaskSet, cancel_and_wait
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL
 
@@ -82,7 +83,9 @@ class BlockSender:
         self._throttle = throttle
         self.stragglers = Stragglers()
         self._windows: dict[NodeId, SendWindow] = defaultdict(SendWindow)
-        self._background: set[asyncio.Task[Any]] = set()
+        self._background = TaskSet(
+            partial(log.debug, "a node was not told of references to blocks: %s")
+        )
 
     def has_same_replicas(self, block: BlockHash, rows: Sequence[Change]) -> bool:
         """Return whether the block and `rows` have exactly the same replicas.
@@ -160,11 +163,9 @@ class BlockSender:
         with self._layout.writing() as lookup:
             write = _ReferenceWrite(lookup, references)
             tasks = {
-                asyncio.create_task(self._send_references(lookup, node, wanted)): node
+                self._background.spawn(self._send_references(lookup, node, wanted)): node
                 for node, wanted in write.by_node.items()
             }
-            for task in tasks:
-                self._track(task)
             await write.collect(tasks)
         write.check()
         return write.missing()
@@ -172,9 +173,7 @@ class BlockSender:
     async def close(self, seconds: float) -> None:
         """Wait up to `seconds` for in-flight sends, then cancel them."""
         await self.stragglers.close(seconds)
-        for task in self._background:
-            task.cancel()
-        await asyncio.gather(*self._background, return_exceptions=True)
+        await self._background.cancel()
 
     # --- sending to one node
 
@@ -284,16 +283,7 @@ class BlockSender:
                 return
         if references and len(self._background) < BACKGROUND_CALLS_MAX:
             lookup = self._layout.lookup
-            self._track(asyncio.create_task(self._send_references(lookup, node, references, rows)))
-
-    def _track(self, task: asyncio.Task[Any]) -> None:
-        self._background.add(task)
-        task.add_done_callback(self._on_background_done)
-
-    def _on_background_done(self, task: asyncio.Task[Any]) -> None:
-        self._background.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.debug("a node was not told of references to blocks: %s", error)
+            self._background.spawn(self._send_references(lookup, node, references, rows))
 
 
 class _ReferenceWrite:
@@ -417,7 +407,4 @@ def _clear_frames(task: asyncio.Task[Any]) -> None:
 
 
 async def _cancel_all(sends: Iterable[BlockSend]) -> None:
-    tasks = [sending.task for sending in sends]
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    await cancel_and_wait(*[sending.task for sending in sends])

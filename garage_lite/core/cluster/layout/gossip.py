@@ -23,6 +23,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.layout_exchange")
@@ -51,9 +52,7 @@ class LayoutGossip:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     def wake(self) -> None:
         """Start a round soon, as after a change. Call this when a new peer connects."""

@@ -27,6 +27,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.sync.recovery import Incarnation
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.peer_stores")
@@ -88,9 +89,7 @@ class PeerIncarnations:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     def wake(self) -> None:
         """Send a hello to any newly connected peer now."""

@@ -55,6 +55,7 @@ from garage_lite.core.ports import Entropy
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
+from garage_lite.core.tasks import TaskSet
 
 log = logging.getLogger("garage_lite.core.cluster.registers")
 
@@ -93,7 +94,7 @@ class PaxosRegisters:
         self._calls = QuorumCalls(cluster)
         self._locks: dict[bytes, _RegisterLock] = {}
         self.steps = Counter("step")
-        self._learning: set[asyncio.Task[None]] = set()
+        self._learning = TaskSet()
 
     @property
     def linearizable(self) -> bool:
@@ -258,9 +259,7 @@ class PaxosRegisters:
 
     async def close(self) -> None:
         """Cancel the requests in flight to slow nodes."""
-        for task in self._learning:
-            task.cancel()
-        await asyncio.gather(*self._learning, return_exceptions=True)
+        await self._learning.cancel()
         await self._calls.close()
 
     async def _run(
@@ -347,9 +346,7 @@ class PaxosRegisters:
 
         A replica that misses it learns it from the next proposer.
         """
-        task = asyncio.create_task(self._send_learn(register, chosen))
-        self._learning.add(task)
-        task.add_done_callback(self._learning.discard)
+        self._learning.spawn(self._send_learn(register, chosen))
 
     async def _send_learn(self, register: bytes, chosen: Chosen) -> None:
         with self._layout.writing() as lookup:

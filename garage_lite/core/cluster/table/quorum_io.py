@@ -47,6 +47,7 @@ from garage_lite.core.table.read_merge import (
     rows_of_version,
 )
 from garage_lite.core.table.schema import Change, Removal, Update
+from garage_lite.core.tasks import cancel_and_wait
 
 _ROW_BYTES: Final = 32
 """Upper bound on a row's overhead in a message, beyond its key and value."""
@@ -381,8 +382,7 @@ async def _race_with_offer(
             return []
         return await written
     finally:
-        written.cancel()
-        await asyncio.gather(written, return_exceptions=True)
+        await cancel_and_wait(written)
 
 
 def size_of(changes: Iterable[Change]) -> int:

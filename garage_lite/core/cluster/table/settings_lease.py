@@ -66,6 +66,7 @@ from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.sync.change_feed import ChangeFeed
 from garage_lite.core.table.schema import Change, Update, is_catalog
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger("garage_lite.core.cluster.settings_lease")
@@ -198,10 +199,7 @@ class SettingsLease:
 
     async def stop(self) -> None:
         self._started = False
-        tasks = [task for task in (self._renewal_task, self._refresh_task) if task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(self._renewal_task, self._refresh_task)
         await self._calls.close()
 
     def _layout_changed(self) -> None:
