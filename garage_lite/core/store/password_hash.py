@@ -19,6 +19,7 @@ from nacl.pwhash import argon2id
 from garage_lite.core.errors import StorageFailed, TooBusy
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.tasks import TaskSet
 
 T = TypeVar("T")
 
@@ -36,7 +37,7 @@ class PasswordHasher:
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
         self._lock = asyncio.Lock()
-        self._running: set[asyncio.Task[object]] = set()
+        self._running = TaskSet()
 
     async def make(self, secret: bytes, passes: int = PASSES) -> str:
         """Hash `secret` with a fresh salt."""
@@ -61,9 +62,7 @@ class PasswordHasher:
     async def _run_queued(self, work: Callable[[], T]) -> T:
         if len(self._running) >= SLOW_HASHES_MAX:
             raise TooBusy
-        task = asyncio.create_task(self._within_budget(work))
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        task = self._running.spawn(self._within_budget(work))
         # The caller may be cancelled. The thread keeps running, so its memory must stay reserved.
         return await asyncio.shield(task)
 

@@ -28,6 +28,7 @@ from garage_lite.core.limits import K2V_CHANGES_MAX, K2V_POLLS_MAX
 from garage_lite.core.model.rowkeys import k2v_prefix_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.tasks import cancel_and_wait
 
 CHANGES: Final = "k2v/changes"
 CALL_SECONDS: Final = 60.0
@@ -90,9 +91,7 @@ class Subscriptions:
     async def stop(self) -> None:
         """Cancel all subscriptions to peers."""
         tasks = [subscription.task for subscription in self._peer_subscriptions.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
     @contextlib.contextmanager
     def _listening(self, hashes: Iterable[bytes], event: asyncio.Event) -> Iterator[None]:

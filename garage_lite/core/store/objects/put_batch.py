@@ -20,6 +20,7 @@ from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_
 from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING, versioning_preconditions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
+from garage_lite.core.tasks import TaskSet
 
 FEW_PUTS: Final = 4
 """With at most this many PUTs in flight, each writes on its own. A batch of one or two costs more
@@ -44,7 +45,7 @@ class PutBatcher:
         self._tables = tables
         self._in_flight = 0
         self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
-        self._groups: set[asyncio.Task[None]] = set()
+        self._groups = TaskSet()
 
     async def put(self, small: SmallPut) -> ObjectVersion | None:
         """Store a small object and return its version, which is durable and current.
@@ -77,9 +78,7 @@ class PutBatcher:
             return None
         group = []
         self._open[bucket.id] = bucket, group
-        task = asyncio.create_task(self._put_group(bucket, group))
-        self._groups.add(task)
-        task.add_done_callback(self._groups.discard)
+        self._groups.spawn(self._put_group(bucket, group))
         return group
 
     async def _put_group(self, bucket: Bucket, group: _Group) -> None:

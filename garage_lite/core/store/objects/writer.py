@@ -62,6 +62,7 @@ from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.tasks import TaskSet
 
 log = logging.getLogger("garage_lite.core.store.writing")
 
@@ -90,7 +91,7 @@ class Storage:
     pool: Executor | None = None
     """Executor for hashing and encryption. None uses the event loop's default executor."""
     options: StoreOptions = StoreOptions()
-    _cleanups: set[asyncio.Task[None]] = field(default_factory=set, init=False)
+    _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
 
     def data_writer(
         self,
@@ -104,14 +105,10 @@ class Storage:
 
     async def wait_for_cleanups(self) -> None:
         """Wait until every failed write has been handed to its cascade."""
-        while self._cleanups:
-            await asyncio.wait(self._cleanups)
+        await self._cleanups.wait()
 
     def clean_up(self, writer: DataWriter) -> asyncio.Task[None]:
-        task = asyncio.create_task(writer.abandon())
-        self._cleanups.add(task)
-        task.add_done_callback(self._cleanups.discard)
-        return task
+        return self._cleanups.spawn(writer.abandon())
 
 
 class DataWriter:
