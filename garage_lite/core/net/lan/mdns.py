@@ -15,6 +15,7 @@ from typing import Final, cast
 
 from garage_lite.core.net.rpc.sockets import MulticastSocket, multicast_socket
 from garage_lite.core.ports import Clock
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.discovery.dns import BadMessage, DnsMessage, decode, encode
 from garage_lite.core.wire.discovery.mdns import Announcer, Neighbour, Neighbours, ServiceInfo
 
@@ -74,9 +75,7 @@ class MdnsResponder:
 
     async def stop(self) -> None:
         """Send goodbye records and stop."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
         if self._announcer is not None:
             self._send(self._announcer.goodbye())
         if self._transport is not None:

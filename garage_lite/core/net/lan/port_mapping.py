@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from garage_lite.core.errors import BadContent, Unavailable
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.discovery.port_mapping import (
     RESPONSE_BYTES_MAX,
     ROUTER_PORT,
@@ -133,9 +134,7 @@ class PortMapper:
 
     async def stop(self) -> None:
         """Stop renewing. The mapping is left to expire, since the node may restart before then."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     async def open(self) -> Mapping:
         """Request the mapping now. Raises Unavailable."""

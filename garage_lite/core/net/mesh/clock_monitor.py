@@ -13,6 +13,7 @@ from typing import Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.ports import Clock
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.clock_skew import (
     SKEWED_US,
     ClockAssessment,
@@ -75,9 +76,7 @@ class ClockMonitor:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     async def _run(self) -> None:
         while True:

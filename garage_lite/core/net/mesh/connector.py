@@ -64,7 +64,7 @@ class Connector:
         self._wake = wake
         self._dials = asyncio.Semaphore(DIALS_MAX)
 
-    async def run(self, spawn: Callable[[Coroutine[Any, Any, None]], None]) -> None:
+    async def run(self, spawn: Callable[[Coroutine[Any, Any, None]], object]) -> None:
         """Dial the nodes that are due until cancelled. `spawn` runs each dial as a task."""
         while True:
             now_ms = self._local.monotonic_ms()

@@ -58,7 +58,7 @@ class HelloExchange:
         relays: Relays,
         gossip: Gossip,
         warnings: PeerWarnings,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        spawn: Callable[[Coroutine[Any, Any, None]], object],
     ) -> None:
         """Create the exchange. `spawn` runs a coroutine for as long as the mesh runs."""
         self._local = local

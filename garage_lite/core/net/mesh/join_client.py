@@ -20,6 +20,7 @@ from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.session import RpcClient
 from garage_lite.core.net.rpc.transport import OtherVersion, Refused, Unreachable
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import Peer, TcpAddress, parse_peer
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
@@ -148,9 +149,7 @@ async def _at_any_address(
             except Unreachable as error:
                 failures.append(error)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
     raise _unreachable_error(failures)
 
 

@@ -40,7 +40,7 @@ class LinkTable:
         book: PeerBook,
         clock: Clock,
         entropy: Entropy,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        spawn: Callable[[Coroutine[Any, Any, None]], object],
         ping_seconds: float,
         lost: Callable[[], None],
     ) -> None:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from typing import Any
 
 from garage_lite.core.errors import InvalidArgument
@@ -44,6 +44,7 @@ from garage_lite.core.net.rpc.session import (
 )
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Buffer, Clock, Entropy
+from garage_lite.core.tasks import TaskSet
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.core.wire.hello import Facts
 from garage_lite.core.wire.mux import WINDOW_BYTES
@@ -78,7 +79,7 @@ class Mesh:
         self._settings = settings
         self._endpoints = endpoints
         self._clock = clock
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet(lambda error: log.error("a task of the mesh failed", exc_info=error))
         self._wake = wake = asyncio.Event()
         self._local = local = LocalNode(settings, key, clock, entropy, machine_hosts)
         self.warnings = warnings = PeerWarnings(clock)
@@ -86,7 +87,7 @@ class Mesh:
         self.admission = admission = Admission(key.node, settings.mode, configured, clock, entropy)
         admission.on_change(self._disconnect_unadmitted)
         self.book = book = PeerBook(key.node)
-        links = LinkTable(book, clock, entropy, self._spawn, settings.ping_seconds, wake.set)
+        links = LinkTable(book, clock, entropy, self._tasks.spawn, settings.ping_seconds, wake.set)
         self._links = links
         self._gossip = Gossip(book, admission, clock, self._urgent_call, links.connected, wake.set)
         self._server = RpcServer(
@@ -101,7 +102,7 @@ class Mesh:
         self._invited = {PREVIEW: join_server.preview, JOIN: join_server.join}
         self._relays = relays = Relays(links, self._server.accept)
         self._hellos = HelloExchange(
-            local, admission, book, links, relays, self._gossip, warnings, self._spawn
+            local, admission, book, links, relays, self._gossip, warnings, self._tasks.spawn
         )
 
         def outgoing_session(link: Link) -> Session:
@@ -148,16 +149,14 @@ class Mesh:
         if self._settings.bound is not None:
             self._local.bound = await self._server.start(self._settings.bound)
             log.info("RPC listens on %s", self.bound)
-        self._spawn(self.connector.run(self._spawn))
-        self._spawn(self._gossip.run())
+        self._tasks.spawn(self.connector.run(self._tasks.spawn))
+        self._tasks.spawn(self._gossip.run())
         return self.bound
 
     async def stop(self) -> None:
         """Close all links gracefully. Afterwards no call is served, and every outgoing call
         fails."""
-        for task in list(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._tasks.cancel()
         await self._gossip.save()
         await self._server.stop()
         await self._links.close()
@@ -268,13 +267,3 @@ class Mesh:
         self, node: NodeId, endpoint: str, payload: Any, seconds: float
     ) -> RpcReply:
         return await self.call(node, endpoint, payload, timeout=seconds, priority=URGENT)
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._done)
-
-    def _done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None:
-            log.error("a task of the mesh failed", exc_info=task.exception())
