@@ -17,6 +17,8 @@ import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Final
 
+from garage_lite.core.tasks import in_background
+
 log = logging.getLogger("garage_lite.supervisor")
 
 PINGS_PER_PERIOD: Final = 3
@@ -69,12 +71,8 @@ class SystemdNotifier:
         if not self.watchdog_seconds:
             yield
             return
-        task = asyncio.create_task(self._ping_watchdog(alive))
-        try:
+        async with in_background(self._ping_watchdog(alive)):
             yield
-        finally:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
 
     async def _ping_watchdog(self, alive: Callable[[], Awaitable[None]]) -> None:
         while True:

@@ -19,6 +19,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.mdns import MdnsResponder
 from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
 from garage_lite.web.console.state.context import Console
@@ -62,8 +63,7 @@ async def advertising_mdns(
     try:
         yield
     finally:
-        reconnect_task.cancel()
-        await asyncio.gather(reconnect_task, return_exceptions=True)
+        await cancel_and_wait(reconnect_task)
         await console.mdns.stop()
         console.mdns = None
 

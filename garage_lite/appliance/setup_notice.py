@@ -16,6 +16,7 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.ports import Files
+from garage_lite.core.tasks import in_background
 from garage_lite.web.console.state.context import Console
 
 log = logging.getLogger("garage_lite.announcement")
@@ -77,9 +78,5 @@ async def publishing_setup_notice(
             await asyncio.sleep(POLL_SECONDS)
             text = await asyncio.to_thread(refresh, text)
 
-    task = asyncio.create_task(watch(await asyncio.to_thread(refresh, "")))
-    try:
+    async with in_background(watch(await asyncio.to_thread(refresh, ""))):
         yield
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)

@@ -15,6 +15,7 @@ from typing import Final
 
 from garage_lite.core.errors import BucketAlreadyExists, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Permission
+from garage_lite.core.tasks import in_background
 from garage_lite.node import Node
 
 log = logging.getLogger("garage_lite.defaults")
@@ -42,12 +43,8 @@ async def ensure_defaults(
     else:
         yield
         return
-    later = asyncio.create_task(_retry_create(node, bucket_name, *access_key))
-    try:
+    async with in_background(_retry_create(node, bucket_name, *access_key)):
         yield
-    finally:
-        later.cancel()
-        await asyncio.gather(later, return_exceptions=True)
 
 
 async def _retry_create(node: Node, bucket_name: str | None, key_id: str, secret: str) -> None:

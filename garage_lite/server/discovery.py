@@ -24,6 +24,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.ports import OpenMode
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.discovery.catalogs import (
     Advertisement,
@@ -229,8 +230,7 @@ class Discovery:
         """Stop polling and deregister this node, waiting at most STOP_SECONDS per registry."""
         if self._task is None:
             return
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
         for registry in self._registries:
             try:
                 async with asyncio.timeout(STOP_SECONDS):

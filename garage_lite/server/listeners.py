@@ -28,6 +28,7 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
@@ -193,12 +194,8 @@ async def _certificates(
         wake.set()
 
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload)
-    task = asyncio.create_task(watch_certificates(certificates.values(), wake, notifier.ready))
-    try:
+    async with in_background(watch_certificates(certificates.values(), wake, notifier.ready)):
         yield certificates
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
 
 
 @contextlib.asynccontextmanager
@@ -216,12 +213,8 @@ async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[S
             node_status = await status_for_peers(admin)
 
     mesh.publish_fact(STATUS_FACT, lambda: node_status)
-    task = asyncio.create_task(refresh())
-    try:
+    async with in_background(refresh()):
         yield lambda: node_status
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
 
 
 def _port(address: object) -> int | None:

@@ -34,6 +34,7 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.net.rpc.transport import cipher_in_threads
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
@@ -270,12 +271,8 @@ async def _bounded_heap() -> AsyncIterator[None]:
                 gc.collect()
                 collect_at = loop.time() + COLLECT_SECONDS
 
-    task = asyncio.create_task(refresh())
-    try:
+    async with in_background(refresh()):
         yield
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
 
 
 @contextlib.asynccontextmanager

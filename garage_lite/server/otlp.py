@@ -22,6 +22,7 @@ import aiohttp
 from garage_lite import __version__
 from garage_lite.core.metrics import Counter
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.tracing import Span, Tracer
 
 log = logging.getLogger("garage_lite.tracing")
@@ -78,9 +79,7 @@ class SpanExporter:
 
     async def stop(self) -> None:
         """Stop exporting and flush the queue, waiting at most SEND_SECONDS_MAX."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
         async with self._session() as session:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SEND_SECONDS_MAX):

@@ -10,6 +10,7 @@ from typing import Final
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import HealthEvent, new_events, still_open
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.health.alerts import cluster_settings, language, send
 from garage_lite.web.admin.health.event_log import EventLog
@@ -41,9 +42,7 @@ class HealthMonitor:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     async def _run(self) -> None:
         while True:
