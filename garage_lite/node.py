@@ -17,6 +17,7 @@ from garage_lite.config import Config
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
@@ -94,6 +95,7 @@ class Node:
     background: Workers
     lifecycle: LifecycleWorker
     layout: ClusterLayout
+    features: FeatureGate
     directory: CatalogCache
     objects: Objects
     uploads: Uploads
@@ -123,6 +125,8 @@ async def running_node(
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
         state = NodeState(replica, platform.clock)
         await _claim_metadata(state, key, config.metadata_dir)
+        features = FeatureGate(layout, peers, state)
+        stop.push_async_callback(features.close)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
         block_files = await _open_blocks(config, platform, state, key)
@@ -178,6 +182,7 @@ async def running_node(
             background=background,
             lifecycle=lifecycle,
             layout=layout,
+            features=features,
             directory=directory,
             objects=objects,
             uploads=uploads,
@@ -203,8 +208,8 @@ async def _start_peering(
     sync.tables.settings.start()
     if isinstance(peers, Mesh):
         await peers.start(state)
-        peers.on_connected(lambda _: exchange.wake())
-        peers.on_connected(lambda _: sync.peers.wake())
+        peers.on_connected(lambda *_: exchange.wake())
+        peers.on_connected(lambda *_: sync.peers.wake())
 
 
 def _layout(

@@ -374,6 +374,7 @@ def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
         uploads=node.uploads,
         storage=node.storage,
         layout=node.layout,
+        features=node.features,
         metadata=node.metadata,
         metadata_space=metadata_space,
         blocks=node.background.store,

@@ -15,6 +15,7 @@ import msgpack
 
 from garage_lite.core.limits import KIB
 from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.features import is_level
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX, read_address
 
@@ -40,6 +41,8 @@ class Hello:
     """The port that the node listens on, at whichever address. It is 0 if the node does not
     listen."""
     facts: Facts = field(default_factory=dict)
+    feature_level: int = 0
+    """See features.py. It is 0 if the hello has no such field."""
 
     def to_wire(self) -> dict[str, Any]:
         """Return the wire representation."""
@@ -49,6 +52,7 @@ class Hello:
             "addresses": [str(address) for address in self.addresses],
             "port": self.port,
             "facts": dict(self.facts),
+            "feature_level": self.feature_level,
         }
 
 
@@ -66,9 +70,10 @@ def read_hello(raw: Any) -> Hello:
             and 0 <= serial <= SERIAL_MAX
             and len(addresses) <= ADDRESSES_MAX
             and 0 <= port <= 65535
+            and is_level(level := raw.get("feature_level", 0))
         ):
             parsed_addresses = tuple(read_address(each) for each in addresses)
-            return Hello(boot, serial, parsed_addresses, port, read_facts(facts))
+            return Hello(boot, serial, parsed_addresses, port, read_facts(facts), level)
     raise WireDamaged("a peer's greeting can't be read")
 
 

@@ -25,6 +25,7 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
+from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.node import Node, Platform, running_node
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.sim.harness.doctor import treat
@@ -91,6 +92,8 @@ class SimNode:
         self.running: Node | None = None
         self.peers: SimPeers | None = None
         """Of the node that runs."""
+        self.feature_level = FEATURE_LEVEL
+        """The level that the node advertises from its next start."""
         self.boots = 0
         self.was_killed = False
         """Since the cluster began."""
@@ -128,6 +131,7 @@ class SimNode:
     async def _live(self, process: Process, ready: asyncio.Future[tuple[Node, SimPeers]]) -> None:
         endpoints = Endpoints()
         peers = self._cluster.network.attach(process, self.id, endpoints)
+        peers.feature_level = self.feature_level
         entropy = SimEntropy(hash((self._cluster.seed, self.number, self.boots)))
         world = Platform(
             self.files, self.clock, entropy, None, unchecked_cluster(self.id, endpoints, peers)

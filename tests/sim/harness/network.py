@@ -24,10 +24,11 @@ from typing import Any, Final, cast
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN
-from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
+from garage_lite.core.net.rpc.peers import ConnectListener, Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import CALL_SECONDS, Handler, RpcReply, RpcRequest, Session
 from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Buffer
+from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
 from garage_lite.core.wire.mux import WINDOW_BYTES, ReceiveBudget
 from garage_lite.core.wire.send_queue import NORMAL
@@ -103,6 +104,8 @@ class SimLink:
         """Runs in the process of this end."""
         if self.closed.done():
             return
+        for listener in self.here.listeners:
+            listener(self.peer, self.there.feature_level)
         self.session = Session(cast(Link, self), opener, self.here.handlers, self.here.budget)
         self.session.on_writable()
         self.receive()
@@ -193,6 +196,9 @@ class SimPeers:
         self.links: dict[NodeId, SimLink] = {}
         self.handlers = _Shaken(network, node, endpoints.handlers)
         self.budget = ReceiveBudget(MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN)
+        self.feature_level = FEATURE_LEVEL
+        """The level that this node advertises."""
+        self.listeners: list[ConnectListener] = []
         self.calls = 0
         """How many were made."""
 
@@ -217,6 +223,9 @@ class SimPeers:
 
     def connected(self) -> Collection[NodeId]:
         return tuple(sorted(self.links))
+
+    def on_connected(self, listener: ConnectListener) -> None:
+        self.listeners.append(listener)
 
     def round_trip(self, node: NodeId) -> float:
         if node not in self.links:

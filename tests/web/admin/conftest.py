@@ -11,6 +11,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
@@ -18,7 +19,7 @@ from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
-from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.net.rpc.peers import Cluster, NoPeers
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.admin_tokens import AdminTokens
@@ -108,6 +109,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         uploads=Uploads(storage),
         storage=storage,
         layout=layout,
+        features=FeatureGate(layout, NoPeers(), state),
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
         blocks=blocks.store,

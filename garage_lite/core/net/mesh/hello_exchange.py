@@ -26,6 +26,7 @@ from garage_lite.core.net.mesh.link_table import LinkTable
 from garage_lite.core.net.mesh.local_node import LocalNode
 from garage_lite.core.net.mesh.peer_warnings import PeerWarnings
 from garage_lite.core.net.mesh.relay import Relays
+from garage_lite.core.net.rpc.peers import ConnectListener
 from garage_lite.core.net.rpc.session import (
     RpcRequest,
     Session,
@@ -71,7 +72,7 @@ class HelloExchange:
         self._warnings = warnings
         self._spawn = spawn
         self._serial = 0
-        self.listeners: list[Callable[[NodeId], None]] = []
+        self.listeners: list[ConnectListener] = []
         """Called whenever a disconnected node becomes connected."""
 
     async def send(self, node: NodeId, link: Link, address: Address | None) -> None:
@@ -165,7 +166,7 @@ class HelloExchange:
             self._spawn(self._confirm_accepted(mesh_link))
         if is_new:
             for listener in self.listeners:
-                listener(mesh_link.node)
+                listener(mesh_link.node, mesh_link.feature_level)
 
     async def _confirm_accepted(self, mesh_link: MeshLink) -> None:
         """Treat an incoming link as acceptance of this process once it has lasted ACCEPTED_SECONDS.

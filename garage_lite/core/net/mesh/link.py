@@ -51,6 +51,7 @@ class MeshLink:
         self.link = link
         self.session = session
         self.boot = hello.boot
+        self.feature_level = hello.feature_level
         self.facts: Facts = hello.facts
         self.addresses = tuple(addresses)
         self.heartbeat = Heartbeat()

@@ -34,7 +34,7 @@ from garage_lite.core.net.mesh.local_node import LocalNode, MeshSettings
 from garage_lite.core.net.mesh.peer_warnings import PeerWarnings
 from garage_lite.core.net.mesh.relay import RELAY, RELAYED, Relays
 from garage_lite.core.net.rpc.identity import NodeKey
-from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
+from garage_lite.core.net.rpc.peers import ConnectListener, Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import (
     CALL_SECONDS,
     Handler,
@@ -131,10 +131,6 @@ class Mesh:
         unlimited."""
         self._links.uplink.rate = rate
 
-    def on_connected(self, listener: Callable[[NodeId], None]) -> None:
-        """Register `listener(node)` to run whenever a disconnected node becomes connected."""
-        self._hellos.listeners.append(listener)
-
     async def start(self, state_store: StateStore) -> Address | None:
         """Load the persisted state, start listening and dialling, and return the listening address.
 
@@ -191,6 +187,9 @@ class Mesh:
         if best is None:
             return float("inf")
         return best.heartbeat.round_trip_us(self._clock.monotonic_us()) / 1_000_000
+
+    def on_connected(self, listener: ConnectListener) -> None:
+        self._hellos.listeners.append(listener)
 
     # --- status and administration
 

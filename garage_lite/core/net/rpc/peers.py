@@ -31,6 +31,8 @@ from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
 
 T = TypeVar("T")
+ConnectListener = Callable[[NodeId, int], None]
+"""Receives the id and the feature level of a peer that has connected."""
 _LABELS = ("rpc_endpoint", "to")
 
 
@@ -106,6 +108,10 @@ class Peers(Protocol):
         if unknown."""
         ...
 
+    def on_connected(self, listener: ConnectListener) -> None:
+        """Call `listener` whenever a disconnected or restarted node connects."""
+        ...
+
 
 class NoPeers:
     """The `Peers` implementation for a single node without peers."""
@@ -128,6 +134,9 @@ class NoPeers:
 
     def round_trip(self, node: NodeId) -> float:
         return float("inf")
+
+    def on_connected(self, listener: ConnectListener) -> None:
+        """Do nothing, because no peer ever connects."""
 
 
 class Endpoints:

@@ -20,12 +20,13 @@ _DETAILS: Final = frozenset(
         "catchingUp",
         "clockSkewMsec",
         "drained",
+        "featureLevel",
         "relayed",
         "resyncSecsLeft",
         "roundTripMsec",
     ]
 )
-"""Node fields that Garage does not report."""
+"""Fields that Garage does not report."""
 STATUS_FACT: Final = "status"
 """The key under which a node sends the result of `status_for_peers` to its peers."""
 
@@ -120,13 +121,15 @@ async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """
     left_out = frozenset() if fields.query_flag("details") else _DETAILS
     fields.end()
-    return {
+    status = {
         "layoutVersion": context.layout.history.current.number,
+        "featureLevel": context.features.level,
         "nodes": [
             {name: value for name, value in node.items() if name not in left_out}
             for node in nodes_json(context).values()
         ],
     }
+    return {name: value for name, value in status.items() if name not in left_out}
 
 
 def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
@@ -156,6 +159,7 @@ def _node_json(
         "role": role_json(role) if role else None,
         "draining": draining(context, node),
         "catchingUp": is_catching_up(context, node),
+        "featureLevel": context.features.level_of(node),
     }
     if node == context.facts.node:
         shown |= {

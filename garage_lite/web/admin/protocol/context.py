@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
@@ -75,6 +76,7 @@ class AdminContext:
     uploads: Uploads
     storage: Storage
     layout: ClusterLayout
+    features: FeatureGate
     metadata: MetadataStore
     metadata_space: Callable[[], DiskSpace]
     """Returns the space on the metadata file system. The call is fast."""

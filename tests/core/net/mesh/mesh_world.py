@@ -46,6 +46,7 @@ class MeshNode:
         self.calls: list[Any] = []
         self.spans: list[Span] = []
         """Of traced calls that it answered."""
+        self.before_start: Callable[[Mesh], None] = lambda mesh: None
         self.hosts: list[str] = []
         """What the machine's addresses are said to be."""
 
@@ -73,6 +74,7 @@ class MeshNode:
         endpoints.serve(JSON_API, self._echo)
         endpoints.enable_tracing(Tracer(SystemClock(), SystemEntropy(), self.spans.append))
         self.mesh.publish_fact("hostname", lambda: f"host{self.id.hex()[:4]}")
+        self.before_start(self.mesh)
         await self.mesh.start(self.kept)
         return self.mesh
 

@@ -1,0 +1,49 @@
+"""Feature levels, which decide when a cluster of mixed versions may use a new format or rule.
+
+Each version of the program has one feature level, which a node sends in its hello. A version
+supports every feature up to its level. A hello without a level, as releases before level 1 send it,
+means level 0. The cluster's level is the lowest level of its nodes.
+
+To add a feature, give it the next level in `Feature`, and call `FeatureGate.supports` or
+`FeatureGate.require` (core/cluster/layout/feature_gate.py) before a node starts to use it. Never
+change or reuse a level that has been released.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import Enum
+from typing import Any, Final
+
+from garage_lite.core.ids import NodeId
+
+
+class Feature(Enum):
+    """The features that need support from every node, each with its level and its name for
+    users."""
+
+    FEATURE_LEVELS = 1, "Reporting of feature levels"
+
+    def __init__(self, level: int, title: str) -> None:
+        self.level = level
+        self.title = title
+
+
+FEATURE_LEVEL: Final = max(feature.level for feature in Feature)
+"""The level of this version of the program."""
+
+
+def is_level(value: Any) -> bool:
+    """Return whether a value from a peer or from the disk is a valid level."""
+    return type(value) is int and value >= 0
+
+
+def cluster_level(nodes: Iterable[NodeId], known: Mapping[NodeId, int]) -> int:
+    """Return the lowest level of `nodes` and of this program. A node that is missing from `known`
+    has level 0."""
+    return min([FEATURE_LEVEL, *(known.get(node, 0) for node in nodes)])
+
+
+def nodes_below(level: int, nodes: Iterable[NodeId], known: Mapping[NodeId, int]) -> list[NodeId]:
+    """Return those of `nodes` that keep the cluster below `level`, sorted."""
+    return sorted(node for node in nodes if known.get(node, 0) < level)
