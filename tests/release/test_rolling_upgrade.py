@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from garage_lite.core.wire.features import FEATURE_LEVEL
 from tests.cluster.clients import Client as ClientThread
 from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.owner import Owner
@@ -205,6 +206,10 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
             wait_until_healthy(cluster)
             expected = [ROOT] * upgraded + [released_tree] * (3 - upgraded)
             assert [each.running_tree() for each in nodes] == expected
+            status = node.asked("GetClusterStatus?details=true")
+            levels = sorted((shown["featureLevel"] for shown in status["nodes"]), reverse=True)
+            assert [level == FEATURE_LEVEL for level in levels] == [t == ROOT for t in expected]
+            assert status["featureLevel"] == levels[-1]
             load.exercise(nodes)
             load.upload_part(node)
     load.complete_upload(nodes[0])
