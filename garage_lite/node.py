@@ -22,8 +22,17 @@ from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
-from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimedTableCoordinator
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
+from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
+from garage_lite.core.cluster.table.quorum_io import PullLayout, QuorumRows
+from garage_lite.core.cluster.table.quorum_tables import QuorumTables
+from garage_lite.core.cluster.table.service import RecoveryStatus, RowService
+from garage_lite.core.cluster.table.settings_lease import SettingsLease
+from garage_lite.core.cluster.table.single_node import SingleNodeTables
+from garage_lite.core.cluster.table.version_cache import VersionCache
+from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -114,6 +123,7 @@ async def running_node(
 
     Raises StartupError or StorageFailed.
     """
+    clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
         metadata = await _open_metadata(config, platform, log_file_bytes)
         stop.push_async_callback(metadata.close)
@@ -123,7 +133,7 @@ async def running_node(
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
-        state = NodeState(replica, platform.clock)
+        state = NodeState(replica, clock)
         await _claim_metadata(state, key, config.metadata_dir)
         features = FeatureGate(layout, peers, state)
         stop.push_async_callback(features.close)
@@ -133,67 +143,115 @@ async def running_node(
         stop.push_async_callback(block_files.close)
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         gossip = LayoutGossip(layout, cluster)
-        tables = TimedTableCoordinator(
-            replica,
-            layout,
-            cluster,
-            platform.clock,
-            platform.entropy,
-            recovering,
-            gossip.exchange_with,
+        tables = build_tables(
+            replica, layout, cluster, clock, entropy, recovering, gossip.exchange_with
         )
         stop_last.push_async_callback(tables.close)
-        k2v = K2v(replica, tables, layout, cluster, recovering)
+        k2v = K2v(replica, tables, layout, cluster, recovering, clock, entropy)
         stop.push_async_callback(k2v.stop)
-        store = _block_store(replica, tables, block_files, layout, recovering)
+        store = _block_store(replica, tables, block_files, clock, layout, recovering)
         blocks = BlockCoordinator(store, cluster, layout)
         stop.push_async_callback(blocks.close)
         sync = AntiEntropy.make(
-            metadata, tables, state, layout, cluster, recovering, blocks.throttle
+            metadata, tables, state, layout, cluster, recovering, blocks.throttle, clock, entropy
         )
         stop.push_async_callback(sync.stop)
-        boot = platform.entropy.token(16)
-        hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
-        budget = MemoryBudget(config.block_ram_buffer_max)
-        options = _store_options(config)
-        storage = Storage(tables, blocks, budget, key.node, boot, hashing, options)
-        stop.push_async_callback(storage.wait_for_cleanups)
-        directory = await CatalogCache.load(tables)
-        objects, uploads = Objects(storage), Uploads(storage)
-        background = _background(config, platform, storage, sync, state, layout)
-        await sync.start()
-        lifecycle = _add_timed_workers(
-            background, config, platform, metadata, storage, directory, state
+        yield await _start_services(
+            stop, config, key, platform, state, blocks, k2v, sync, gossip, features
         )
-        stop.push_async_callback(background.stop)
-        background.start()
-        if isinstance(peers, Mesh):
-            peers.set_rate_limit(background.peer_rate)
-        await _start_peering(stop, peers, state, gossip, sync)
-        yield Node(
-            config=config,
-            key=key,
-            platform=platform,
-            cluster=cluster,
-            metadata=metadata,
-            tables=tables,
-            state=state,
-            storage=storage,
-            background=background,
-            lifecycle=lifecycle,
-            layout=layout,
-            features=features,
-            directory=directory,
-            objects=objects,
-            uploads=uploads,
-            copies=Copies(storage, objects, uploads),
-            listing=Listing(tables),
-            buckets=Buckets(
-                tables, allow_punycode=config.allow_punycode, holds_items=k2v.holds_any
-            ),
-            keys=AccessKeys(tables, directory),
-            k2v=k2v,
-        )
+
+
+async def _start_services(
+    stop: contextlib.AsyncExitStack,
+    config: Config,
+    key: NodeKey,
+    platform: Platform,
+    state: NodeState,
+    blocks: BlockCoordinator,
+    k2v: K2v,
+    sync: AntiEntropy,
+    gossip: LayoutGossip,
+    features: FeatureGate,
+) -> Node:
+    """Create the layers above replication, then start the workers and connect to the peers."""
+    clock, entropy = platform.clock, platform.entropy
+    metadata, tables, layout, peers = sync.store, sync.tables, sync.layout, sync.cluster.peers
+    boot = entropy.token(16)
+    hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
+    budget = MemoryBudget(config.block_ram_buffer_max)
+    options = _store_options(config)
+    storage = Storage(tables, blocks, clock, entropy, budget, key.node, boot, hashing, options)
+    stop.push_async_callback(storage.wait_for_cleanups)
+    directory = await CatalogCache.load(tables)
+    objects, uploads = Objects(storage), Uploads(storage)
+    background = _background(config, platform, storage, sync, state, layout)
+    await sync.start()
+    lifecycle = _add_timed_workers(
+        background, config, platform, metadata, storage, directory, state
+    )
+    stop.push_async_callback(background.stop)
+    background.start()
+    if isinstance(peers, Mesh):
+        peers.set_rate_limit(background.peer_rate)
+    await _start_peering(stop, peers, state, gossip, sync)
+    return Node(
+        config=config,
+        key=key,
+        platform=platform,
+        cluster=sync.cluster,
+        metadata=metadata,
+        tables=tables,
+        state=state,
+        storage=storage,
+        background=background,
+        lifecycle=lifecycle,
+        layout=layout,
+        features=features,
+        directory=directory,
+        objects=objects,
+        uploads=uploads,
+        copies=Copies(storage, objects, uploads),
+        listing=Listing(tables),
+        buckets=Buckets(
+            tables, clock, entropy, allow_punycode=config.allow_punycode, holds_items=k2v.holds_any
+        ),
+        keys=AccessKeys(tables, directory, clock, entropy),
+        k2v=k2v,
+    )
+
+
+def build_tables(
+    replica: Replica,
+    layout: ClusterLayout,
+    cluster: Cluster,
+    clock: Clock,
+    entropy: Entropy,
+    recovery: RecoveryStatus,
+    pull_layout: PullLayout,
+) -> TableCoordinator:
+    """Create the table coordinator, and serve this node's rows to its peers."""
+    timestamps = Timestamps(replica, cluster, clock)
+    # The replica service and the settings lease call each other.
+    rows = RowService(
+        replica, layout, clock, timestamps.observe, recovery, lambda: settings.fresh()
+    )
+    rows.serve(cluster.endpoints)
+    quorum = QuorumRows(cluster, rows, clock)
+    settings: SettingsLease = SettingsLease(
+        replica, rows, quorum, layout, cluster, clock, entropy, pull_layout
+    )
+    acceptor = PaxosAcceptorService(replica, rows, clock, timestamps.observe)
+    acceptor.serve(cluster.endpoints)
+    registers = PaxosRegisters(
+        cluster, layout, acceptor, replica.durable, entropy, timestamps.next_durable, pull_layout
+    )
+    version_cache = VersionCache(layout, layout.is_single_node)
+    replica.object_written = version_cache.invalidate
+    single = SingleNodeTables(replica, layout, clock)
+    many = QuorumTables(replica, layout, quorum, registers, timestamps, clock, entropy, pull_layout)
+    return TableCoordinator(
+        replica, layout, cluster, timestamps, single, many, rows, settings, version_cache
+    )
 
 
 async def _start_peering(
@@ -230,12 +288,13 @@ def _block_store(
     replica: Replica,
     tables: TableCoordinator,
     files: BlockFiles,
+    clock: Clock,
     layout: ClusterLayout,
     recovering: RecoveryTracker,
 ) -> BlockStore:
     locks, leases = BlockLocks(), BlockLeases()
     owns, complete = layout.owns_block, recovering.knows_references
-    return BlockStore(replica, tables, files, locks, leases, owns, complete)
+    return BlockStore(replica, tables, files, clock, locks, leases, owns, complete)
 
 
 def _background(
@@ -290,7 +349,7 @@ def _add_timed_workers(
     calendar = Calendar(day_ms, platform.offset_ms) if config.use_local_tz else Calendar(day_ms)
     store = LifecycleServices(storage.tables, Objects(storage), Uploads(storage))
     worker = LifecycleWorker(
-        store, directory, state, calendar, platform.cluster_time_us or own_time_us
+        store, directory, state, calendar, platform.clock, platform.cluster_time_us or own_time_us
     )
     background.runner.add(worker)
     background.variables.read_only["lifecycle-last-completed"] = worker.last_completed

@@ -302,7 +302,13 @@ def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
 def _access(node: Node) -> TokenAuthorizer:
     storage, admin = node.storage, node.config.admin
     return TokenAuthorizer(
-        AdminTokens(storage.tables, node.directory, PasswordHasher(storage.budget)),
+        AdminTokens(
+            storage.tables,
+            node.directory,
+            PasswordHasher(storage.budget),
+            storage.clock,
+            storage.entropy,
+        ),
         node.platform.clock,
         admin_token=admin.admin_token,
         metrics_token=admin.metrics_token,

@@ -245,7 +245,7 @@ def _checked_cluster(mesh: Mesh, endpoints: Endpoints, clocks: ClockMonitor) -> 
 @contextlib.asynccontextmanager
 async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[None]:
     """Keep comparing this node's clock with its newest timestamp and with its peers' clocks."""
-    clocks.start(node.tables.newest_timestamp)
+    clocks.start(node.tables.timestamps.newest)
     try:
         yield
     finally:

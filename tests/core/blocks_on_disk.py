@@ -22,7 +22,7 @@ from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.ports import Files
+from garage_lite.core.ports import Clock, Files
 from garage_lite.core.quorum import Consistency
 
 P = ParamSpec("P")
@@ -66,14 +66,24 @@ class SeededEntropy:
 
 
 def lone_blocks(
-    replica: Replica, tables: TableCoordinator, files: BlockFiles, node: NodeId, leases: BlockLeases
+    replica: Replica,
+    tables: TableCoordinator,
+    files: BlockFiles,
+    clock: Clock,
+    node: NodeId,
+    leases: BlockLeases,
 ) -> BlockCoordinator:
     """The blocks of a node that has no peers and never had a layout."""
-    layout = ClusterLayout(
-        replica, tables.clock, node, Parameters(1), Consistency.CONSISTENT, elect=None
-    )
+    layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT, elect=None)
     store = BlockStore(
-        replica, tables, files, BlockLocks(), leases, owns=lambda _: True, complete=lambda _: True
+        replica,
+        tables,
+        files,
+        clock,
+        BlockLocks(),
+        leases,
+        owns=lambda _: True,
+        complete=lambda _: True,
     )
     return BlockCoordinator(store, Cluster.without_peers(node), layout)
 

@@ -11,6 +11,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import Consistency
+from garage_lite.system import SystemEntropy
 from tests.core.tables_on_disk import TablesOnDisk
 
 LONE = NodeId(b"n" * 32)
@@ -29,4 +30,6 @@ def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> AntiEntropy:
         Cluster.without_peers(layout.node),
         RecoveryTracker(disk.store, state, layout, frozenset),
         Throttle(disk.clock),
+        disk.clock,
+        SystemEntropy(),
     )

@@ -17,6 +17,7 @@ from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.node import build_tables
 from garage_lite.system import SystemEntropy
 
 LONE: NodeId = NodeId(bytes(32))
@@ -49,7 +50,7 @@ def lone_tables(
 ) -> TableCoordinator:
     """The tables of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT, elect=None)
-    return TableCoordinator(
+    return build_tables(
         replica,
         layout,
         Cluster.without_peers(node),

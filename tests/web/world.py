@@ -131,8 +131,10 @@ class S3World(World):
     async def __aenter__(self) -> Self:
         await super().__aenter__()
         self.names = await CatalogCache.load(self.tables)
-        self.buckets = Buckets(self.tables, holds_items=no_k2v_items)
-        self.keys = AccessKeys(self.tables, self.names)
+        self.buckets = Buckets(
+            self.tables, self.clock, self.storage.entropy, holds_items=no_k2v_items
+        )
+        self.keys = AccessKeys(self.tables, self.names, self.clock, self.storage.entropy)
         self.key = await self.new_key("main")
         self.context = self._wrap(
             S3Context(

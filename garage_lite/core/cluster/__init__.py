@@ -3,6 +3,7 @@ anti-entropy. The package must not know about HTTP or S3 requests.
 
     quorum_calls  sends a request to several nodes and waits for quorums, with hedged reads
     throttle      rate limit for background traffic
+    timestamps    this node's hybrid clock timestamps, kept increasing across restarts
     layout/       this node's copy of the layout, its election and its gossip
     table/        coordinator and replica service for rows, including Paxos
     sync/         anti-entropy, tombstone collection and recovery

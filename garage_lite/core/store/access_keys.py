@@ -12,6 +12,7 @@ from garage_lite.core.errors import InvalidArgument, KeyAlreadyExists, NoSuchAcc
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_rows import (
     bucket_update,
     key_update,
@@ -36,13 +37,17 @@ class AccessKeys:
     exist.
     """
 
-    def __init__(self, tables: TableCoordinator, catalog: CatalogCache) -> None:
+    def __init__(
+        self, tables: TableCoordinator, catalog: CatalogCache, clock: Clock, entropy: Entropy
+    ) -> None:
         self._tables = tables
+        self._clock = clock
+        self._entropy = entropy
         self._catalog = catalog
 
     async def create(self, name: str, *, expiration_ms: int | None = None) -> AccessKey:
         """Create a key with a generated id and secret, and no permissions."""
-        entropy = self._tables.entropy
+        entropy = self._entropy
         return await self._add(new_key_id(entropy), new_secret(entropy), name, expiration_ms)
 
     async def import_key(self, key_id: str, secret: str, name: str) -> AccessKey:
@@ -57,7 +62,7 @@ class AccessKeys:
     async def _add(
         self, key_id: str, secret: str, name: str, expiration_ms: int | None
     ) -> AccessKey:
-        created_ms = self._tables.now_ms()
+        created_ms = self._clock.now_us() // 1000
         made: list[AccessKey] = []
 
         def edit(view: View, stamp: int) -> list[Update]:

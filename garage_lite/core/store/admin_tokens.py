@@ -18,6 +18,7 @@ from garage_lite.core.errors import InvalidArgument, NoSuchAdminToken
 from garage_lite.core.limits import ADMIN_TOKENS_MAX, TOKENS_REMEMBERED_MAX
 from garage_lite.core.model.admin_tokens import EVERYTHING, AdminToken
 from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.store.password_hash import PasswordHasher
@@ -53,12 +54,19 @@ class AdminTokens:
     return."""
 
     def __init__(
-        self, tables: TableCoordinator, catalog: CatalogCache, slow_hash: PasswordHasher
+        self,
+        tables: TableCoordinator,
+        catalog: CatalogCache,
+        slow_hash: PasswordHasher,
+        clock: Clock,
+        entropy: Entropy,
     ) -> None:
         self._tables = tables
+        self._clock = clock
+        self._entropy = entropy
         self._catalog = catalog
         self.hasher = slow_hash
-        self._cache_key = tables.entropy.token(blake3.key_size)
+        self._cache_key = entropy.token(blake3.key_size)
         self._verified_cache: OrderedDict[bytes, str] = OrderedDict()
         """Maps the keyed hash of a verified token to the password hash that it matched."""
         self._checks: dict[bytes, asyncio.Task[bool]] = {}
@@ -73,12 +81,12 @@ class AdminTokens:
         """
         if len(self._catalog.admin_tokens()) >= ADMIN_TOKENS_MAX:
             raise InvalidArgument("There are too many admin tokens: delete some first.")
-        entropy = self._tables.entropy
+        entropy = self._entropy
         token_id = entropy.token(_ID_BYTES).hex()
         secret = urlsafe_b64encode(entropy.token(_SECRET_BYTES)).rstrip(b"=").decode()
         text = f"{token_id}.{secret}"
         hashed = await self.hasher.make(text.encode())
-        created_ms = self._tables.now_ms()
+        created_ms = self._clock.now_us() // 1000
         made: list[AdminToken] = []
 
         def edit(view: View, stamp: int) -> list[Update]:
@@ -181,7 +189,7 @@ class AdminTokens:
         """Return the unexpired token whose id is in `text`, or None."""
         form = _TOKEN.fullmatch(text)
         token = None if form is None else self._catalog.admin_token(form[1])
-        return None if token is None or token.expired(self._tables.now_ms()) else token
+        return None if token is None or token.expired(self._clock.now_us() // 1000) else token
 
     def _digest(self, text: str) -> bytes:
         return blake3(text.encode(), key=self._cache_key).digest()

@@ -40,6 +40,7 @@ from garage_lite.core.model.rowkeys import (
     upload_name_of,
 )
 from garage_lite.core.model.uploads import Upload, UploadState
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import FencedScan, close_for_deletion
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
@@ -102,11 +103,15 @@ class Buckets:
     def __init__(
         self,
         tables: TableCoordinator,
+        clock: Clock,
+        entropy: Entropy,
         *,
         holds_items: HoldsItems,
         allow_punycode: bool = False,
     ) -> None:
         self._tables = tables
+        self._clock = clock
+        self._entropy = entropy
         self._holds_items = holds_items
         self._allow_punycode = allow_punycode
 
@@ -170,8 +175,8 @@ class Buckets:
         return new.id
 
     def _new_bucket(self) -> Bucket:
-        bucket_id = BucketId(self._tables.entropy.token(BUCKET_ID_BYTES))
-        return Bucket(bucket_id, self._tables.now_ms())
+        bucket_id = BucketId(self._entropy.token(BUCKET_ID_BYTES))
+        return Bucket(bucket_id, self._clock.now_us() // 1000)
 
     async def delete_by_key(self, name: str, access_key_id: str) -> None:
         """Remove this alias for S3's DeleteBucket, as Garage does.
@@ -209,7 +214,7 @@ class Buckets:
         await self._check_empty(bucket_id)
         single_node = self._tables.single_node
         if not single_node:
-            await close_for_deletion(self._tables, bucket_id, self._check_empty)
+            await close_for_deletion(self._tables, self._entropy, bucket_id, self._check_empty)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket = stored_bucket(view, bucket_id)
@@ -372,7 +377,7 @@ class Buckets:
     ) -> int:
         """Abort the multipart uploads started at least `older_than_ms` ago and return their
         number."""
-        limit_ms = self._tables.now_ms() - older_than_ms
+        limit_ms = self._clock.now_us() // 1000 - older_than_ms
         aborted = 0
         async for row_key, upload in self._open_uploads(bucket_id):
             if upload.started_ms <= limit_ms:

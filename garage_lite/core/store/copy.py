@@ -260,7 +260,7 @@ class Copies:
         return ObjectVersion(
             timestamp=placeholder_timestamp(version_id),
             kind=kind,
-            mtime_ms=self._storage.tables.now_ms(),
+            mtime_ms=self._storage.now_ms(),
             size=source.size,
             etag=source.etag,
             parts=source.parts,
@@ -275,9 +275,9 @@ class Copies:
         content = await tables.get(inline_row(request.source.bucket, source.id))
         if content is None:
             raise Unavailable("the source of the copy changed; try again")
-        version_id = VersionId(tables.entropy.token(VERSION_ID_BYTES))
+        version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         return await commit_version(
-            tables,
+            self._storage,
             request.bucket,
             request.key,
             self._version(request, source, VersionKind.INLINE, version_id, meta),
@@ -289,7 +289,7 @@ class Copies:
         self, request: CopyRequest, source: ObjectVersion, meta: ObjectMeta
     ) -> ObjectVersion:
         tables = self._storage.tables
-        version_id = VersionId(tables.entropy.token(VERSION_ID_BYTES))
+        version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         bucket = request.bucket.id
         async with (
             prefetch_newest_clock(tables, object_prefix(bucket, request.key)) as above,
@@ -299,7 +299,7 @@ class Copies:
                 await self._reference_all_blocks(request.source.bucket, source, writer)
             await writer.begin()  # an empty source shared no blocks, so nothing has begun yet
             return await commit_version(
-                tables,
+                self._storage,
                 request.bucket,
                 request.key,
                 self._version(request, source, VersionKind.BLOCKS, version_id, meta),

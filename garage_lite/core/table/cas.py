@@ -337,6 +337,11 @@ def rows_of_name(register: bytes, view: View) -> dict[bytes, bytes]:
     return rows
 
 
+Edit = Callable[[View, int], Sequence[Update]]
+"""A change to the catalog: a function from the current rows and a new timestamp to the updates. It
+raises a CallerError to reject the change."""
+
+
 class AliasWrite(NamedTuple):
     """The rows that a change to a name writes."""
 

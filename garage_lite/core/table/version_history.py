@@ -27,11 +27,14 @@ from typing import Final
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, live_versions
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     OBJECT_PREFIX,
     TIMESTAMP_BYTES,
+    bucket_of,
     deep_version_row,
+    inline_row,
+    object_row,
     object_row_of,
     timestamp_of,
     undecided_row,
@@ -168,6 +171,21 @@ def rows_that_decide(
     those versions and the null version are live. Raises StorageFailed.
     """
     return history_for(view, prefix, named).rows
+
+
+def current_row_keys(
+    prefix: bytes, rows: Sequence[tuple[bytes, bytes]]
+) -> tuple[bytes, bytes | None]:
+    """Return the keys of the current version's row and of its inline row, if it has one.
+
+    If no version is live, the first key sorts after all versions.
+    """
+    alive = live_versions([ObjectVersion.decode(timestamp_of(key), value) for key, value in rows])
+    if not alive:
+        return prefix + b"\xff" * TIMESTAMP_BYTES, None
+    inline = inline_row(bucket_of(prefix), alive[0].id)
+    has_inline = alive[0].kind is VersionKind.INLINE
+    return object_row(prefix, alive[0].timestamp), inline if has_inline else None
 
 
 def _alive(history: VersionHistory) -> list[ObjectVersion]:

@@ -27,6 +27,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.rowkeys import Table, in_bucket
+from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.runtime.runner import (
@@ -129,10 +130,10 @@ class LifecycleWorker:
         catalog: CatalogCache,
         rows: SmallState,
         calendar: Calendar,
+        clock: Clock,
         wall_us: Callable[[], int | None],
     ) -> None:
         """`wall_us` returns the trusted time. While it returns None, nothing expires."""
-        clock = store.tables.clock
         self._store = store
         self._catalog = catalog
         self._rows = rows

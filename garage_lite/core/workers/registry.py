@@ -53,16 +53,16 @@ class Workers:
         tables = store.tables
         self.store = store
         self._layout = layout
-        self.runner = WorkerRunner(tables.clock)
+        self.runner = WorkerRunner(store.clock)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
             store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
         )
-        self.scrub = ScrubWorker(store, state, self.variables, scrub)
+        self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub)
         store.files.on_corrupt = self._on_corrupt_block
 
         def minute() -> int:
-            return minute_of_day(tables.clock.now_us())
+            return minute_of_day(store.clock.now_us())
 
         blocks.throttle.rate = self.variables.rate(RESYNC_BANDWIDTH, minute)
         self.peer_rate = self.variables.rate(PEER_BANDWIDTH, minute)
@@ -78,10 +78,12 @@ class Workers:
         self._recovering = sync.recovering
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
-        self.runner.add(CascadeWorker(tables, store.leases, sync.cluster.shortest_round_trip))
+        self.runner.add(
+            CascadeWorker(tables, store.leases, store.clock, sync.cluster.shortest_round_trip)
+        )
         self.runner.add(TombstoneGcWorker(sync))
-        self.runner.add(AbandonedWriteWorker(tables, node, boot))
-        self.runner.add(PaxosRecoveryWorker(tables))
+        self.runner.add(AbandonedWriteWorker(tables, node, boot, store.clock))
+        self.runner.add(PaxosRecoveryWorker(tables, store.clock))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

@@ -37,6 +37,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import NORMAL
+from garage_lite.node import build_tables
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.tables_on_disk import NothingLost
 from tests.sim.harness.files import SimFiles
@@ -123,7 +124,7 @@ class Member:
         self._world = world
 
     async def open(self, mode: Consistency) -> None:
-        entropy = SimEntropy(self.number + 1000 * self.boots)
+        self.entropy = entropy = SimEntropy(self.number + 1000 * self.boots)
         options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=_LOG_BYTES)
         self.store = await MetadataStore.open(self.files, "/meta", self.clock, entropy, options)
         self.replica = Replica(self.store)
@@ -140,7 +141,7 @@ class Member:
         async def pull(node: NodeId) -> None:
             await self.layout.merge(self._world.members[node[0] - 1].layout.history)
 
-        self.tables = TableCoordinator(
+        self.tables = build_tables(
             self.replica, self.layout, cluster, self.clock, entropy, recovery, pull
         )
 
@@ -149,9 +150,12 @@ class Member:
         await self.tables.close()
         await self.store.close()
 
+    def now_ms(self) -> int:
+        return self.clock.now_us() // 1000
+
     async def plant(self, *rows: Update) -> None:
         """Put rows on this replica alone."""
-        await self.replica.apply(rows, self.tables.now_ms(), None, False)
+        await self.replica.apply(rows, self.now_ms(), None, False)
 
     async def damage(self) -> None:
         """All reads of what is durable fail from now on."""

@@ -68,6 +68,8 @@ class Syncing(Replicas):
             member.cluster,
             self._trackers[member.number],
             Throttle(member.clock),
+            member.clock,
+            member.entropy,
         )
         self.sync[member.number] = sync
         consistent = member.layout.mode is Consistency.CONSISTENT

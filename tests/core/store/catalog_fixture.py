@@ -16,6 +16,7 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.table.schema import Update
+from garage_lite.system import SystemEntropy
 from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
 
@@ -53,7 +54,7 @@ async def office(tmp_path: Path) -> AsyncIterator[Office]:
     yield Office(
         disk,
         directory,
-        Buckets(disk.tables, holds_items=no_k2v_items),
-        AccessKeys(disk.tables, directory),
+        Buckets(disk.tables, disk.clock, SystemEntropy(), holds_items=no_k2v_items),
+        AccessKeys(disk.tables, directory, disk.clock, SystemEntropy()),
     )
     await disk.close()

@@ -24,7 +24,7 @@ async def test_a_new_key_has_no_right(office: Office) -> None:
     found = office.directory.key(key.id)
     assert found == key
     assert (found.name.value, found.create_bucket.value) == ("backup", False)
-    assert not found.expired(office.disk.tables.now_ms() + 10**15)
+    assert not found.expired(office.disk.clock.now_us() // 1000 + 10**15)
 
 
 async def test_keys_differ(office: Office) -> None:
@@ -46,7 +46,7 @@ async def test_an_imported_key_is_as_given_and_never_replaced(office: Office) ->
 
 async def test_a_key_is_renamed_allowed_and_expires(office: Office) -> None:
     key = await office.keys.create("old")
-    now_ms = office.disk.tables.now_ms()
+    now_ms = office.disk.clock.now_us() // 1000
     await office.keys.rename(key.id, "new")
     await office.keys.allow_create_bucket(key.id, True)
     await office.keys.set_expiration(key.id, now_ms + 10)

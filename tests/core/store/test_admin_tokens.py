@@ -18,6 +18,7 @@ from garage_lite.core.store.admin_tokens import AdminTokens, TokenChange
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.system import SystemEntropy
 from tests.core.tables_on_disk import TablesOnDisk
 
 
@@ -42,7 +43,9 @@ async def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         return plain(secret, form)
 
     monkeypatch.setattr(password_hash, "_matches", counted)
-    verbs = AdminTokens(disk.tables, directory, PasswordHasher(MemoryBudget(24 * MIB)))
+    verbs = AdminTokens(
+        disk.tables, directory, PasswordHasher(MemoryBudget(24 * MIB)), disk.clock, SystemEntropy()
+    )
     yield Desk(disk, directory, verbs, hashed)
     await disk.close()
 
@@ -94,7 +97,7 @@ async def test_memory_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch) ->
 
 
 async def test_an_expired_token_opens_nothing(desk: Desk) -> None:
-    now_ms = desk.disk.tables.now_ms()
+    now_ms = desk.disk.clock.now_us() // 1000
     _, text = await desk.tokens.create(TokenChange(expires=True, expiration_ms=now_ms + 10))
     assert await desk.tokens.verify(text) is not None
     desk.disk.clock.us += 10_000

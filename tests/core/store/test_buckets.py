@@ -59,7 +59,7 @@ async def test_a_key_creates_a_global_bucket_and_owns_it(office: Office) -> None
     bucket = office.directory.resolve("photos")
     assert bucket.id == bucket_id
     assert bucket.permissions_of(key) == Permission.ALL
-    assert bucket.created_ms == office.disk.tables.now_ms()
+    assert bucket.created_ms == office.disk.clock.now_us() // 1000
 
 
 async def test_a_taken_name_says_whose_it_is(office: Office) -> None:
@@ -356,7 +356,7 @@ async def test_counters_follow_the_rows(office: Office) -> None:
 
 async def test_old_uploads_are_cleaned_up(office: Office) -> None:
     bucket_id = await office.buckets.create(global_alias="photos")
-    now_ms = office.disk.tables.now_ms()
+    now_ms = office.disk.clock.now_us() // 1000
     await office.put_upload(bucket_id, b"old\x00", Upload(UploadState.OPEN, now_ms - 5000, "GK"))
     await office.put_upload(bucket_id, b"new", Upload(UploadState.OPEN, now_ms - 100, "GK"))
     await office.put_upload(bucket_id, b"done", Upload(UploadState.COMPLETED, 0, "GK"))

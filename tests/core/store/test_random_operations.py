@@ -156,7 +156,7 @@ async def test_what_a_dead_writer_left_behind_goes(tmp_path: Path) -> None:
         w.abandoned = True
     async with World(tmp_path) as w:
         assert (await w.left()).pending == 1
-        worker = AbandonedWriteWorker(w.tables, w.storage.node, w.storage.boot)
+        worker = AbandonedWriteWorker(w.tables, w.storage.node, w.storage.boot, w.clock)
         while (await worker.work()).state is not WorkerState.IDLE:
             pass
         await w.nothing_left()

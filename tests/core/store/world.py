@@ -144,10 +144,12 @@ class World:
             BlockOptions(fsync=self._fsync),
         )
         node, leases = NodeId(bytes(32)), BlockLeases()
-        self.blocks = lone_blocks(replica, self.tables, self.files, node, leases)
+        self.blocks = lone_blocks(replica, self.tables, self.files, self.clock, node, leases)
         self.storage = Storage(
             self.tables,
             self.blocks,
+            self.clock,
+            entropy,
             self.budget,
             node,
             entropy.token(16),
@@ -227,7 +229,7 @@ class World:
     async def cascade(self) -> None:
         """Take back all that failed, and let the cascades eat."""
         await self.storage.wait_for_cleanups()
-        worker = CascadeWorker(self.tables, self.blocks.store.leases)
+        worker = CascadeWorker(self.tables, self.blocks.store.leases, self.clock)
         while (await worker.work()).state is not WorkerState.IDLE:
             pass
 

@@ -47,7 +47,9 @@ class Expiring(S3World):
 
     def restart(self, objects: Objects | None = None) -> None:
         store = LifecycleServices(self.tables, objects or self.objects, self.uploads)
-        self.worker = LifecycleWorker(store, self.names, self.state, Calendar(), self.wall_us)
+        self.worker = LifecycleWorker(
+            store, self.names, self.state, Calendar(), self.clock, self.wall_us
+        )
 
     def wall_us(self) -> int | None:
         return self.clock.now_us() + self.days * DAY_MS * 1000 if self.clock_is_trusted else None

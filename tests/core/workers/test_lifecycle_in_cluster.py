@@ -58,7 +58,12 @@ async def one_run(node: Node) -> str:
     """Let a worker of its own go through a day; what it says of it."""
     store = LifecycleServices(node.tables, node.objects, node.uploads)
     worker = LifecycleWorker(
-        store, node.directory, Memory(), Calendar(DAY_S * 1000), node.platform.clock.now_us
+        store,
+        node.directory,
+        Memory(),
+        Calendar(DAY_S * 1000),
+        node.platform.clock,
+        node.platform.clock.now_us,
     )
     for _ in range(1000):
         if (await worker.work()).state is WorkerState.IDLE:

@@ -71,8 +71,8 @@ async def finish(worker: RepairWorker, world: TablesOnDisk) -> int:
 
 
 async def repaired(world: TablesOnDisk, wanted: Repair) -> int:
-    mended = await finish(RepairWorker(wanted, world.tables), world)
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    mended = await finish(RepairWorker(wanted, world.tables, world.clock), world)
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     return mended
 
 
@@ -147,7 +147,7 @@ async def test_a_part_list_without_its_version_goes(world: TablesOnDisk) -> None
 
 async def test_what_is_finished_while_it_is_suspected_stays(world: TablesOnDisk) -> None:
     await write(world, *data_rows(data(1), [block(1)]))
-    worker = RepairWorker(VersionRepair(world.tables), world.tables)
+    worker = RepairWorker(VersionRepair(world.tables), world.tables, world.clock)
     while not worker.progress().freeform:
         await worker.work()
     assert list(worker.progress().freeform) == ["1 wait to be looked at again"]
@@ -159,7 +159,7 @@ async def test_what_is_finished_while_it_is_suspected_stays(world: TablesOnDisk)
 
 async def test_nothing_is_judged_before_it_has_settled(world: TablesOnDisk) -> None:
     await write(world, *data_rows(data(1), [block(1)]))
-    worker = RepairWorker(VersionRepair(world.tables), world.tables)
+    worker = RepairWorker(VersionRepair(world.tables), world.tables, world.clock)
     begun = world.clock.us
     assert await finish(worker, world) == 1
     assert world.clock.us - begun >= RECHECK_AFTER_US

@@ -40,7 +40,7 @@ async def plant(w: BlockCluster, numbers: Sequence[int], rows: Sequence[Change])
 
     async def work(node: Node) -> None:
         store = node.storage.blocks.store
-        await store.replica.apply(rows, store.tables.now_ms(), None, False)
+        await store.replica.apply(rows, store.clock.now_us() // 1000, None, False)
 
     for number in numbers:
         await w.cluster.nodes[number].run(work)
@@ -61,7 +61,7 @@ async def repair(w: BlockCluster, number: int, kind: type[VersionRepair | BlockR
 
     async def work(node: Node) -> int:
         assert quorums_intersect(node.layout.lookup)
-        worker = RepairWorker(kind(node.tables), node.tables)
+        worker = RepairWorker(kind(node.tables), node.tables, node.platform.clock)
         node.background.runner.add(worker)
         assert (await ended(node)).errors == 0
         return worker.fixed
@@ -127,7 +127,7 @@ def test_without_a_quorum_nothing_is_taken_away() -> None:
             await plant(w, [2], ROWS)
 
             async def work(node: Node) -> RepairWorker:
-                worker = RepairWorker(VersionRepair(node.tables), node.tables)
+                worker = RepairWorker(VersionRepair(node.tables), node.tables, node.platform.clock)
                 node.background.runner.add(worker)
                 return worker
 

@@ -149,7 +149,9 @@ def test_a_bucket_that_is_not_empty_is_open_after_the_attempt() -> None:
                 await at(
                     cluster,
                     number,
-                    lambda node: bucket_deletion.close_for_deletion(node.tables, bucket.id, found),
+                    lambda node: bucket_deletion.close_for_deletion(
+                        node.tables, node.platform.entropy, bucket.id, found
+                    ),
                 )
             await at(cluster, number, lambda node: put_small(node, bucket))
 
@@ -221,7 +223,9 @@ def test_who_gives_up_and_who_deletes_exclude_each_other() -> None:
                 at(
                     cluster,
                     0,
-                    lambda node: bucket_deletion.close_for_deletion(node.tables, bucket.id, slow),
+                    lambda node: bucket_deletion.close_for_deletion(
+                        node.tables, node.platform.entropy, bucket.id, slow
+                    ),
                 )
             )
         )

@@ -126,7 +126,7 @@ def small_and_late() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr("garage_lite.core.disk.lsm.store.live_rows", one_by_one)
-        patching.setattr("garage_lite.core.cluster.table.coordinator._PAGE_ROWS", PAGE_ROWS)
+        patching.setattr("garage_lite.core.cluster.table.quorum_tables._PAGE_ROWS", PAGE_ROWS)
         patching.setattr(AntiEntropyWorker, "_plan", lambda self: None)
         yield
 

@@ -82,8 +82,8 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     directories = [DataDirectory(str(tmp_path / "data"))]
     block_files = await BlockFiles.open(files, directories, state, entropy, BlockOptions())
     leases = BlockLeases()
-    blocks = lone_blocks(disk.replica, tables, block_files, HERE, leases)
-    storage = Storage(tables, blocks, MemoryBudget(16 * MIB), HERE, b"b" * 16)
+    blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, leases)
+    storage = Storage(tables, blocks, disk.clock, entropy, MemoryBudget(16 * MIB), HERE, b"b" * 16)
     directory = await CatalogCache.load(tables)
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
@@ -104,8 +104,8 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=directory,
-        buckets=Buckets(tables, holds_items=no_k2v_items),
-        keys=AccessKeys(tables, directory),
+        buckets=Buckets(tables, disk.clock, entropy, holds_items=no_k2v_items),
+        keys=AccessKeys(tables, directory, disk.clock, entropy),
         uploads=Uploads(storage),
         storage=storage,
         layout=layout,
@@ -123,7 +123,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         is_catching_up=background.is_catching_up,
         cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
-            AdminTokens(tables, directory, PasswordHasher(storage.budget)),
+            AdminTokens(tables, directory, PasswordHasher(storage.budget), disk.clock, entropy),
             disk.clock,
             admin_token=TOKEN,
         ),

@@ -23,9 +23,9 @@ from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.block.service import BlockService, ReferenceRow
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
+from garage_lite.core.cluster.table.quorum_io import retry_on_new_layout
 from garage_lite.core.cluster.throttle import Throttle
-from garage_lite.core.errors import BlockCorrupt, BlockMissing, QuorumNotReached, StorageFailed
+from garage_lite.core.errors import BlockCorrupt, BlockMissing, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import decode_page
 from garage_lite.core.model.rowkeys import Table, block_of, data_id_of, table_of
@@ -46,7 +46,7 @@ class BlockCoordinator:
         """Create the coordinator and start serving this node's blocks on the cluster's RPC
         endpoints."""
         self.store = store
-        self.throttle = Throttle(store.tables.clock)
+        self.throttle = Throttle(store.clock)
         """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
         self.service.serve(cluster.endpoints)
@@ -147,15 +147,7 @@ class BlockCoordinator:
             await self.store.tables.write(rows)
 
     async def _retry_on_new_layout(self, send: Callable[[], Awaitable[T]]) -> T:
-        """Call `send`. If a peer has a newer layout, fetch that layout and retry once."""
-        try:
-            return await send()
-        except LayoutOutdated as stale:
-            await self.store.tables.catch_up(stale.node)
-        try:
-            return await send()
-        except LayoutOutdated as still:
-            raise QuorumNotReached("the cluster layout is changing") from still
+        return await retry_on_new_layout(send, self.store.tables.pull_layout)
 
 
 def _split_references(rows: Sequence[Change]) -> tuple[list[ReferenceRow], list[Change]]:

@@ -83,7 +83,7 @@ class BlockFetcher:
         lookup = self._layout.lookup
         if self._maglev.nodes != lookup.nodes:
             self._maglev = Maglev(lookup.nodes)
-        now_us = self._store.tables.clock.monotonic_us()
+        now_us = self._store.clock.monotonic_us()
         partition = partition_of(block)
         nodes = lookup.block_readers(partition, lambda node: 0.0)
         rank = {node: number for number, node in enumerate(self._maglev.order(block, nodes))}
@@ -196,7 +196,7 @@ class BlockFetcher:
             )
 
     def _now_us(self) -> int:
-        return self._store.tables.clock.monotonic_us()
+        return self._store.clock.monotonic_us()
 
     # --- reading from one node
 

@@ -25,6 +25,7 @@ from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix, block_refs_prefix
+from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 
 
@@ -35,6 +36,7 @@ class BlockStore:
     replica: Replica
     tables: TableCoordinator
     files: BlockFiles
+    clock: Clock
     locks: BlockLocks
     leases: BlockLeases
     owns: Callable[[BlockHash], bool]
@@ -92,7 +94,7 @@ class BlockStore:
 
     async def queue_resync(self, block: BlockHash, after_us: int = 0) -> None:
         """Durably queue a block for resync, due `after_us` from now."""
-        await self.write(resync_rows(block, self.tables.clock.now_us() + after_us))
+        await self.write(resync_rows(block, self.clock.now_us() + after_us))
 
     async def queue_if_missing(self, block: BlockHash) -> None:
         """Queue a block after a read found no valid local copy, if it belongs here and is not
@@ -107,4 +109,4 @@ class BlockStore:
     async def write(self, rows: list[Row], guard: Callable[[], None] | None = None) -> None:
         """Write node-local rows, calling `guard` immediately before. See `Replica.apply`."""
         updates = [Update(key, value) for key, value in rows]
-        await self.replica.apply(updates, self.tables.now_ms(), guard, True)
+        await self.replica.apply(updates, self.clock.now_us() // 1000, guard, True)

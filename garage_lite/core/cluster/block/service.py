@@ -192,7 +192,7 @@ class BlockService:
         missing block is queued to be fetched in case no put follows.
         """
         store = self._store
-        now_us = store.tables.clock.now_us()
+        now_us = store.clock.now_us()
         rows = [*self._rows(references), *companions]
         for block in {reference.block for reference in references}:
             if not store.files.has(block):
@@ -207,7 +207,7 @@ class BlockService:
         return [here[reference.block] for reference in references]
 
     def _rows(self, references: Sequence[ReferenceRow]) -> list[Change]:
-        due_us = self._store.tables.clock.now_us() + PENDING_LEASE_MS * 1000
+        due_us = self._store.clock.now_us() + PENDING_LEASE_MS * 1000
         rows: list[Change] = []
         for reference in references:
             rows.append(Update(reference.key, reference.value))
@@ -216,7 +216,7 @@ class BlockService:
         return rows
 
     async def _write(self, rows: Sequence[Change]) -> None:
-        await self._store.replica.apply(rows, self._store.tables.now_ms(), None, False)
+        await self._store.replica.apply(rows, self._store.clock.now_us() // 1000, None, False)
 
     async def _on_put(self, request: RpcRequest) -> None:
         match request.payload:

@@ -120,6 +120,10 @@ class ClusterLayout:
         """
         self._on_release = listener
 
+    def is_single_node(self, lookup: Lookup) -> bool:
+        """Return whether this is the only node in `lookup`, or no layout has been applied yet."""
+        return lookup.nodes == (self.node,) or not lookup.ready
+
     def refuse_stale(self, peer: NodeId, version: int) -> None:
         """Raise StaleLayout if a message's version is obsolete, or LayoutFork if its sender is
         forked."""

@@ -19,6 +19,7 @@ from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.ports import Clock, Entropy
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +33,8 @@ class AntiEntropy:
     peers: PeerIncarnations
     exchange: RowExchange
     tombstones: TombstoneCollector
+    clock: Clock
+    entropy: Entropy
 
     @classmethod
     def make(
@@ -43,15 +46,29 @@ class AntiEntropy:
         cluster: Cluster,
         recovering: RecoveryTracker,
         throttle: Throttle,
+        clock: Clock,
+        entropy: Entropy,
     ) -> AntiEntropy:
         """Create the components and register their endpoints."""
         digests = RowDigests(store)
         counts = tables.rows.counts
         SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
-        peers = PeerIncarnations(cluster, store, state, tables.clock, recovering)
+        peers = PeerIncarnations(cluster, store, state, clock, recovering)
         exchange = RowExchange(cluster, layout, store, tables.rows, digests, throttle)
         tombstones = TombstoneCollector(cluster, layout, store, tables.rows, peers)
-        return cls(store, tables, layout, cluster, digests, recovering, peers, exchange, tombstones)
+        return cls(
+            store,
+            tables,
+            layout,
+            cluster,
+            digests,
+            recovering,
+            peers,
+            exchange,
+            tombstones,
+            clock,
+            entropy,
+        )
 
     async def start(self) -> None:
         """Start the components, once all endpoints are registered. Raises StorageFailed."""

@@ -2,6 +2,8 @@
 Paxos. The pure rules are in core/table and core/paxos.py.
 
     coordinator      reads and writes any row on behalf of core/store
+    single_node      the coordinator's operations on a single node
+    quorum_tables    the coordinator's operations in a cluster
     quorum_io        quorum reads and writes, with read repair
     service          the replica side: applies writes and serves reads
     messages         parses and validates row messages from peers

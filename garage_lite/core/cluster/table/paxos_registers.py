@@ -23,11 +23,10 @@ from garage_lite.core.cluster.table.paxos_acceptor import (
     read_registers,
 )
 from garage_lite.core.cluster.table.paxos_proposer import Proposer, rules_of, voters
-from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
+from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, PullLayout, retry_on_new_layout
 from garage_lite.core.errors import (
     NodeError,
     NotImplementedHere,
-    QuorumNotReached,
     Unavailable,
     VersioningChanged,
 )
@@ -78,19 +77,16 @@ class PaxosRegisters:
         durable: View,
         entropy: Entropy,
         stamp: Callable[[int], Awaitable[int]],
-        catch_up: Callable[[NodeId], Awaitable[None]],
+        pull_layout: PullLayout,
     ) -> None:
-        """`stamp(above)` returns a new timestamp that is never reissued, even after a restart.
-
-        `catch_up(node)` fetches the layout from `node`.
-        """
+        """`stamp(above)` returns a new timestamp that is never reissued, even after a restart."""
         self._cluster = cluster
         self._layout = layout
         self._service = service
         self._durable = durable
         self._entropy = entropy
         self._stamp = stamp
-        self._catch_up = catch_up
+        self._pull_layout = pull_layout
         self._calls = QuorumCalls(cluster)
         self._locks: dict[bytes, _RegisterLock] = {}
         self.steps = Counter("step")
@@ -273,16 +269,10 @@ class PaxosRegisters:
         prepared: Prepared | None = None,
     ) -> T:
         async with self._locked(register):
-            try:
-                return await self._run_once(
-                    register, begin, checks, await_learn, acceptors, prepared
-                )
-            except LayoutOutdated as stale:
-                await self._catch_up(stale.node)
-            try:
-                return await self._run_once(register, begin, checks, await_learn, acceptors)
-            except LayoutOutdated as still:
-                raise QuorumNotReached("the cluster layout is changing") from still
+            return await retry_on_new_layout(
+                lambda: self._run_once(register, begin, checks, await_learn, acceptors, prepared),
+                self._pull_layout,
+            )
 
     async def _run_once(
         self,
@@ -291,7 +281,7 @@ class PaxosRegisters:
         checks: Sequence[Precondition],
         await_learn: bool,
         acceptors: frozenset[NodeId],
-        prepared: Prepared | None = None,
+        prepared: Prepared | None,
     ) -> T:
         """Run an operation under one layout. With `await_learn`, a quorum learns the result
         first."""

@@ -8,8 +8,8 @@ not know how a layout is made.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Final, NoReturn
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from typing import Any, Final, NoReturn, TypeVar
 
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
 from garage_lite.core.cluster.table.messages import read_gaps
@@ -27,6 +27,7 @@ from garage_lite.core.errors import (
     BucketClosing,
     CallerError,
     Fenced,
+    QuorumNotReached,
     StaleLayout,
     StorageFailed,
     Undecided,
@@ -75,6 +76,27 @@ class LayoutOutdated(Exception):
     def __init__(self, node: NodeId) -> None:
         super().__init__(node)
         self.node = node
+
+
+PullLayout = Callable[[NodeId], Awaitable[None]]
+"""Fetches the layout from a node that rejected this node's as outdated. Raises Unavailable."""
+
+T = TypeVar("T")
+
+
+async def retry_on_new_layout(attempt: Callable[[], Awaitable[T]], pull_layout: PullLayout) -> T:
+    """Run `attempt`. If a peer has a newer layout, fetch that layout and run it once more.
+
+    Raises QuorumNotReached if the second attempt is outdated too.
+    """
+    try:
+        return await attempt()
+    except LayoutOutdated as stale:
+        await pull_layout(stale.node)
+    try:
+        return await attempt()
+    except LayoutOutdated as still:
+        raise QuorumNotReached("the cluster layout is changing") from still
 
 
 class WrittenLate(Exception):

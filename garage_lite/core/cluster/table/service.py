@@ -243,6 +243,10 @@ class RowService:
                 return False
         return True
 
+    async def drop(self, key: bytes) -> None:
+        """Drop a row. Raises StorageFailed or DiskFull."""
+        await self._replica.apply([Removal(key)], self._clock.now_us() // 1000, None, True)
+
     async def drop_equal(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Drop, in one record, the rows that still have the given values.
 

@@ -24,20 +24,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import zip_longest
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
-from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, QuorumRows
+from garage_lite.core.cluster.table.quorum_io import (
+    LayoutOutdated,
+    PullLayout,
+    QuorumRows,
+    retry_on_new_layout,
+)
 from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     GarageLiteError,
     InvalidArgument,
     NodeStopping,
-    QuorumNotReached,
     Recovering,
     RunsTwice,
     StaleLayout,
@@ -90,8 +94,7 @@ Position = tuple[bytes, int]
 
 
 class SettingsLease:
-    """Holds this node's lease and grants leases to peers. `TableCoordinator` creates one per
-    node."""
+    """Holds this node's lease and grants leases to peers."""
 
     def __init__(
         self,
@@ -102,16 +105,16 @@ class SettingsLease:
         cluster: Cluster,
         clock: Clock,
         entropy: Entropy,
-        catch_up: Callable[[NodeId], Awaitable[None]],
+        pull_layout: PullLayout,
     ) -> None:
-        """Register the endpoints. `catch_up(node)` fetches the layout from `node`."""
+        """Register the endpoints."""
         self._replica = replica
         self._rows = rows
         self._quorum = quorum
         self._layout = layout
         self._cluster = cluster
         self._clock = clock
-        self._catch_up = catch_up
+        self._pull_layout = pull_layout
         self._here = cluster.node
         self._calls = QuorumCalls(cluster)
         self._run = entropy.token(8)
@@ -231,13 +234,12 @@ class SettingsLease:
 
         Raises QuorumNotReached or StorageFailed.
         """
-        lookup = self._layout.lookup
-        stale = await self._poll_all(lookup)
-        if stale is not None:
-            await self._catch_up(stale)
-            lookup = self._layout.lookup
-            if await self._poll_all(lookup) is not None:
-                raise QuorumNotReached("the cluster layout is changing")
+
+        async def attempt() -> None:
+            if (ahead := await self._poll_all(self._layout.lookup)) is not None:
+                raise LayoutOutdated(ahead)
+
+        await retry_on_new_layout(attempt, self._pull_layout)
 
     async def _poll_all(self, lookup: Lookup) -> NodeId | None:
         """Poll the peers. Return the node that rejected this node's layout as outdated, if any."""

@@ -29,6 +29,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, DeletionPhase
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.table.preconditions import not_in_deletion_phase
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun
@@ -68,7 +69,7 @@ class FencedScan:
 
 
 async def close_for_deletion(
-    tables: TableCoordinator, bucket_id: BucketId, check_empty: CheckEmpty
+    tables: TableCoordinator, entropy: Entropy, bucket_id: BucketId, check_empty: CheckEmpty
 ) -> None:
     """Fence the bucket, check that it is empty, and commit to deleting it.
 
@@ -78,7 +79,7 @@ async def close_for_deletion(
     await tables.settings.fresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
     began = tables.next_timestamp().to_bytes(_CLOCK_BYTES, "big")
-    attempt = began + tables.entropy.token(DELETION_ID_BYTES - _CLOCK_BYTES)
+    attempt = began + entropy.token(DELETION_ID_BYTES - _CLOCK_BYTES)
     begun = bucket.with_deletion_phase(attempt, DeletionPhase.STARTED)
     try:
         await _write(tables, begun, attempt)
@@ -91,7 +92,9 @@ async def close_for_deletion(
     await _write(tables, committed, attempt, DeletionPhase.ABORTING, DeletionPhase.ABORTED)
 
 
-async def resolve_abandoned_deletion(tables: TableCoordinator, bucket_id: BucketId) -> None:
+async def resolve_abandoned_deletion(
+    tables: TableCoordinator, clock: Clock, bucket_id: BucketId
+) -> None:
     """Finish or roll back deletions of the bucket that their coordinator abandoned long ago.
 
     A writer calls this after it was rejected with BucketClosing. Raises NoSuchBucket if the
@@ -99,7 +102,7 @@ async def resolve_abandoned_deletion(tables: TableCoordinator, bucket_id: Bucket
     """
     await tables.settings.refresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
-    before_us = tables.clock.now_us() - ABANDONED_AFTER_US
+    before_us = clock.now_us() - ABANDONED_AFTER_US
     for attempt, state in bucket.active_deletions:
         if int.from_bytes(attempt[:_CLOCK_BYTES], "big") > before_us:
             continue

@@ -56,7 +56,7 @@ class FanOut:
             stale = quorum_round.failed_with(StaleLayout)
             if not stale or not again:
                 raise quorum_round.error()
-            await self._tables.catch_up(stale[0])
+            await self._tables.pull_layout(stale[0])
         return quorum_round.responses
 
     async def _round(

@@ -21,6 +21,7 @@ from garage_lite.core.limits import K2V_KEY_BYTES_MAX
 from garage_lite.core.model.k2v import Context, Counts, Item, SeenMarker
 from garage_lite.core.model.rowkeys import k2v_prefix
 from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.k2v.index import K2vIndex
 from garage_lite.core.store.k2v.polls import Polls, RangePollResult
 from garage_lite.core.store.k2v.ranges import (
@@ -77,12 +78,14 @@ class K2v:
         layout: ClusterLayout,
         cluster: Cluster,
         recovering: RecoveryTracker,
+        clock: Clock,
+        entropy: Entropy,
     ) -> None:
         """Register the RPC endpoints that serve this node's items."""
         self._tables = tables
         view = replica.durable
-        self._writer = ItemWriter(replica, tables, layout, cluster, recovering)
-        self._subscriptions = Subscriptions(cluster, tables.entropy.token(_EPOCH_BYTES))
+        self._writer = ItemWriter(replica, tables, layout, cluster, recovering, clock, entropy)
+        self._subscriptions = Subscriptions(cluster, entropy.token(_EPOCH_BYTES))
         replica.item_written = self._subscriptions.written
         self._index = K2vIndex(view, tables, layout, cluster)
         self._response_budget = ResponseBudget()

@@ -45,6 +45,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.table.preconditions import Precondition, bucket_exists, check_all
 from garage_lite.core.table.schema import Change, Update
@@ -99,9 +100,13 @@ class ItemWriter:
         layout: ClusterLayout,
         cluster: Cluster,
         recovering: RecoveryTracker,
+        clock: Clock,
+        entropy: Entropy,
     ) -> None:
         self._replica = replica
         self._tables = tables
+        self._clock = clock
+        self._entropy = entropy
         self._layout = layout
         self._cluster = cluster
         self._recovering = recovering
@@ -139,7 +144,7 @@ class ItemWriter:
                 if outcome is not None:
                     raise outcome
         except BucketClosing:
-            await resolve_abandoned_deletion(self._tables, bucket)
+            await resolve_abandoned_deletion(self._tables, self._clock, bucket)
             raise
 
     def dot_counter(self) -> DotCounter:
@@ -152,7 +157,7 @@ class ItemWriter:
     def _check(self, write: ItemWrite) -> None:
         if write.value is not None and len(write.value) > K2V_VALUE_BYTES_MAX:
             raise EntityTooLarge(f"A value may have {K2V_VALUE_BYTES_MAX} bytes at most.")
-        ahead = max(self._tables.clock.now_us(), self._tables.newest_timestamp) + _FUTURE_US
+        ahead = max(self._clock.now_us(), self._tables.timestamps.newest) + _FUTURE_US
         if any(time > ahead for time in write.seen.values()):
             raise errors.InvalidToken
 
@@ -182,7 +187,7 @@ class ItemWriter:
         with self._layout.writing():
             single_node = self._tables.single_node
             await self._replica.apply(
-                changes, self._tables.now_ms(), guard, deletes, single_node=single_node
+                changes, self._clock.now_us() // 1000, guard, deletes, single_node=single_node
             )
         if not single_node:
             await self._replicate(changes[:-1], checks, deletes)
@@ -209,7 +214,7 @@ class ItemWriter:
         for write in writes:
             item = rows.get(write.key) or self._item(write.key)
             own = item.writes.get(identity)
-            time = max(self._tables.clock.now_us(), time + 1, own.newest + 1 if own else 0)
+            time = max(self._clock.now_us(), time + 1, own.newest + 1 if own else 0)
             seen = dict(write.seen)
             if identity in seen:
                 seen[identity] = min(seen[identity], time - 1)
@@ -233,7 +238,7 @@ class ItemWriter:
             self._id = known.id
         if self._id is None or lost:
             self._round = self._recovering.round
-            self._id = int.from_bytes(self._tables.entropy.token(8)) or 1
+            self._id = int.from_bytes(self._entropy.token(8)) or 1
         return self._id
 
     # --- forwarding

@@ -159,7 +159,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
             version: ObjectVersion = version,
             planned: _CompletionPlan = planned,
         ) -> list[Update]:
-            checksum, now_ms = version.meta.checksum, tables.now_ms()
+            checksum, now_ms = version.meta.checksum, storage.now_ms()
             count = len(planned.entries)
             done = CompletionResult(version.etag, count, wanted, checksum, now_ms, stamp)
             after = replace(upload, state=UploadState.COMPLETED, completed=done)
@@ -179,7 +179,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
 
         try:
             placed = await commit_version(
-                tables,
+                storage,
                 request.bucket,
                 request.key,
                 version,
@@ -370,7 +370,7 @@ def _version(
     return ObjectVersion(
         timestamp=placeholder_timestamp(request.upload_id),
         kind=VersionKind.MULTIPART,
-        mtime_ms=storage.tables.now_ms(),
+        mtime_ms=storage.now_ms(),
         size=sum(entry.size for entry in entries),
         etag=hashlib.md5(etags, usedforsecurity=False).digest(),
         parts=len(entries),

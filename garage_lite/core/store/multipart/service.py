@@ -160,13 +160,13 @@ class Uploads:
 
         In a cluster, raises NoSuchBucket or BucketClosing.
         """
-        entropy = self._tables.entropy
+        entropy = self._storage.entropy
         upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
         key = request.customer_key
         encryption = new_encryption(key, entropy) if key is not None else None
         upload = Upload(
             UploadState.OPEN,
-            self._tables.now_ms(),
+            self._storage.now_ms(),
             request.initiator,
             ObjectMeta(request.headers, None, encryption),
             request.checksum_algorithm,
@@ -178,7 +178,7 @@ class Uploads:
         try:
             await self._tables.write([Update(row, upload.encode())], checks=checks)
         except BucketClosing:
-            await resolve_abandoned_deletion(self._tables, request.bucket.id)
+            await resolve_abandoned_deletion(self._tables, self._storage.clock, request.bucket.id)
             raise
         self._add_to_cache(row, upload)
         return upload_id, upload
@@ -246,7 +246,7 @@ class Uploads:
         above: asyncio.Task[int],
     ) -> UploadPart:
         bucket, upload_id = request.bucket.id, request.upload_id
-        data = DataId(self._tables.entropy.token(VERSION_ID_BYTES))
+        data = DataId(self._storage.entropy.token(VERSION_ID_BYTES))
         encryption = upload.meta.encryption
         cipher = _part_cipher(encryption, request.customer_key, data)
         algorithm = upload.checksum_algorithm
@@ -274,7 +274,7 @@ class Uploads:
                     )
                 checksum = Checksum(algorithm, results[algorithm])
             etag = etag_of(results[MD5], request.customer_key)
-            part = UploadPart(data, writer.size, etag, self._tables.now_ms(), checksum)
+            part = UploadPart(data, writer.size, etag, self._storage.now_ms(), checksum)
             stamp = VersionTimestamp(self._tables.next_timestamp(await above), 0, VersionId(data))
             row = part_row(bucket, upload_id, request.number, stamp)
             is_open = Precondition(

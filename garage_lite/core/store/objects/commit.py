@@ -54,6 +54,7 @@ from garage_lite.core.paxos import Prepared, Rows
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
+from garage_lite.core.store.objects.writer import Storage, WriteFunction
 from garage_lite.core.table.cas import CasFunction, conditional_write, resolve_late_write
 from garage_lite.core.table.preconditions import Precondition, bucket_exists, versioning_known
 from garage_lite.core.table.schema import Change, Update, View
@@ -61,14 +62,6 @@ from garage_lite.core.table.version_history import rows_that_decide
 
 CompanionRows = Callable[[VersionTimestamp], Sequence[Change]]
 """Function from a version's timestamp to the rows that are written with the version."""
-
-
-class WriteFunction(Protocol):
-    """`TableCoordinator.write`, or a replacement with the same signature."""
-
-    def __call__(
-        self, changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Precondition]
-    ) -> Awaitable[None]: ...
 
 
 class CommitFunction(Protocol):
@@ -386,7 +379,7 @@ def check_quota(
 
 
 async def commit_version(
-    tables: TableCoordinator,
+    storage: Storage,
     bucket: Bucket,
     key: bytes,
     version: ObjectVersion,
@@ -416,7 +409,7 @@ async def commit_version(
     bucket was deleted in the meantime, or BucketClosing if it may be. Unavailable means that the
     outcome is unknown. With `once`, OperationAborted means that the write did not take effect.
     """
-    prefix = object_prefix(bucket.id, key)
+    tables, prefix = storage.tables, object_prefix(bucket.id, key)
     if not tables.single_node or commit is not None or checks:
         checks = [*checks, bucket_exists(bucket.id)]
 
@@ -441,7 +434,7 @@ async def commit_version(
                 stamp = VersionTimestamp(tables.next_timestamp(stamp.clock), 0, version.id)
             return await take(version._replace(replaces=outdated.sent), stamp)
     except BucketClosing:
-        await resolve_abandoned_deletion(tables, bucket.id)
+        await resolve_abandoned_deletion(tables, storage.clock, bucket.id)
         raise
 
 

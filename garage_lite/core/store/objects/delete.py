@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.errors import (
     CallerError,
@@ -46,6 +45,7 @@ from garage_lite.core.store.objects.commit import (
     was_stored,
 )
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
+from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import remove_version
 from garage_lite.core.table.preconditions import Precondition, versioning_known
 from garage_lite.core.table.schema import Change, Update, View
@@ -91,16 +91,14 @@ class _NothingThere(CallerError):
     """There is nothing to delete, which is no error."""
 
 
-async def delete_many(
-    tables: TableCoordinator, bucket: Bucket, keys: Sequence[DeleteKey]
-) -> Results:
+async def delete_many(storage: Storage, bucket: Bucket, keys: Sequence[DeleteKey]) -> Results:
     """Delete several keys and return the result for each, in order.
 
     The deletions are durable on return. In a cluster, all batches are in flight concurrently.
     """
     batches = [keys[at : at + _BATCH_KEYS] for at in range(0, len(keys), _BATCH_KEYS)]
-    deletion = _Deletion(tables, bucket)
-    if tables.single_node:
+    deletion = _Deletion(storage, bucket)
+    if storage.tables.single_node:
         return [result for batch in batches for result in await deletion.on_single_node(batch)]
 
     async def in_turn(turn: int, batch: Sequence[DeleteKey]) -> Results:
@@ -117,8 +115,9 @@ async def delete_many(
 class _Deletion:
     """One request to delete keys from a bucket."""
 
-    def __init__(self, tables: TableCoordinator, bucket: Bucket) -> None:
-        self._tables = tables
+    def __init__(self, storage: Storage, bucket: Bucket) -> None:
+        self._storage = storage
+        self._tables = storage.tables
         self._bucket = bucket
         self._versioning = Versioning(bucket.versioning.value)
         removes = SUPERSEDES_BY_VERSIONING[self._versioning] is not Supersedes.NONE
@@ -127,7 +126,7 @@ class _Deletion:
 
     async def _with_current_versioning(self) -> _Deletion:
         """Return a new `_Deletion` that uses the bucket's current versioning state."""
-        return _Deletion(self._tables, await reload_versioning(self._tables, self._bucket))
+        return _Deletion(self._storage, await reload_versioning(self._tables, self._bucket))
 
     # --- single node
 
@@ -203,10 +202,10 @@ class _Deletion:
         clock = self._tables.next_timestamp(above)
         return ObjectVersion(
             timestamp=VersionTimestamp(
-                clock, 0, VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
+                clock, 0, VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
             ),
             kind=VersionKind.DELETE_MARKER,
-            mtime_ms=self._tables.now_ms(),
+            mtime_ms=self._storage.now_ms(),
             null=self._versioning is not Versioning.ENABLED,
             supersedes=SUPERSEDES_BY_VERSIONING[self._versioning],
             replaces=replaces,
@@ -304,7 +303,7 @@ class _Deletion:
                 return await was_stored(self._tables, prefix, sent[index])
 
         now = await self._with_current_versioning()
-        before = _Deletion(self._tables, as_if_suspended(now._bucket))
+        before = _Deletion(self._storage, as_if_suspended(now._bucket))
         were = await asyncio.gather(*(taken(*one) for one in keys))
         await asyncio.gather(
             before._write_markers(
@@ -334,7 +333,7 @@ class _Deletion:
             chosen[:] = [] if found is None else [found]
             return found
 
-        name = self._tables.entropy.token(TIMESTAMP_BYTES)
+        name = self._storage.entropy.token(TIMESTAMP_BYTES)
         try:
             async with self._lookups:
                 if named:

@@ -11,7 +11,6 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import DamagedRow, VersioningChanged
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket
@@ -19,6 +18,7 @@ from garage_lite.core.model.objects import Checksum, ObjectMeta, ObjectVersion, 
 from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
 from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING, versioning_preconditions
 from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
 
@@ -41,8 +41,9 @@ _INLINE: Final = VersionKind.INLINE
 class PutBatcher:
     """Batches the small PUTs of one node."""
 
-    def __init__(self, tables: TableCoordinator) -> None:
-        self._tables = tables
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._tables = storage.tables
         self._in_flight = 0
         self._open: dict[BucketId, tuple[Bucket, _Group]] = {}
         self._groups = TaskSet()
@@ -111,11 +112,11 @@ class PutBatcher:
             return [None] * len(puts)
         floor, now_ms, bucket_id = (
             SUPERSEDES_BY_VERSIONING[bucket.versioning.value],
-            tables.now_ms(),
+            self._storage.now_ms(),
             bucket.id,
         )
         null = bool(floor)
-        ids = tables.entropy.token(VERSION_ID_BYTES * len(puts))
+        ids = self._storage.entropy.token(VERSION_ID_BYTES * len(puts))
         versions, rows, at = [], [], 0
         for request, content, md5, checksum in puts:
             version_id = VersionId(ids[at : (at := at + VERSION_ID_BYTES)])

@@ -55,7 +55,7 @@ class Objects:
         self._storage = storage
         self._tables = storage.tables
         self._inline_bytes = storage.options.inline_bytes
-        self._batcher = PutBatcher(storage.tables)
+        self._batcher = PutBatcher(storage)
 
     # --- put
 
@@ -111,7 +111,7 @@ class Objects:
                 encryption,
             )
             return await commit_version(
-                self._tables,
+                self._storage,
                 request.bucket,
                 request.key,
                 version,
@@ -121,10 +121,10 @@ class Objects:
             )
 
     def _begin(self, request: PutRequest) -> tuple[VersionId, Encryption | None, SseCipher | None]:
-        version_id = VersionId(self._tables.entropy.token(VERSION_ID_BYTES))
+        version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         if request.customer_key is None:
             return version_id, None, None
-        encryption = new_encryption(request.customer_key, self._tables.entropy)
+        encryption = new_encryption(request.customer_key, self._storage.entropy)
         return (
             version_id,
             encryption,
@@ -141,7 +141,7 @@ class Objects:
         stored = content if cipher is None else cipher.encrypt(content, 0)
         inline = Update(inline_row(request.bucket.id, version_id), stored)
         return await commit_version(
-            self._tables,
+            self._storage,
             request.bucket,
             request.key,
             version,
@@ -162,7 +162,7 @@ class Objects:
         return ObjectVersion(
             timestamp=placeholder_timestamp(version_id),
             kind=kind,
-            mtime_ms=self._tables.now_ms(),
+            mtime_ms=self._storage.now_ms(),
             size=size,
             etag=etag_of(md5, request.customer_key),
             meta=ObjectMeta(request.headers, checksum, encryption),
@@ -293,4 +293,4 @@ class Objects:
         self, bucket: Bucket, keys: Sequence[DeleteKey]
     ) -> list[DeleteResult | CallerError]:
         """Delete several keys in batched writes, and return the result for each in order."""
-        return await delete_many(self._tables, bucket, keys)
+        return await delete_many(self._storage, bucket, keys)

@@ -30,7 +30,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from types import TracebackType
-from typing import Final
+from typing import Final, Protocol
 
 from blake3 import blake3
 
@@ -38,6 +38,7 @@ from garage_lite.core.block.chunker import Chunker
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import Offered
+from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId
 from garage_lite.core.limits import (
@@ -55,9 +56,8 @@ from garage_lite.core.model.block_lists import (
     encode_page,
 )
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
-from garage_lite.core.ports import Buffer
+from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.store.objects.checksums import MD5, MultiDigest
-from garage_lite.core.store.objects.commit import WriteFunction
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
@@ -67,6 +67,14 @@ from garage_lite.core.tasks import TaskSet
 log = logging.getLogger("garage_lite.core.store.writing")
 
 _RENEW_MS: Final = PENDING_LEASE_MS // 2
+
+
+class WriteFunction(Protocol):
+    """`TableCoordinator.write`, or a replacement with the same signature."""
+
+    def __call__(
+        self, changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Precondition]
+    ) -> Awaitable[None]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +92,8 @@ class Storage:
 
     tables: TableCoordinator
     blocks: BlockCoordinator
+    clock: Clock
+    entropy: Entropy
     budget: MemoryBudget
     node: NodeId
     boot: bytes
@@ -92,6 +102,9 @@ class Storage:
     """Executor for hashing and encryption. None uses the event loop's default executor."""
     options: StoreOptions = StoreOptions()
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
+
+    def now_ms(self) -> int:
+        return self.clock.now_us() // 1000
 
     def data_writer(
         self,
@@ -252,7 +265,7 @@ class DataWriter:
         if by is not None or guard is not None or not self._can_pipeline:
             await self._wait_below(1)
         if self._begun is not None:
-            if self._storage.tables.now_ms() > self._lease_until_ms:
+            if self._storage.now_ms() > self._lease_until_ms:
                 raise Unavailable("this upload took too long and was given up")
             checks = [Precondition(PreconditionKind.NOT_ABORTED, self._row), *checks]
         write: WriteFunction = by or partial(self._write_pipelined, new=new)
@@ -392,7 +405,7 @@ class DataWriter:
         reference = BlockRef(self._bucket).encode()
         rows: list[Change] = [Update(page_row(self._bucket, self.data, end=end), encode_page(page))]
         rows += [Update(block_ref_row(block.hash, self.data), reference) for block in page]
-        if self._storage.tables.now_ms() > self._lease_until_ms - _RENEW_MS:
+        if self._storage.now_ms() > self._lease_until_ms - _RENEW_MS:
             rows.append(self._lease())
         return rows
 
@@ -403,7 +416,7 @@ class DataWriter:
         return pending_row(self._bucket, self.data)
 
     def _lease(self) -> Update:
-        self._lease_until_ms = self._storage.tables.now_ms() + PENDING_LEASE_MS
+        self._lease_until_ms = self._storage.now_ms() + PENDING_LEASE_MS
         return self._pending(PendingState.WRITING)
 
     def _pending(self, state: PendingState) -> Update:

@@ -157,7 +157,7 @@ class BlockMoveWorker:
 
     async def _queue_some(self, blocks: AsyncIterator[BlockHash]) -> bool:
         """Queue the next batch of blocks. Return False if it was the last."""
-        now_us = self._store.tables.clock.now_us()
+        now_us = self._store.clock.now_us()
         rows: list[Row] = []
         count = 0
         async for block in blocks:

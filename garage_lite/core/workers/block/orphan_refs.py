@@ -68,7 +68,7 @@ class RefCheckWorker:
         self._orphans = 0
 
     async def work(self) -> StepResult:
-        clock = self._store.tables.clock
+        clock = self._store.clock
         start_us = clock.monotonic_us()
         due = self._due(clock.now_us())
         if not due:
@@ -118,7 +118,7 @@ class RefCheckWorker:
         owner = await tables.get(pending_row(bucket, data))
         in_flight = owner is not None and Pending.decode(owner).state in _IN_FLIGHT_STATES
         if in_flight or not self._quorums_intersect(bucket):
-            due_us = tables.clock.now_us() + PENDING_LEASE_MS * 1000
+            due_us = self._store.clock.now_us() + PENDING_LEASE_MS * 1000
             return [(ref_check_row(due_us, reference), page_key)]
         dead = BlockRef(bucket, deleted=True).encode()
         await tables.write([Update(reference, dead)], deletes_only=True)

@@ -79,7 +79,7 @@ class RebalanceWorker:
             return DONE
         if copy.name.corrupted or self._store.files.home(copy.name.block) is copy.directory:
             return BUSY
-        clock = self._store.tables.clock
+        clock = self._store.clock
         start = clock.monotonic_us()
         await self._move(copy)
         rest = self._pace.rest_us(clock.monotonic_us() - start, self._variables[SCRUB_TRANQUILITY])
@@ -125,7 +125,7 @@ class BlockRepairWorker:
         self.queued = 0
 
     async def work(self) -> StepResult:
-        now_us = self._store.tables.clock.now_us()
+        now_us = self._store.clock.now_us()
         rows = self._rows
         async for block in self._blocks:
             entry = self._store.entry(block)

@@ -43,7 +43,7 @@ class BlockCountRepair:
         self.queued = 0
 
     async def work(self) -> StepResult:
-        now_us = self._store.tables.clock.now_us()
+        now_us = self._store.clock.now_us()
         rows: list[Row] = []
         examined = 0
         async for block in self._blocks:

@@ -139,7 +139,7 @@ class ResyncQueue:
         if not taken:
             self.is_fetching = self.is_fetching and bool(self._busy)
             return 0
-        clock = self.store.tables.clock
+        clock = self.store.clock
         begun, failed = clock.monotonic_us(), self.failed
         try:
             async for _ in map_bounded(
@@ -192,7 +192,7 @@ class ResyncQueue:
         point. It restarts from the beginning periodically, and before it reports that nothing is
         due.
         """
-        clock = self.store.tables.clock
+        clock = self.store.clock
         if clock.monotonic_us() >= self._rescan_us:
             self._scan_from = _QUEUE_START
         found = await self._scan(clock.now_us())
@@ -203,7 +203,7 @@ class ResyncQueue:
 
     async def _scan(self, now_us: int) -> dict[BlockHash, int]:
         if self._scan_from == _QUEUE_START:
-            self._rescan_us = self.store.tables.clock.monotonic_us() + RESCAN_US
+            self._rescan_us = self.store.clock.monotonic_us() + RESCAN_US
         end = due_key(now_us + 1, BlockHash(b""))
         found: dict[BlockHash, int] = {}
         for keys, _ in self.store.tables.latest().scan(self._scan_from, end):
@@ -226,7 +226,7 @@ class ResyncQueue:
                 if entry is None or not is_index_row_valid(due_us, entry):
                     await self._drop_stale_row(block, due_us, entry)
                     return
-                decision = decide(entry, store.local_state(block), store.tables.clock.now_us())
+                decision = decide(entry, store.local_state(block), store.clock.now_us())
                 if decision.action not in (ResyncAction.FETCH, ResyncAction.HANDOFF):
                     await self._apply_decision(block, due_us, entry, decision)
                     return
@@ -260,7 +260,7 @@ class ResyncQueue:
             facts = store.local_state(block)
             if facts.owner or store.entry(block) != entry:
                 raise Unavailable("the layout changed while the block was handed over")
-            now_us = store.tables.clock.now_us()
+            now_us = store.clock.now_us()
             responses, write, read = owners
             decision = decide_handoff(
                 entry, responses, write, read, leased=facts.leased, now_us=now_us
@@ -317,9 +317,7 @@ class ResyncQueue:
             entry = store.entry(block)
             if entry is None or not is_index_row_valid(due_us, entry):
                 return
-            await self._replace(
-                block, due_us, entry, after_failure(entry, store.tables.clock.now_us())
-            )
+            await self._replace(block, due_us, entry, after_failure(entry, store.clock.now_us()))
 
     async def _write(self, rows: list[Row], guard: Callable[[], None]) -> None:
         try:
@@ -329,7 +327,7 @@ class ResyncQueue:
 
     async def _measure(self) -> None:
         """Count the entries, at most once a minute and yielding to other tasks."""
-        clock = self.store.tables.clock
+        clock = self.store.clock
         start = clock.monotonic_us()
         if start < self._measure_us:
             return

@@ -32,6 +32,7 @@ from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.disk.block.files import FileCheckResult
 from garage_lite.core.errors import DamagedRow, NodeError, NotAllowedHere, StorageFailed
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.ports import Entropy
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -54,11 +55,17 @@ class ScrubWorker:
     name = "Block scrub worker"
 
     def __init__(
-        self, store: BlockStore, state: SmallState, variables: LiveVariables, enabled: bool = True
+        self,
+        store: BlockStore,
+        state: SmallState,
+        variables: LiveVariables,
+        entropy: Entropy,
+        enabled: bool = True,
     ) -> None:
         self._store = store
         self._rows = state
         self._variables = variables
+        self._entropy = entropy
         self._enabled = enabled
         self._pace = Tranquilizer()
         self._wake = asyncio.Event()
@@ -103,7 +110,7 @@ class ScrubWorker:
         await self._save(replace(self.state, corruptions=self.state.corruptions + 1))
 
     async def work(self) -> StepResult:
-        clock = self._store.tables.clock
+        clock = self._store.clock
         due = self.state.advanced(clock.now_us())
         if not self._enabled and self.state.phase is ScrubPhase.WAITING:
             return IDLE  # an operator can still start it manually
@@ -174,7 +181,7 @@ class ScrubWorker:
     async def _probe_next_blocks(self) -> StepResult:
         """Queue the missing blocks among the next referenced ones, or finish the run if none are
         left."""
-        state, clock = self.state, self._store.tables.clock
+        state, clock = self.state, self._store.clock
         start, count = clock.monotonic_us(), 0
         try:
             async with aclosing(self._store.referenced(self._last_probed)) as blocks:
@@ -237,12 +244,11 @@ class ScrubWorker:
     async def _save(self, state: ScrubState) -> None:
         self.state = state
         self._is_saved = True
-        self._checkpoint_us = self._store.tables.clock.monotonic_us() + CHECKPOINT_US
+        self._checkpoint_us = self._store.clock.monotonic_us() + CHECKPOINT_US
         await self._rows.set(_ROW, state.encode())
 
     def _now_random(self) -> tuple[int, bytes]:
-        tables = self._store.tables
-        return tables.clock.now_us(), tables.entropy.token(RANDOM_BYTES)
+        return self._store.clock.now_us(), self._entropy.token(RANDOM_BYTES)
 
 
 def _format_time(at_us: int) -> str:

@@ -18,6 +18,7 @@ from typing import Final, Protocol
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.layout.lookup import Lookup
+from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Change
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -70,9 +71,10 @@ class Repair(Protocol):
 class RepairWorker:
     """Runs one repair. Each step scans one batch or rechecks all suspects that are due."""
 
-    def __init__(self, repair: Repair, tables: TableCoordinator) -> None:
+    def __init__(self, repair: Repair, tables: TableCoordinator, clock: Clock) -> None:
         self._repair = repair
         self._tables = tables
+        self._clock = clock
         self._found = repair.find()
         self._scanning = True
         self._suspects: dict[bytes, int] = {}
@@ -85,7 +87,7 @@ class RepairWorker:
         return self._repair.name
 
     async def work(self) -> StepResult:
-        now_us = self._tables.clock.monotonic_us()
+        now_us = self._clock.monotonic_us()
         due = [suspect for suspect, due_us in self._suspects.items() if due_us <= now_us]
         if due:
             await self._recheck(due)
@@ -110,12 +112,12 @@ class RepairWorker:
         return self.name, self._repair.scanned, self.fixed
 
     async def _scan(self) -> StepResult:
-        start_us = self._tables.clock.monotonic_us()
+        start_us = self._clock.monotonic_us()
         batch = await anext(self._found, None)
         if batch is None:
             self._scanning = False
             return BUSY
-        end_us = self._tables.clock.monotonic_us()
+        end_us = self._clock.monotonic_us()
         for suspect in batch:
             self._suspects.setdefault(suspect, end_us + RECHECK_AFTER_US)
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))

@@ -22,6 +22,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.model.uploads import Upload, UploadState
+from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
@@ -37,8 +38,9 @@ class AbandonedWriteWorker:
 
     name = "Lost upload worker"
 
-    def __init__(self, tables: TableCoordinator, node: NodeId, boot: bytes) -> None:
+    def __init__(self, tables: TableCoordinator, node: NodeId, boot: bytes, clock: Clock) -> None:
         self._tables = tables
+        self._clock = clock
         self._node = node
         self._boot = boot
         self._removed_count = 0
@@ -53,7 +55,7 @@ class AbandonedWriteWorker:
         return now_ms > pending.lease_until_ms and self._tables.is_first_replica(key)
 
     async def work(self) -> StepResult:
-        now_ms = self._tables.now_ms()
+        now_ms = self._clock.now_us() // 1000
         async for key, value in self._rows(Table.PENDING):
             pending = Pending.decode(value)
             if self.is_abandoned(key, pending, now_ms):

@@ -99,8 +99,8 @@ class AntiEntropyWorker:
         self._cluster = sync.cluster
         self._node = sync.cluster.node
         self._registers = sync.tables.registers
-        self._clock = sync.tables.clock
-        self._entropy = sync.tables.entropy
+        self._clock = sync.clock
+        self._entropy = sync.entropy
         self._consistent = consistent
         self._pushes = PushTracker()
         self._queue: deque[tuple[NodeId, list[Shard]]] = deque()

@@ -36,6 +36,7 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.tasks import gather_or_cancel
@@ -244,6 +245,7 @@ class CascadeWorker:
         self,
         tables: TableCoordinator,
         leases: BlockLeases,
+        clock: Clock,
         round_trip: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Data under one of the read `leases` is not deleted until the lease is released.
@@ -252,6 +254,7 @@ class CascadeWorker:
         """
         self._round_trip = round_trip
         self._tables = tables
+        self._clock = clock
         self._leases = leases
         self._completed_count = 0
         self._waiting = False
@@ -289,7 +292,7 @@ class CascadeWorker:
 
     async def _due_cascades(self) -> list[bytes]:
         """Return the cascades that are due on this node, earliest first."""
-        now_us = self._tables.clock.now_us()
+        now_us = self._clock.now_us()
         async for keys, _ in self._tables.scan(_START, _END):
             free = [key for key in keys if self._is_due(key, now_us)]
             if free:
@@ -327,7 +330,7 @@ class CascadeWorker:
             action = CascadeAction.WAIT
         changes = [Update(key, b"")]
         if action is CascadeAction.WAIT:
-            later_us = self._tables.clock.now_us() + RETRY_AFTER_US
+            later_us = self._clock.now_us() + RETRY_AFTER_US
             cause = self._tables.durable().get(key) or CONFIRMED
             changes.append(Update(rowkeys.cascade_row(*rowkeys.cascade_of(key), later_us), cause))
         await self._tables.write(changes, deletes_only=True)

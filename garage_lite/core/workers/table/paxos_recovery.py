@@ -15,6 +15,7 @@ from typing import Final
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import NodeError
 from garage_lite.core.model.rowkeys import register_of
+from garage_lite.core.ports import Clock
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 SCAN_SECONDS: Final = 5.0
@@ -28,8 +29,9 @@ class PaxosRecoveryWorker:
 
     name = "Ballot worker"
 
-    def __init__(self, tables: TableCoordinator) -> None:
+    def __init__(self, tables: TableCoordinator, clock: Clock) -> None:
         self._tables = tables
+        self._clock = clock
         self._seen: set[bytes] = set()
         self._settled = self._collected = self._scans = 0
         self._next: bytes | None = None
@@ -51,7 +53,7 @@ class PaxosRecoveryWorker:
         """Drop the old Paxos state in one batch of rows. Return the key to resume from, or None at
         the end."""
         registers = self._tables.registers
-        before_us = self._tables.clock.now_us() - GC_AFTER_US
+        before_us = self._clock.now_us() - GC_AFTER_US
         rows = registers.acceptor_states(start)
         for key, state in rows:
             register = register_of(key)

@@ -54,6 +54,7 @@ class TombstoneGcWorker:
 
     def __init__(self, sync: AntiEntropy) -> None:
         self._tables = sync.tables
+        self._clock = sync.clock
         self._layout = sync.layout
         self._recovering = sync.recovering
         self._calls = sync.tombstones
@@ -104,7 +105,7 @@ class TombstoneGcWorker:
             log.debug("%d tombstones are not forgotten yet: %s", len(rows), error)
         self._collected += len(dropped)
         gone = {key for key, _ in dropped}
-        now_us = self._tables.clock.now_us()
+        now_us = self._clock.now_us()
         ended: list[Change] = []
         for queue_key in queue_keys:
             ended += (
@@ -153,7 +154,7 @@ class TombstoneGcWorker:
 
     async def _due(self) -> list[QueueEntry]:
         found: list[QueueEntry] = []
-        async for keys, values in self._tables.scan(*due_before(self._tables.clock.now_us())):
+        async for keys, values in self._tables.scan(*due_before(self._clock.now_us())):
             found += zip(keys, values, strict=True)
             if len(found) >= BATCH:
                 break

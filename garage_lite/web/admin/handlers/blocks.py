@@ -104,7 +104,9 @@ async def _purge(
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
         bucket = context.catalog.bucket_by_id(one.reference.bucket)
-        await delete_many(tables, bucket, [DeleteKey(one.user.key, one.user.version.version_id)])
+        await delete_many(
+            context.storage, bucket, [DeleteKey(one.user.key, one.user.version.version_id)]
+        )
         counts["versionsDeleted"] += 1
         counts["objectsDeleted"] += 1
     elif isinstance(one.user, UploadUser) and one.user.open:

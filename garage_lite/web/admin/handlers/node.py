@@ -165,7 +165,7 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
                 " miss what was written."
             )
         tables = context.storage.tables
-        _launch(context, RepairWorker(make(tables), tables))
+        _launch(context, RepairWorker(make(tables), tables, context.storage.clock))
 
     return launch
 

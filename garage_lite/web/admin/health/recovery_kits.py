@@ -29,7 +29,7 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     if context.mesh is None:
         raise AdminError("NotImplemented", "This node has no door to others.")
     kit = _kit(context, context.mesh, await asyncio.to_thread(context.config_text))
-    random = context.storage.tables.entropy.token
+    random = context.storage.entropy.token
     phrase = new_phrase(random)
     name = display_name(context, context.facts.node) or context.facts.node.hex()[:16]
     title = (

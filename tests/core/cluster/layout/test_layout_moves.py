@@ -41,7 +41,7 @@ class Clients:
     async def write(self) -> None:
         where, key = self._random.choice(PARTITIONS), f"k{self._random.randrange(20)}"
         self.at += 1
-        at = self.w[0].clock.now_us() - 1_700_000_000_000_000 + self.at
+        at = self.w.members[0].clock.now_us() - 1_700_000_000_000_000 + self.at
         kind = self._random.choice(
             [VersionKind.INLINE, VersionKind.INLINE, VersionKind.DELETE_MARKER]
         )

@@ -77,7 +77,7 @@ def test_i24_replicas_that_missed_writes_converge_to_the_same_bytes(seed: int) -
                 if rng.random() < 0.2:
                     rows = [reference(number, deleted=rng.random() < 0.3)]
                 for node in rng.sample(range(3), rng.choice([1, 2, 2, 3])):
-                    await w.members[node].replica.apply(rows, w[node].now_ms(), None, False)
+                    await w.members[node].replica.apply(rows, w.members[node].now_ms(), None, False)
             assert w.differing()
             await w.until(lambda: not w.differing())
             assert len(w.rows(0)) > 20

@@ -50,9 +50,13 @@ def test_i26_a_replica_that_missed_the_deletion_holds_it_before_it_is_forgotten(
         async with Syncing(3) as w:
             await asyncio.sleep(1)
             for node in range(3):
-                await w.members[node].replica.apply(version("k", 1), w[0].now_ms(), None, False)
+                await w.members[node].replica.apply(
+                    version("k", 1), w.members[0].now_ms(), None, False
+                )
             for node in (0, 1):
-                await w.members[node].replica.apply(deletion("k", 2), w[0].now_ms(), None, False)
+                await w.members[node].replica.apply(
+                    deletion("k", 2), w.members[0].now_ms(), None, False
+                )
             w.pass_time(TOMBSTONE_DELAY_MS + LATER_MS)
             await w.sweep()
             w.pass_time(LATER_MS)

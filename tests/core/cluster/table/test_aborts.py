@@ -135,7 +135,9 @@ async def test_what_a_version_with_blocks_removes_stays_until_that_is_sure() -> 
         assert [number for number in range(3) if w[number].is_first_replica(PREFIX)] == w.holders(
             PREFIX
         )[:1]
-        worker = CascadeWorker(w[w.holders(PREFIX)[0]], BlockLeases())
+        worker = CascadeWorker(
+            w[w.holders(PREFIX)[0]], BlockLeases(), w.members[w.holders(PREFIX)[0]].clock
+        )
         await worker.work()
         await asyncio.sleep(1)
         assert not any(m.holds(version(1).key) or m.holds(inline(1).key) for m in w.members)
@@ -168,7 +170,7 @@ async def test_versions_with_blocks_on_each_other_go_once_the_newest_is_sure() -
         await asyncio.sleep(1)
         for number in (1, 2):
             assert all(m.holds(version(number, kind=VersionKind.BLOCKS).key) for m in w.members)
-        await CascadeWorker(w[0], BlockLeases()).work()
+        await CascadeWorker(w[0], BlockLeases(), w.members[0].clock).work()
         await asyncio.sleep(1)
         held = [m.replica.durable.with_prefix(PREFIX) for m in w.members]
         assert all([one.timestamp for one in decoded(rows)] == [stamp(3)] for rows in held)
@@ -281,7 +283,7 @@ async def part_numbers(w: Replicas, reader: int) -> list[bytes]:
 async def eat(w: Replicas) -> None:
     for _ in range(3):
         for number in range(3):
-            await CascadeWorker(w[number], BlockLeases()).work()
+            await CascadeWorker(w[number], BlockLeases(), w.members[number].clock).work()
         await asyncio.sleep(60)
 
 
@@ -419,7 +421,7 @@ async def test_many_removals_take_little_longer_than_one() -> None:
         w.round_trips = {(0, 1): 0.2, (0, 2): 0.2, (1, 2): 0.2}
         loop = asyncio.get_running_loop()
         leader = next(number for number in range(3) if w[number].is_first_replica(PREFIX))
-        worker = CascadeWorker(w[leader], BlockLeases())
+        worker = CascadeWorker(w[leader], BlockLeases(), w.members[leader].clock)
 
         async def eaten(*numbers: int) -> float:
             old, new = (

@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.table.coordinator import TimedTableCoordinator
-from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import Removal, Update, is_local
 from garage_lite.core.table.specs import TABLE_NAMES
-from garage_lite.system import SystemEntropy
-from tests.core.tables_on_disk import LONE, NothingLost, TablesOnDisk, no_peer_to_pull_from
+from tests.core.tables_on_disk import LONE, TablesOnDisk
 
 
 def test_every_table_that_nodes_share_has_a_name() -> None:
@@ -24,12 +18,7 @@ def test_every_table_that_nodes_share_has_a_name() -> None:
 
 async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> None:
     disk = await TablesOnDisk.open(tmp_path)
-    replica, clock = disk.replica, disk.clock
-    layout = ClusterLayout(replica, clock, LONE, Parameters(1), Consistency.CONSISTENT, elect=None)
-    cluster = Cluster.without_peers(LONE)
-    tables = TimedTableCoordinator(
-        replica, layout, cluster, clock, SystemEntropy(), NothingLost(), no_peer_to_pull_from
-    )
+    replica, tables = disk.replica, disk.tables
     inline = bytes((Table.INLINE, 0)) + bytes(48)
     await tables.write([Update(inline, b"content")])
     assert await tables.get(inline) == b"content"
@@ -42,7 +31,6 @@ async def test_each_read_and_write_counts_once_for_its_table(tmp_path: Path) -> 
     assert counts.gets.count(("inline",)) == counts.gets.total == 3
     assert counts.puts.count(("inline",)) == counts.puts.total == 2
     assert (counts.updates[("inline",)], counts.removals[("inline",)]) == (1, 1)
-    await tables.close()
     await disk.close()
 
 

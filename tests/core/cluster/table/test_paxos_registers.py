@@ -108,7 +108,7 @@ async def current(w: Replicas, node: int) -> int | None:
 
 def test_a_conditional_write_takes_two_round_trips_and_a_refusal_one() -> None:
     async def test(w: Replicas) -> None:
-        await w[0].durable_timestamp()
+        await w[0].timestamps.next_durable()
         with w.taken() as cost:
             won = await put_if_absent(w, 0, 1)
         assert isinstance(won, ObjectVersion)
@@ -159,7 +159,7 @@ def test_racers_beside_blind_writes() -> None:
 @pytest.mark.parametrize("lost", ["frozen", "cut"])
 def test_one_silent_replica_delays_nothing(lost: str) -> None:
     async def test(w: Replicas) -> None:
-        await w[0].durable_timestamp()
+        await w[0].timestamps.next_durable()
         w.freeze(2) if lost == "frozen" else w.cut(2)
         with w.taken() as cost:
             assert isinstance(await put_if_absent(w, 0, 1), ObjectVersion)
@@ -477,7 +477,7 @@ def test_what_is_undecided_is_not_forgotten() -> None:
 def test_the_worker_settles_what_it_meets_twice_and_forgets_what_is_old() -> None:
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 1)
-        worker = PaxosRecoveryWorker(w[1])
+        worker = PaxosRecoveryWorker(w[1], w.members[1].clock)
         await worker.work()
         assert w[1].registers.undecided_registers() == {PREFIX}
         while await worker.work() is not IDLE:
@@ -487,7 +487,7 @@ def test_the_worker_settles_what_it_meets_twice_and_forgets_what_is_old() -> Non
         assert await current(w, 0) == 7
         await asyncio.sleep(GC_AFTER_US / 1_000_000 + 60)
         for member in w.members:
-            forgetting = PaxosRecoveryWorker(member.tables)
+            forgetting = PaxosRecoveryWorker(member.tables, member.clock)
             while await forgetting.work() is not IDLE:
                 pass
         assert not any(member.holds(ballot_row(PREFIX)) for member in w.members)

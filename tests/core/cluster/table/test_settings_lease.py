@@ -35,11 +35,11 @@ class Office:
     """The verbs at one node."""
 
     def __init__(self, w: Replicas, number: int, directory: CatalogCache) -> None:
-        tables = w[number]
+        tables, clock, entropy = w[number], w.members[number].clock, w.members[number].entropy
         self.settings = tables.settings
         self.directory = directory
-        self.buckets = Buckets(tables, holds_items=no_k2v_items)
-        self.keys = AccessKeys(tables, directory)
+        self.buckets = Buckets(tables, clock, entropy, holds_items=no_k2v_items)
+        self.keys = AccessKeys(tables, directory, clock, entropy)
 
     def is_fresh(self) -> bool:
         return self.directory.is_fresh

@@ -38,7 +38,13 @@ def play(scene: Callable[[Replicas, list[AdminTokens]], Awaitable[None]]) -> Non
         async with Replicas(3) as w:
             slow = AtOnce(MemoryBudget(24 * MIB))
             await scene(
-                w, [AdminTokens(w[n], await CatalogCache.load(w[n]), slow) for n in range(3)]
+                w,
+                [
+                    AdminTokens(
+                        m.tables, await CatalogCache.load(m.tables), slow, m.clock, m.entropy
+                    )
+                    for m in w.members
+                ],
             )
 
     run(main())

@@ -55,7 +55,15 @@ class K2vNodes(Replicas):
             member.store, state, member.layout, member.cluster.peers.connected
         )
         recovering.confirm()
-        made = K2v(member.replica, member.tables, member.layout, member.cluster, recovering)
+        made = K2v(
+            member.replica,
+            member.tables,
+            member.layout,
+            member.cluster,
+            recovering,
+            member.clock,
+            member.entropy,
+        )
         self.k2v[number:] = [made, *self.k2v[number + 1 :]]
         self.recovering[number:] = [recovering, *self.recovering[number + 1 :]]
 

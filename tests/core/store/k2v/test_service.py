@@ -114,7 +114,9 @@ async def test_nothing_is_written_to_a_bucket_that_is_gone() -> None:
 @simulated
 async def test_a_bucket_with_items_is_not_empty(nodes: int) -> None:
     async with K2vNodes(nodes) as w:
-        buckets = Buckets(w[0], holds_items=w.k2v[0].holds_any)
+        buckets = Buckets(
+            w[0], w.members[0].clock, w.members[0].entropy, holds_items=w.k2v[0].holds_any
+        )
         assert not await w.k2v[0].holds_any(BUCKET)
         await w.put(0, b"a", b"v")
         assert await w.k2v[-1].holds_any(BUCKET)

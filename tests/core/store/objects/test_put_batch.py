@@ -195,7 +195,7 @@ async def test_a_node_that_is_no_longer_alone_writes_none_plainly(w: World) -> N
     def small(key: bytes) -> SmallPut:
         return PutRequest(w.bucket, key, Bytes(key)), key, digests_of(key, ())["MD5"], None
 
-    plain = PutBatcher(w.tables)
+    plain = PutBatcher(w.storage)
     single, *waiting = [asyncio.create_task(plain.put(small(key))) for key in KEYS[:3]]
     await asyncio.sleep(0)
     with patch.object(type(w.tables), "single_node", PropertyMock(return_value=False)):

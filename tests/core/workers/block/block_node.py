@@ -24,7 +24,12 @@ from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model.block_lists import BlockRef
-from garage_lite.core.model.rowkeys import Table, block_ref_row, block_refs_prefix
+from garage_lite.core.model.rowkeys import (
+    Table,
+    block_ref_row,
+    block_refs_prefix,
+)
+from garage_lite.core.ports import Entropy
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.block.resync import ResyncQueue
@@ -46,13 +51,19 @@ class Node:
     """`peer` holds what other nodes could send."""
 
     def __init__(
-        self, files: SimFiles, metadata: MetadataStore, replica: Replica, tables: TableCoordinator
+        self,
+        files: SimFiles,
+        metadata: MetadataStore,
+        replica: Replica,
+        tables: TableCoordinator,
+        entropy: Entropy,
     ) -> None:
         self.disk = files
         self.replica = replica
         self.metadata = metadata
         self.state = NodeState(replica, SimClock())
         self.tables = tables
+        self.entropy = entropy
         self.clock = SimClock()
         self.peer: dict[BlockHash, bytes] = {}
         self.fetches = 0
@@ -73,7 +84,7 @@ class Node:
             files, "/meta", SimClock(), entropy, MetadataOptions(suffix_bytes=SUFFIX_BYTES)
         )
         replica = Replica(metadata)
-        node = cls(files, metadata, replica, lone_tables(replica, SimClock(), entropy))
+        node = cls(files, metadata, replica, lone_tables(replica, SimClock(), entropy), entropy)
         wanted = [DataDirectory(p, c) for p, c in (directories or {"/data": 1}).items()]
         options = BlockOptions(reserve_bytes=0)
         blocks = await BlockFiles.open(files, wanted, node.state, entropy, options)
@@ -81,6 +92,7 @@ class Node:
             node.replica,
             node.tables,
             blocks,
+            node.clock,
             BlockLocks(),
             BlockLeases(),
             owns=lambda block: node.owned,

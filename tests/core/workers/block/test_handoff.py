@@ -96,7 +96,7 @@ def test_the_scrub_finds_a_file_that_belongs_to_others() -> None:
     async def scenario() -> None:
         node = await Node.open()
         block = await node.put(A, 1)
-        scrub = ScrubWorker(node.store, node.state, node.variables)
+        scrub = ScrubWorker(node.store, node.state, node.variables, node.entropy)
 
         async def run_once() -> None:
             await scrub.command("start")

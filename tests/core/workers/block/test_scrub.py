@@ -30,7 +30,7 @@ async def filled(directories: dict[str, int] | None = None) -> Node:
 
 
 def scrub_of(node: Node, enabled: bool = True) -> ScrubWorker:
-    scrub = ScrubWorker(node.store, node.state, node.variables, enabled)
+    scrub = ScrubWorker(node.store, node.state, node.variables, node.entropy, enabled)
 
     async def damaged(block: BlockHash) -> None:
         await node.store.queue_resync(block)

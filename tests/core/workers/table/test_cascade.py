@@ -90,7 +90,7 @@ async def test_a_deleted_object_of_many_blocks_leaves_nothing_but_the_queue(
         await world.tables.write(changes[at : at + 500])
     await world.tables.write([object_row(1, VersionKind.BLOCKS, 1)])
     await world.tables.write([object_row(2, VersionKind.DELETE_MARKER, 2)])
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == set(blocks)
     assert not await world.rows(Table.PAGE)
     await forget(world)
@@ -105,7 +105,7 @@ async def test_a_block_that_another_object_uses_is_not_queued(tmp_path: Path) ->
     await world.tables.write(data_rows(DataId(ident(9)), [shared]))
     await world.tables.write([object_row(1, VersionKind.BLOCKS, 1)])
     await world.tables.write([object_row(2, VersionKind.DELETE_MARKER, 2)])
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {own}
     await world.close()
 
@@ -130,11 +130,11 @@ async def test_a_completed_upload_lets_go_only_of_what_it_did_not_name(tmp_path:
             object_row(5, VersionKind.MULTIPART, 1),
         ]
     )
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert not await world.rows(Table.PART)
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(2)}
     await world.tables.write([object_row(6, VersionKind.DELETE_MARKER, 2)])
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1), block(2)}
     await forget(world)
     assert await left(world) <= KEPT
@@ -160,7 +160,7 @@ async def test_an_overwrite_before_the_completed_cascade_is_eaten_leaks_nothing(
         ]
     )
     await world.tables.write([object_row(6, VersionKind.DELETE_MARKER, 2)])
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     await forget(world)
     assert await left(world) <= KEPT
     await world.close()
@@ -176,12 +176,12 @@ async def test_data_of_an_earlier_run_is_lost_and_of_this_run_is_not(tmp_path: P
         pending = Pending(PendingState.WRITING, clock.us // 1000 + 1, NODE, boot)
         update = Update(rows[boot], pending.encode())
         await world.tables.write([update, *data_rows(data, [block(number)])])
-    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now", world.clock))
     assert list(await world.rows(Table.PENDING)) == [rows[b"now"]]
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1)}
     clock.us += 2_000
-    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now", world.clock))
     assert not await world.rows(Table.PENDING), "whoever still writes renews his lease"
     await world.close()
 
@@ -200,7 +200,7 @@ async def test_stamps_go_on_rising_after_a_restart_with_a_clock_set_back(tmp_pat
 async def test_data_that_is_being_read_is_eaten_when_the_reader_lets_go(tmp_path: Path) -> None:
     world = await TablesOnDisk.open(tmp_path / "meta")
     leases = BlockLeases()
-    worker = CascadeWorker(world.tables, leases)
+    worker = CascadeWorker(world.tables, leases, world.clock)
     await world.tables.write(
         [*data_rows(DataId(ident(1)), [block(1)]), object_row(1, VersionKind.BLOCKS, 1)]
     )
@@ -235,7 +235,7 @@ async def test_an_upload_whose_abort_stopped_half_way_is_removed(tmp_path: Path)
     for number, state in ((1, UploadState.OPEN), (2, UploadState.FENCED)):
         rows[state] = rowkeys.upload_row(BUCKET, b"film", ident(number))
         await world.tables.write([Update(rows[state], Upload(state, 0, "GK").encode())])
-    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now"))
+    await to_the_end(AbandonedWriteWorker(world.tables, NODE, b"now", world.clock))
     await forget(world)
     assert list(await world.rows(Table.UPLOAD)) == [rows[UploadState.OPEN]]
     await world.close()
@@ -262,7 +262,7 @@ async def test_an_error_ends_no_worker(tmp_path: Path, monkeypatch: pytest.Monke
 
     monkeypatch.setattr(world.tables, "write", refused_once)
     runner = WorkerRunner(world.clock)
-    runner.add(CascadeWorker(world.tables, BlockLeases()))
+    runner.add(CascadeWorker(world.tables, BlockLeases(), world.clock))
     runner.start()
     cascades = bytes((Table.CASCADE,)), bytes((Table.CASCADE + 1,))
     await until(lambda: not any(keys for keys, _ in world.store.scan(*cascades)))
@@ -284,7 +284,7 @@ async def test_data_whose_pages_can_not_be_read_holds_up_no_other(
         return scan(start, end)
 
     monkeypatch.setattr(world.tables, "scan", some_of_it)
-    await to_the_end(CascadeWorker(world.tables, BlockLeases()))
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1), block(2)}
     assert len(await world.rows(Table.CASCADE)) == 1, "it waits"
     await world.close()

@@ -1,0 +1,377 @@
+"""The coordinator's operations in a cluster: each goes to a quorum of a row's replicas.
+
+This module finds the replicas in the layout, retries when that layout is outdated, and resolves the
+undecided Paxos proposals that a read finds. `quorum_io` sends the requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import (
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from typing import Any, Final
+
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
+from garage_lite.core.cluster.table.prefetch import Prefetch, PrefetchCache
+from garage_lite.core.cluster.table.quorum_io import (
+    Offered,
+    PullLayout,
+    QuorumRows,
+    retry_on_new_layout,
+)
+from garage_lite.core.cluster.table.scan import QuorumScan, Row, fill_gaps
+from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
+from garage_lite.core.cluster.timestamps import Timestamps
+from garage_lite.core.disk.replica import Guard, Replica
+from garage_lite.core.errors import CallerError, QuorumNotReached
+from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.model.buckets import Alias
+from garage_lite.core.model.rowkeys import (
+    TABLE_AND_PARTITION,
+    Table,
+    in_bucket,
+    object_prefix_of,
+    partition_of_row,
+    table_of,
+)
+from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.table import cas, version_history
+from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_alias
+from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
+from garage_lite.core.table.read_merge import MergedRead, highest_counters
+from garage_lite.core.table.schema import (
+    Change,
+    Update,
+    View,
+    is_catalog,
+    is_local,
+)
+from garage_lite.core.table.specs import EMPTY_IS_REMOVED, is_placed_with_blocks
+
+_PAGE_ROWS: Final = 1_100
+"""Rows per response to a scan: the 1,000 keys of a listing, plus some rows that are not listed."""
+
+_SETTLE_TRIES_MAX: Final = 5
+
+_PROPOSAL_NAME_BYTES: Final = 16
+
+Placement = tuple[NodeSet, ...]
+
+
+class QuorumTables:
+    """Implements `TableCoordinator` in a cluster. The contracts are stated there."""
+
+    def __init__(
+        self,
+        replica: Replica,
+        layout: ClusterLayout,
+        rows: QuorumRows,
+        registers: PaxosRegisters,
+        timestamps: Timestamps,
+        clock: Clock,
+        entropy: Entropy,
+        pull_layout: PullLayout,
+    ) -> None:
+        self._replica = replica
+        self._layout = layout
+        self._rows = rows
+        self.registers = registers
+        self._timestamps = timestamps
+        self._clock = clock
+        self._entropy = entropy
+        self.pull_layout = pull_layout
+        self.prefetched = PrefetchCache()
+
+    async def close(self) -> None:
+        await self.registers.close()
+        await self._rows.close()
+
+    def replicas(self, key: bytes) -> Sequence[NodeId]:
+        """Return the nodes that a read of the row goes to."""
+        return _readers(self._layout.lookup, key).nodes
+
+    # --- writing
+
+    async def write(
+        self,
+        changes: Sequence[Change],
+        guard: Guard | None,
+        checks: Sequence[Precondition],
+        flags: int,
+        offered: Offered | None,
+    ) -> None:
+        async def attempt() -> None:
+            nonlocal offered
+            # An offer was made under the first attempt's layout, and is not valid for a retry.
+            usable, offered = offered, None
+            locked = self._layout.begin_write()
+            try:
+                if guard is not None:
+                    guard()
+                await self._write_parts(self._layout.lookup, changes, checks, flags, usable)
+            finally:
+                self._layout.end_write(locked)
+
+        await retry_on_new_layout(attempt, self.pull_layout)
+
+    async def _write_parts(
+        self,
+        lookup: Lookup,
+        changes: Sequence[Change],
+        checks: Sequence[Precondition],
+        flags: int,
+        offered: Offered | None,
+    ) -> None:
+        local, parts = self._split(lookup, changes)
+        writes = [
+            self._rows.write(lookup, sets, part, checks, flags, offered)
+            for sets, part in parts.items()
+        ]
+        if local:
+            reserve = bool(flags & WriteFlags.DELETES)
+            writes.append(self._replica.apply(local, self._clock.now_us() // 1000, None, reserve))
+        if len(writes) == 1:
+            await writes[0]
+            return
+        for outcome in await asyncio.gather(*writes, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+
+    def _split(
+        self, lookup: Lookup, changes: Sequence[Change]
+    ) -> tuple[list[Change], dict[Placement, list[Change]]]:
+        """Split the changes into local rows and replicated rows, the latter grouped by their
+        replicas."""
+        local: list[Change] = []
+        parts: dict[Placement, list[Change]] = {}
+        known: dict[bytes, list[Change]] = {}
+        for change in changes:
+            key = change.key
+            if is_local(key):
+                local.append(change)
+                continue
+            key_prefix = key[TABLE_AND_PARTITION]
+            if key_prefix not in known:
+                known[key_prefix] = parts.setdefault(tuple(_writers(lookup, key)), [])
+            known[key_prefix].append(change)
+        return local, parts
+
+    async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> list[Update]:
+        """Decide by Paxos an edit that changes these global aliases, and return its rows.
+
+        The other rows of the edit are proposed with the first alias. Raises the errors of `edit`,
+        QuorumNotReached, or Unavailable.
+        """
+        latest = self._replica.latest
+        first, *more = names
+        before = {name: latest.get(name) for name in more}
+        wanted: dict[bytes, Update] = {}
+
+        def changed(known: Mapping[bytes, bytes]) -> AliasWrite:
+            updates = edit(
+                _OverlayView(latest, known),
+                self._timestamps.next(_alias_timestamp(known.get(first))),
+            )
+            wanted.update((update.key, update) for update in updates)
+            others = [update for update in updates if table_of(update.key) != Table.ALIAS]
+            own = [update for update in updates if update.key == first]
+            return AliasWrite(own[0] if own else None, others)
+
+        def unless_moved(name: bytes) -> AliasChange:
+            def change(known: Mapping[bytes, bytes]) -> AliasWrite:
+                return AliasWrite(wanted[name] if known.get(name) == before[name] else None, ())
+
+            return change
+
+        made = [await self._decide_alias(first, changed)]
+        made += [
+            await self._decide_alias(name, unless_moved(name)) for name in more if name in wanted
+        ]
+        return [row for named in made for row in (named.alias, *named.others) if row is not None]
+
+    async def _decide_alias(self, name: bytes, change: AliasChange) -> AliasWrite:
+        proposal_name = self._entropy.token(_PROPOSAL_NAME_BYTES)
+        result = await self.registers.decide(name, change_alias(proposal_name, change))
+        if isinstance(result, CallerError):
+            raise result
+        return result
+
+    # --- reading
+
+    async def get(self, key: bytes) -> bytes | None:
+        table = table_of(key)
+        if table == Table.COUNTER:
+            return await self._counter(key)
+        if table == Table.INLINE:
+            return await self._inline_row(key)
+        return (await self._read(key, ReadOp.GET, [key])).rows.get(key)
+
+    async def with_prefix(self, prefix: bytes) -> list[Row]:
+        merged = await self._read(prefix, ReadOp.PREFIX, prefix)
+        hides_empty = table_of(prefix) in EMPTY_IS_REMOVED
+        return sorted(row for row in merged.rows.items() if row[1] or not hides_empty)
+
+    async def versions(self, prefix: bytes, named: Iterable[bytes] | None = None) -> list[Row]:
+        keys = None if named is None else list(named)
+        prefetch = (
+            Prefetch.NOTHING if self._layout.node in self.replicas(prefix) else Prefetch.BLOCK_LIST
+        )
+        down_to = b""
+        tries = inline_retries = 0
+        while True:
+            merged = await self._read(prefix, ReadOp.VERSIONS, prefix, keys, down_to, int(prefetch))
+            rows = sorted(merged.rows.items())
+            self.prefetched.add(merged.inline.items())
+            current, inline_key = version_history.current_row_keys(prefix, rows)
+            if inline_key is not None and inline_key not in merged.inline and inline_retries < 3:
+                inline_retries += 1  # A newer version has deleted the inline data.
+                prefetch = Prefetch.INLINE
+                continue
+            if cas.must_settle(merged.undecided, current):
+                tries = await self._settle({prefix}, merged.acceptors, tries)
+                continue
+            if merged.covered_to is None or current <= merged.covered_to:
+                return rows
+            down_to = current
+
+    async def lookup_versions(
+        self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
+    ) -> dict[bytes, list[Row]]:
+        """Look up versions of many keys in one request (see core/table/version_history.py).
+
+        Raises QuorumNotReached, or InvalidArgument if the replicas run a release that lacks
+        this operation.
+        """
+        start = in_bucket(Table.OBJECT, bucket)
+        merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
+        return version_history.group_by_object(
+            merged, prefixes + [object_prefix_of(key) for key in keys]
+        )
+
+    def scan(self, start: bytes, end: bytes, pushed_rows: Sequence[Update]) -> QuorumScan:
+        return QuorumScan(
+            functools.partial(self._page, most=_PAGE_ROWS, pushed_rows=pushed_rows), start, end
+        )
+
+    async def push_rows(self, node: NodeId, rows: Sequence[Update]) -> None:
+        await self._rows.push_rows(self._layout.lookup, node, rows)
+
+    async def _page(
+        self, start: bytes, end: bytes, most: int, pushed_rows: Sequence[Update] = ()
+    ) -> tuple[list[Row], bytes | None]:
+        """Return one page of rows from `start`, and the key to continue at."""
+        merged = await self._read_decided(
+            start, ReadOp.RANGE, start, end, most, pushed_rows=pushed_rows
+        )
+        rows = sorted(merged.rows.items())
+        return rows, None if merged.covered_to is None else merged.covered_to + b"\x00"
+
+    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
+        most = min(most, _PAGE_ROWS)
+        merged = await self._read_decided(start, ReadOp.FOLD, start, end, fold, most)
+        runs = runs_of(merged, start, end)
+        # If all replicas agreed, the returned rows already decide every skipped prefix.
+        return await fill_gaps(runs, fold, self._page) if merged.lacking else runs
+
+    async def _read_decided(
+        self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()
+    ) -> MergedRead[NodeId]:
+        tries = 0
+        while (merged := await self._read(at, op, *arguments, pushed_rows=pushed_rows)).undecided:
+            registers = {object_prefix_of(row) for row in merged.undecided}
+            tries = await self._settle(registers, merged.acceptors, tries)
+        return merged
+
+    async def _settle(
+        self, registers: Iterable[bytes], replicas: frozenset[NodeId], tries: int
+    ) -> int:
+        """Resolve the undecided proposals that a read found, so that it can be retried.
+
+        Return the updated number of tries.
+        """
+        if tries == _SETTLE_TRIES_MAX:
+            raise QuorumNotReached("a conditional write stays undecided")
+        await asyncio.gather(*(self.registers.settle(register, replicas) for register in registers))
+        return tries + 1
+
+    async def _counter(self, key: bytes) -> bytes:
+        async def read() -> bytes:
+            lookup = self._layout.lookup
+            responses = await self._rows.read_responses(
+                lookup, _readers(lookup, key), ReadOp.GET, [key]
+            )
+            return highest_counters(one.rows.get(key) for one in responses.values()).encode()
+
+        return await retry_on_new_layout(read, self.pull_layout)
+
+    async def _inline_row(self, key: bytes) -> bytes | None:
+        """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
+        value = self._replica.durable.get(key)
+        if value is None:
+            value = self.prefetched.get(key)
+        if value is not None:
+            return value
+
+        async def read() -> bytes | None:
+            lookup = self._layout.lookup
+            responses = await self._rows.read_responses(
+                lookup, _readers(lookup, key), ReadOp.GET, [key]
+            )
+            found = [one.rows[key] for one in responses.values() if key in one.rows]
+            return found[0] if found else None
+
+        return await retry_on_new_layout(read, self.pull_layout)
+
+    async def _read(
+        self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()
+    ) -> MergedRead[NodeId]:
+        async def read() -> MergedRead[NodeId]:
+            lookup = self._layout.lookup
+            readers, writers = _readers(lookup, at), _writers(lookup, at)
+            return await self._rows.read(
+                lookup, readers, writers, op, *arguments, pushed_rows=pushed_rows
+            )
+
+        return await retry_on_new_layout(read, self.pull_layout)
+
+
+def _writers(lookup: Lookup, key: bytes) -> Sequence[NodeSet]:
+    if is_catalog(key):
+        return lookup.catalog_write_sets()
+    return lookup.write_sets(partition_of_row(key), data=is_placed_with_blocks(key))
+
+
+def _readers(lookup: Lookup, key: bytes) -> NodeSet:
+    readers = lookup.read_set(partition_of_row(key), data=is_placed_with_blocks(key))
+    if readers is None:
+        raise QuorumNotReached("no cluster layout was applied yet")
+    return readers
+
+
+def _alias_timestamp(alias: bytes | None) -> int:
+    return 0 if alias is None else Alias.decode(alias).target.timestamp_us
+
+
+class _OverlayView:
+    """A view with some newer rows laid over it."""
+
+    def __init__(self, view: View, rows: Mapping[bytes, bytes]) -> None:
+        self._view = view
+        self._rows = rows
+
+    def get(self, key: bytes) -> bytes | None:
+        return self._rows.get(key) or self._view.get(key)
+
+    def with_prefix(self, prefix: bytes, most: int | None = None) -> list[tuple[bytes, bytes]]:
+        return self._view.with_prefix(prefix, most)
+
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        return self._view.scan(start, end)
