@@ -12,14 +12,15 @@ inline data, which is always transferred with its version.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Iterable
-from functools import lru_cache
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache, lru_cache
 from typing import Final, NamedTuple
 from zlib import crc32
 
 from blake3 import blake3
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, partition_of_row, table_of
 from garage_lite.core.table.schema import is_catalog
 from garage_lite.core.table.specs import SPECS, SYNCED_TABLES, TableGroup
@@ -37,13 +38,24 @@ class Shard(NamedTuple):
     group: TableGroup
     partition: int
 
-    def ranges(self) -> list[tuple[bytes, bytes]]:
+    def ranges(self) -> Sequence[tuple[bytes, bytes]]:
         """Return the shard's ranges of row keys in ascending order."""
-        at = self.partition
-        return [
-            (bytes((table, at)), ((table << 8) + at + 1).to_bytes(2, "big"))
-            for table in SYNCED_TABLES[self.group]
-        ]
+        return _ranges(self)
+
+
+SHARDS: Final = {
+    group: tuple(Shard(group, partition) for partition in range(PARTITIONS)) for group in TableGroup
+}
+"""Shards by group and partition. Each sync round lists hundreds, which share these instances."""
+
+
+@cache
+def _ranges(shard: Shard) -> Sequence[tuple[bytes, bytes]]:
+    at = shard.partition
+    return tuple(
+        (bytes((table, at)), ((table << 8) + at + 1).to_bytes(2, "big"))
+        for table in SYNCED_TABLES[shard.group]
+    )
 
 
 def shard_of(key: bytes) -> Shard | None:
@@ -118,6 +130,8 @@ class ShardDigest:
 
 
 _BIG_ENDIAN: Final = array("H", [1]).tobytes() == b"\x00\x01"
+_EMPTY: Final = ShardDigest()
+"""The digest that all empty shards share. It is never changed."""
 
 
 class Difference(NamedTuple):
@@ -154,6 +168,11 @@ class DigestCache:
         """Return the shard's digest, or None if it has not been computed."""
         return self._known.get(shard)
 
+    def set_empty(self, shard: Shard) -> ShardDigest:
+        """Record that the shard has no rows, and return its digest."""
+        self._known[shard] = _EMPTY
+        return _EMPTY
+
     def begin(self, shard: Shard) -> None:
         self._partial[shard] = (ShardDigest(), b"")
 
@@ -179,6 +198,8 @@ class DigestCache:
         if shard is None or old == new:
             return
         digest = self._known.get(shard)
+        if digest is _EMPTY:
+            digest = self._known[shard] = ShardDigest()
         if digest is not None:
             digest.change(key, old, new)
         elif shard in self._partial:

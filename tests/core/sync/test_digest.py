@@ -152,7 +152,7 @@ def test_the_ranges_of_a_place_hold_its_rows_and_no_others(
     realm: TableGroup, partition: int
 ) -> None:
     ranges = Shard(realm, partition).ranges()
-    assert ranges == sorted(ranges)
+    assert list(ranges) == sorted(ranges)
     for table in SYNCED_TABLES[realm]:
         for other in {partition, (partition + 1) % 256, (partition - 1) % 256}:
             for own in (b"\x00", b"\xff" * 60):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.quorum import Consistency, quorums
-from garage_lite.core.sync.digest import Shard
+from garage_lite.core.sync.digest import SHARDS, Shard
 from garage_lite.core.sync.recovery import RecoverySources
 from garage_lite.core.table.specs import TableGroup
 
@@ -26,7 +26,9 @@ def nodes_of(lookup: Lookup, shard: Shard) -> list[NodeId]:
 
 def is_replica(lookup: Lookup, node: NodeId, shard: Shard) -> bool:
     """Return whether the node is a replica of the shard in any active layout version."""
-    return any(node in one.nodes for one in replica_sets(lookup, shard))
+    if shard.group is TableGroup.CATALOG:
+        return node in nodes_of(lookup, shard)
+    return lookup.holds(node, shard.partition, data=shard.group is TableGroup.DATA)
 
 
 def shards_of(lookup: Lookup, node: NodeId) -> list[Shard]:
@@ -34,7 +36,7 @@ def shards_of(lookup: Lookup, node: NodeId) -> list[Shard]:
     found = [Shard(TableGroup.CATALOG, 0)] if node in lookup.nodes else []
     for group in (TableGroup.METADATA, TableGroup.DATA):
         partitions = lookup.partitions_of(node, data=group is TableGroup.DATA)
-        found += [Shard(group, partition) for partition in partitions]
+        found += map(SHARDS[group].__getitem__, partitions)
     return found
 
 
@@ -99,7 +101,7 @@ class PushTracker:
 
     def _lacks(self, lookup: Lookup, here: NodeId, shard: Shard) -> bool:
         have = self._done.get(shard, set()) | {here}
-        return any(
-            one.version == self.number and len(have & set(one.nodes)) < handoff_quorum(one.nodes)
-            for one in replica_sets(lookup, shard)
-        )
+        for one in replica_sets(lookup, shard):
+            if one.version == self.number:
+                return len(have.intersection(one.nodes)) < handoff_quorum(one.nodes)
+        return False

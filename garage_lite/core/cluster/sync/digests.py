@@ -62,8 +62,7 @@ class RowDigests:
         digest = self._digests.get(shard)
         if digest is None and shard not in self._computing and self._is_empty(shard):
             self._store.observer = self
-            self._digests.begin(shard)
-            digest = self._digests.finish(shard)
+            digest = self._digests.set_empty(shard)
         return digest
 
     def _is_empty(self, shard: Shard) -> bool:
@@ -155,7 +154,7 @@ class RowDigests:
         before: Callable[[bytes], bytes | None],
     ) -> None:
         for dropped in drops:
-            self._digests.forget(partial(_touches, dropped))
+            self._digests.forget(_touched_by(*dropped))
         for key, value in rows.items():
             if not self._digests.watches(key):
                 continue
@@ -165,5 +164,9 @@ class RowDigests:
                 self._digests.forget(partial(eq, shard_of(key)))
 
 
-def _touches(gone: tuple[bytes, bytes], shard: Shard) -> bool:
-    return any(start < gone[1] and gone[0] < end for start, end in shard.ranges())
+def _touched_by(start: bytes, end: bytes) -> Callable[[Shard], bool]:
+    """Return a predicate for the shards that may have rows with start <= key < end."""
+    if len(start) == len(end) == 2 and int.from_bytes(end) == int.from_bytes(start) + 1:
+        # One partition of one table. Dropping a shard drops such a range for each of its tables.
+        return partial(eq, shard_of(start))
+    return lambda shard: any(low < end and start < high for low, high in shard.ranges())

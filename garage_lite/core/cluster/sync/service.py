@@ -27,10 +27,9 @@ from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.sync.batches import SyncRow, size_of, with_inline
-from garage_lite.core.sync.digest import SLOTS, Shard, ShardDigest, shard_of
+from garage_lite.core.sync.digest import SHARDS, SLOTS, Shard, ShardDigest, shard_of
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import View
-from garage_lite.core.table.specs import TableGroup
 
 DIGESTS: Final = "sync/digests"
 HASHES: Final = "sync/hashes"
@@ -41,7 +40,6 @@ COMPUTE_SECONDS: Final = 5.0
 """How long a response waits for digests to be computed. Slower computations continue in the
 background."""
 _RESPONSES_AT_ONCE: Final = 4
-_TABLE_GROUPS: Final = frozenset(TableGroup)
 
 
 class SyncService:
@@ -153,8 +151,8 @@ class SyncService:
 
 
 def _parse_shard(group: Any, partition: Any) -> Shard:
-    if group in _TABLE_GROUPS and isinstance(partition, int) and 0 <= partition < 256:
-        return Shard(TableGroup(group), partition)
+    if group in SHARDS and isinstance(partition, int) and 0 <= partition < 256:
+        return SHARDS[group][partition]
     raise InvalidArgument("a peer asked for what is no partition")
 
 

@@ -31,10 +31,10 @@ from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.exchange import Comparison
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, Unavailable
-from garage_lite.core.ids import PARTITIONS, NodeId
+from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
-from garage_lite.core.sync.digest import Shard
+from garage_lite.core.sync.digest import SHARDS, Shard
 from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.wire.mux import PeerFailed
@@ -345,7 +345,7 @@ class AntiEntropyWorker:
         if self._strays_checked_at == checked_at:
             return
         held = set(shards_of(lookup, self._node))
-        for shard in _all_shards():
+        for shard in (*SHARDS[TableGroup.METADATA], *SHARDS[TableGroup.DATA]):
             if shard in held:
                 continue
             # the shard may have been assigned here in the meantime
@@ -390,9 +390,3 @@ class AntiEntropyWorker:
 
     def _now_us(self) -> int:
         return self._clock.monotonic_us()
-
-
-def _all_shards() -> Iterable[Shard]:
-    for realm in (TableGroup.METADATA, TableGroup.DATA):
-        for partition in range(PARTITIONS):
-            yield Shard(realm, partition)

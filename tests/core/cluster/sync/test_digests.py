@@ -136,6 +136,35 @@ def test_a_dropped_partition_is_digested_anew(seed: int) -> None:
     run(main(), seed)
 
 
+def test_a_write_to_one_empty_shard_leaves_the_others_empty() -> None:
+    async def main() -> None:
+        store = await open_store(SimFiles())
+        digests = RowDigests(store)
+        await digests.of(PLACE)
+        await digests.of(OTHER)
+        await store.commit([(key(Table.OBJECT, 1), b"x")])
+        assert (await digests.of(PLACE)).encode() == plain(store) != ShardDigest().encode()
+        assert (await digests.of(OTHER)).summary() == ShardDigest().summary()
+        await store.close()
+
+    run(main())
+
+
+def test_a_dropped_range_resets_the_digests_of_all_shards_that_it_touches() -> None:
+    async def main() -> None:
+        store = await open_store(SimFiles())
+        digests = RowDigests(store)
+        await store.commit([(key(Table.OBJECT, n, p), b"x") for n in range(4) for p in (7, 8)])
+        await digests.of(PLACE)
+        await digests.of(OTHER)
+        await store.drop_range(key(Table.OBJECT, 2, 7), key(Table.OBJECT, 2, 8))
+        for shard in (PLACE, OTHER):
+            assert (await digests.of(shard)).encode() == plain(store, shard)
+        await store.close()
+
+    run(main())
+
+
 def hashed(rows: Iterable[tuple[bytes, bytes]], buckets: set[int]) -> dict[bytes, bytes]:
     return {k: row_hash(k, v) for k, v in rows if slot_of(k) in buckets}
 
