@@ -128,14 +128,12 @@ def place(shares: Sequence[DirectoryWeight], present: Placement | None = None) -
     only as former directories. The result is deterministic. Raises ValueError as `quotas` does.
     """
     quota = quotas(shares)
-    if (
-        present is not None
-        and present.ids() <= quota.keys()
-        and present.shares() == {id: count for id, count in quota.items() if count}
-    ):
+    if present is None:
+        return Placement(tuple(_interleaved(quota)), ((),) * SLICES)
+    wanted = {id: count for id, count in quota.items() if count}
+    if present.ids() <= quota.keys() and present.shares() == wanted:
         return present
-    old_primary = present.primary if present else (b"",) * SLICES
-    old_former = present.former if present else ((),) * SLICES
+    old_primary, old_former = present.primary, present.former
     primary: list[bytes | None] = []
     room = dict(quota)
     for id in old_primary:

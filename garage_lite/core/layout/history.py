@@ -97,7 +97,7 @@ class LayoutHistory:
                 continue
             names = version.storage_nodes
             for assignment, needed in _write_quorums(version):
-                for replicas in assignment:
+                for replicas in set(assignment):
                     nodes = frozenset(names[index] for index in replicas)
                     if nodes not in seen:
                         seen.add(nodes)

@@ -6,11 +6,11 @@ Where order matters, the caller supplies a distance function.
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.assign import Assignment
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.quorum import Consistency, quorums
@@ -90,16 +90,22 @@ class Lookup:
 
     def holds(self, node: NodeId, partition: int, *, data: bool = False) -> bool:
         """Return whether `node` is a replica of the partition in any active version."""
-        return any(
-            node in (held.data if data else held.metadata)[partition] for held in self._active
-        )
+        for held in self._active:
+            if node in (held.data if data else held.metadata)[partition]:
+                return True
+        return False
 
     def partitions_of(self, node: NodeId, *, data: bool = False) -> Sequence[int]:
         """Return the partitions that `node` stores in any active version."""
         known = self._partitions.get((node, data))
         if known is None:
-            count = len(self._active[0].metadata) if self._active else 0
-            known = [p for p in range(count) if self.holds(node, p, data=data)]
+            owned = {
+                partition
+                for held in self._active
+                for partition, nodes in enumerate(held.data if data else held.metadata)
+                if node in nodes
+            }
+            known = sorted(owned)
             self._partitions[node, data] = known
         return known
 
@@ -133,13 +139,11 @@ class Lookup:
 def _unpacked(version: LayoutVersion) -> _VersionReplicas:
     names = version.storage_nodes
 
-    @functools.cache
-    def named(held: tuple[int, ...]) -> tuple[NodeId, ...]:
-        return tuple(names[index] for index in held)
+    def named(assignment: Assignment | None) -> tuple[tuple[NodeId, ...], ...]:
+        assert assignment is not None
+        nodes = {held: tuple(names[index] for index in held) for held in set(assignment.replicas)}
+        return tuple(map(nodes.__getitem__, assignment.replicas))
 
-    metadata, data = (
-        tuple(map(named, assignment.replicas))
-        for assignment in (version.metadata, version.data)
-        if assignment is not None
-    )
+    metadata = named(version.metadata)
+    data = metadata if version.data_only is None else named(version.data_only)
     return _VersionReplicas(version, metadata, data)

@@ -228,5 +228,5 @@ def _unpack_assignment(data: list[Any] | None, copies: int) -> Assignment | None
     size, flat = data
     if len(flat) != copies * PARTITIONS:
         raise ValueError("an assignment has a wrong length")
-    replicas = tuple(tuple(flat[start : start + copies]) for start in range(0, len(flat), copies))
+    replicas = tuple(zip(*(flat[rank::copies] for rank in range(copies)), strict=True))
     return Assignment(size, replicas)

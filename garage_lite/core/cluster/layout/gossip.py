@@ -44,6 +44,7 @@ class LayoutGossip:
         self._cluster = cluster
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._encoding: tuple[LayoutHistory, bytes] | None = None
         cluster.endpoints.serve(ENDPOINT, self._on_exchange)
         layout.on_change(self._changed.set)
         layout.on_release(self._changed.set)
@@ -63,7 +64,7 @@ class LayoutGossip:
 
         Raises RPC errors and StorageFailed.
         """
-        mine = self._layout.history.encode()
+        mine = self._encoded()
         reply = await self._call(node, [_digest(mine), None])
         if reply is None:
             self._layout.forked_peers.pop(node, None)
@@ -71,9 +72,16 @@ class LayoutGossip:
         # The peer is still sent this history, and rejects it too.
         with contextlib.suppress(LayoutFork):
             await self._merge_from(node, reply)
-        merged = self._layout.history.encode()
+        merged = self._encoded()
         if merged != reply:
             await self._call(node, [_digest(merged), merged])
+
+    def _encoded(self) -> bytes:
+        """Return the encoded history. It is cached, because every exchange needs it."""
+        history = self._layout.history
+        if self._encoding is None or self._encoding[0] is not history:
+            self._encoding = history, history.encode()
+        return self._encoding[1]
 
     async def _call(self, node: NodeId, payload: list[bytes | None]) -> bytes | None:
         response = await self._cluster.call(
@@ -86,7 +94,7 @@ class LayoutGossip:
     async def _on_exchange(self, request: RpcRequest) -> bytes | None:
         match request.payload:
             case [bytes() as digest, None, *_]:
-                mine = self._layout.history.encode()
+                mine = self._encoded()
                 if _digest(mine) != digest:
                     return mine
                 self._layout.forked_peers.pop(request.peer, None)
