@@ -66,7 +66,7 @@ class ReadLeases:
         while True:
             sets = self._layout.lookup.write_sets(bucket[0])
             nodes = {node for one in sets for node in one.nodes} - {self._cluster.node}
-            await asyncio.gather(*(self._request_lease(node, name) for node in nodes))
+            await asyncio.gather(*(self._request_lease(node, name) for node in sorted(nodes)))
             await asyncio.sleep(RENEW_SECONDS)
 
     async def _request_lease(self, node: NodeId, name: bytes) -> None:

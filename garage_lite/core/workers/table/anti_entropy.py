@@ -374,7 +374,7 @@ class AntiEntropyWorker:
         have it."""
         peers = replica_sets(self._layout.lookup, shard)[-1].nodes
         have = 0
-        for peer in set(peers) & set(self._cluster.peers.connected()):
+        for peer in sorted(set(peers) & set(self._cluster.peers.connected())):
             try:
                 found = await self._exchange.compare(peer, [shard])
                 for theirs in found.differing.values():
