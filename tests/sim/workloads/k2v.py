@@ -211,7 +211,11 @@ class Items:
 
 def _has_its_rows(node: SimNode) -> bool:
     """Until then it answers by the others, and its own failed writes may show at any moment."""
-    return node.running is not None and not node.running.background.is_recovering()
+    if node.running is None:
+        return False
+    background = node.running.background
+    # After a restart, a node also leaves reads to the others until a peer has confirmed its store.
+    return background._recovering.confirmed and not background.is_recovering()
 
 
 async def _agree(run: Run, client: K2vClient, name: Name) -> None:
