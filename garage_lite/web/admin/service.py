@@ -21,13 +21,12 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 from urllib.parse import parse_qsl
 
 from aiohttp import web
-from aiohttp.web_protocol import RequestHandler
 
-from garage_lite.core.limits import HEADER_BYTES_MAX, KIB, MIB
+from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.tracing import Tracer
 from garage_lite.web.admin import manual, openapi
@@ -40,9 +39,12 @@ from garage_lite.web.admin.protocol.auth import METRICS
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, bad_request
 from garage_lite.web.admin.status_page import CONTENT_SECURITY_POLICY, status_page
+from garage_lite.web.http import internals
+from garage_lite.web.http.connection import StrictConnection
+from garage_lite.web.http.fallback import PlainConnection
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
-from garage_lite.web.http.server import check_aiohttp, listen
+from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
 
 log = logging.getLogger("garage_lite.web.admin.endpoint")
@@ -337,7 +339,6 @@ HEADER_SECONDS_MAX: Final = 20
 the end of the keep-alive period."""
 KEEPALIVE_SECONDS: Final = 60
 CONNECTIONS_MAX: Final = 256
-HEADERS_MAX: Final = 100
 STOP_SECONDS: Final = 1.5
 """Shutdown grace period of each port. These ports stop after the client listeners, and a node with
 two of them must stop within ten seconds."""
@@ -345,85 +346,44 @@ UNIX_SOCKET_MODE: Final = 0o220
 """As in Garage. Write permission on the socket allows a process to connect."""
 
 
-class _Connection(BoundedConnection):
-    """A connection that is closed if it does not deliver a complete request in time."""
+class _WebServer(BoundedServer):
+    """A server that closes a connection if it does not deliver a request in time."""
 
-    __slots__ = ("_deadline",)
+    def __init__(self, handler: Handler) -> None:
+        super().__init__(self._serve, CONNECTIONS_MAX)
+        self._handler = handler
+        self._connection_class = StrictConnection if internals.are_usable() else PlainConnection
 
-    def __init__(self, manager: BoundedServer, **settings: Any) -> None:
-        super().__init__(manager, **settings)
-        self._deadline: asyncio.TimerHandle | None = None
+    def __call__(self) -> web.RequestHandler:
+        return self._connection_class(
+            self, keepalive_timeout=KEEPALIVE_SECONDS, lingering_time=1, read_bufsize=64 * KIB
+        )
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        self.expect_request(HEADER_SECONDS_MAX)
+    def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
+        super().connection_made(handler, transport)
+        cast(BoundedConnection, handler).set_deadline(HEADER_SECONDS_MAX)
 
-    def connection_lost(self, exc: BaseException | None) -> None:
-        self.request_arrived()
-        super().connection_lost(exc)
+    async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        connection = cast(BoundedConnection, request.protocol)
+        connection.request_started(request.content)
+        try:
+            return await self._handler(request)
+        finally:
+            connection.request_finished()
+            connection.set_deadline(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)
 
-    def handle_error(
-        self,
-        request: web.BaseRequest,
-        status: int = 500,
-        exc: BaseException | None = None,
-        message: str | None = None,
-    ) -> web.StreamResponse:
+    def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
         """Respond to an unparsable request with an error and close the connection.
 
         Nothing is logged, because any client can send such requests.
         """
         if status >= 500:
-            return super().handle_error(request, status, exc, message)
+            return None
         response = web.Response(
             status=status, text="This is no HTTP request.\n", headers=COMMON_HEADERS
         )
         response.force_close()
         return response
-
-    def expect_request(self, seconds: float) -> None:
-        if self.transport is not None:
-            self._deadline = asyncio.get_running_loop().call_later(seconds, self.force_close)
-
-    def request_arrived(self) -> None:
-        if self._deadline is not None:
-            self._deadline.cancel()
-            self._deadline = None
-
-
-class _WebServer(BoundedServer):
-    """aiohttp's low-level server, with `_Connection` as its protocol."""
-
-    def __call__(self) -> RequestHandler:
-        return _Connection(
-            self,
-            loop=self._loop,
-            access_log=None,
-            auto_decompress=False,
-            keepalive_timeout=KEEPALIVE_SECONDS,
-            lingering_time=1,
-            max_line_size=HEADER_BYTES_MAX,
-            max_field_size=HEADER_BYTES_MAX,
-            max_headers=HEADERS_MAX,
-            read_bufsize=64 * KIB,
-        )
-
-
-def _with_request_deadline(handler: Handler) -> Handler:
-    """Wrap `handler` so that the connection's deadline is suspended during a request and restarted
-    after the response."""
-
-    async def serve(request: web.BaseRequest) -> web.StreamResponse:
-        connection = request.protocol
-        if isinstance(connection, _Connection):
-            connection.request_arrived()
-        try:
-            return await handler(request)
-        finally:
-            if isinstance(connection, _Connection):
-                connection.expect_request(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)
-
-    return serve
 
 
 class HttpPort:
@@ -453,8 +413,7 @@ async def open_port(
 
     `[::]` also accepts IPv4. With a `certificate`, the port accepts only TLS. Raises StartupError.
     """
-    check_aiohttp()
-    web_server = _WebServer(_with_request_deadline(handler), CONNECTIONS_MAX)
+    web_server = _WebServer(handler)
     listener = await listen(web_server, address, certificate)
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)

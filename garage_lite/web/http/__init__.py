@@ -3,7 +3,9 @@ do.
 
     server      listeners: bind, serve, drain and stop
     connection  connection handler with a fast path for complete requests
-    limits      limits on connections, request heads and pipelining
+    fallback    connection handler that uses only aiohttp's public interfaces
+    internals   checks the private names that the fast path needs, to choose between the two
+    limits      limit on connections, and what both handlers share
     request     a parsed request and its connection
     response    responses and the functions that write them
     middleware  request ids, error handling, logging and tracing

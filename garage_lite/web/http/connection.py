@@ -5,27 +5,32 @@ normal path, with a loop per connection and a task and a response object per req
 request on an idle connection skips that: it runs in one task, which writes the response directly to
 the transport. Both paths call `Endpoint.serve`, so they behave the same.
 
-This relies on private names of aiohttp (`_waiter`, `_messages`, `_parser`, `_process_keepalive`,
-`_current_request`, `_reading_paused`, `_buffer_paused`, `_pause_transport_reading`) and of asyncio
-(`max_size`). tests/web/http/test_aiohttp_contract.py pins their expected behaviour.
+This is the only module that uses private names of aiohttp and asyncio. internals.py lists them, and
+fallback.py takes over if one has changed. tests/web/http/test_aiohttp_contract.py pins their
+expected behaviour.
 """
 
 from __future__ import annotations
 
 import asyncio
 from asyncio import selector_events
-from typing import Any, Final
+from typing import Any, Final, cast
 
-from aiohttp.http_parser import RawRequestMessage
-from aiohttp.web_protocol import RequestHandler
+from aiohttp import EMPTY_PAYLOAD, StreamReader
+from aiohttp.http import RawRequestMessage
 
-from garage_lite.core.errors import BadContent, HeadersTooLarge
-from garage_lite.core.limits import CONNECTIONS_MAX, KIB, MIB
-from garage_lite.web.http.limits import BoundedConnection, BoundedServer
+from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.limits import KIB, MIB
+from garage_lite.web.http.limits import (
+    HEAD_BYTES_MAX,
+    HEADER_SECONDS_MAX,
+    BoundedConnection,
+    BoundedServer,
+)
 from garage_lite.web.http.middleware import Endpoint
-from garage_lite.web.http.request import NO_REQUEST_ID, HttpExchange, SentResponse
-from garage_lite.web.http.response import encode_head
+from garage_lite.web.http.request import HttpExchange
 
+WAITING_REQUESTS_MAX: Final = 2
 BODY_RECEIVE_BYTES_MAX: Final = MIB
 """Maximum bytes read from one request body per receive."""
 BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
@@ -35,23 +40,95 @@ _SHRINK_FACTOR: Final = 2
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
 """Receive size shared by all requests in flight. It applies while each share exceeds the
 default."""
-HEADER_SECONDS_MAX: Final = 20
-"""Deadline from the first byte of a request to the end of its headers."""
+_INVALID_HTTP: Final = b"\0"
+"""A byte that is invalid at any position of a request head."""
 
 
-class HttpConnection(BoundedConnection):
+class StrictConnection(BoundedConnection):
+    """A connection with tight limits on request heads and pipelining.
+
+    aiohttp limits the size and number of headers, which still allows 1.6 MB per request and 32
+    pipelined requests. Here, a request head is cut off shortly above the size that any service
+    accepts, and at most two requests are queued.
+    """
+
+    __slots__ = ("_body", "_body_bytes", "_head_bytes")
+
+    def __init__(self, server: BoundedServer, **settings: Any) -> None:
+        super().__init__(server, **settings)
+        self._max_msg_queue_size = WAITING_REQUESTS_MAX
+        self._msg_queue_resume_size = WAITING_REQUESTS_MAX - 1
+        self._body: StreamReader = EMPTY_PAYLOAD
+        """Body stream of the most recent request, unless that request arrived complete."""
+        self._body_bytes = 0
+        """Content-Length of that body, or 0 if it has none."""
+        self._head_bytes = 0
+        """Bytes received since the parser last produced a request or body data."""
+
+    @property
+    def is_idle(self) -> bool:
+        return self._waiter is not None
+
+    @property
+    def body_bytes_left(self) -> int:
+        """The number of upcoming bytes that are known to belong to a body."""
+        return max(0, self._body_bytes - self._body.total_bytes)
+
+    def is_evictable(self, now: float) -> bool:
+        if self.writing_paused or self._force_close or self._close:
+            return self.is_stalled(now)
+        return not self._request_count or (self.is_idle and not self._messages)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._body = EMPTY_PAYLOAD
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        self.heard_at = self._loop.time()
+        requests, body_bytes = self._request_count, self._body.total_bytes
+        super().data_received(data)
+        if self._request_count != requests or self._body.total_bytes != body_bytes:
+            self._head_bytes = 0
+        elif not (self._reading_paused or self._buffer_paused or self._upgraded):
+            self._head_bytes += len(data)
+            if self._head_bytes > HEAD_BYTES_MAX:
+                self.head_is_too_large = True
+                # Invalid input is the only way to make the parser fail, in order with other
+                # requests.
+                super().data_received(_INVALID_HTTP)
+        if self._request_count != requests:
+            self._head_arrived()
+
+    def abort_body(self, body: StreamReader) -> None:
+        """Abort a body that will never complete. Its reader gets IncompleteBody."""
+        self._lingering_time = 0.0
+        body.set_exception(IncompleteBody())
+
+    def _head_arrived(self) -> None:
+        message, body = cast(Any, self._messages[-1])
+        if not self._body.is_eof():
+            # The new message is a parse error inside the previous body, whose reader is not
+            # notified.
+            self.abort_body(self._body)
+        if body.is_eof():
+            self._body, self._body_bytes = EMPTY_PAYLOAD, 0
+        else:
+            length = message.headers.get("Content-Length", "").lstrip("0")
+            self._body, self._body_bytes = body, int(length or 0)
+
+
+class HttpConnection(StrictConnection):
     """A client connection that serves complete requests on the fast path."""
 
-    __slots__ = ("_direct", "_endpoint", "_full", "_header_timer", "_held")
+    __slots__ = ("_direct", "_endpoint", "_full", "_held")
 
-    def __init__(self, manager: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
-        super().__init__(manager, **settings)
+    def __init__(self, server: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
+        super().__init__(server, **settings)
         self._endpoint = endpoint
         self._direct: asyncio.Task[None] | None = None
         self._held: asyncio.Future[None] | None = None
         """The future that aiohttp's loop waits on, hidden from aiohttp during a fast-path
         request."""
-        self._header_timer: asyncio.TimerHandle | None = None
         self._full = False
         """Whether the body buffer was full at the last check."""
 
@@ -69,9 +146,9 @@ class HttpConnection(BoundedConnection):
             if not waiter.done():
                 self._waiter = waiter
         if not self._messages:
-            self._await_headers()
+            self.set_deadline(HEADER_SECONDS_MAX)
             return
-        self._headers_arrived()
+        self.clear_deadline()
         message, payload = self._messages[0]
         if (
             len(self._messages) == 1
@@ -160,20 +237,6 @@ class HttpConnection(BoundedConnection):
         if self._messages and self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
-    def _await_headers(self) -> None:
-        if self._header_timer is None:
-            self._header_timer = self._loop.call_later(HEADER_SECONDS_MAX, self._on_header_timeout)
-
-    def _headers_arrived(self) -> None:
-        if self._header_timer is not None:
-            self._header_timer.cancel()
-            self._header_timer = None
-
-    def _on_header_timeout(self) -> None:
-        self._header_timer = None
-        if self._waiter is not None and not self._waiter.done():
-            self.force_close()
-
     def eof_received(self) -> bool:  # type: ignore[override]
         """Handle the client's half-close. Over TLS, no response can be sent after it."""
         # Wait one loop iteration, so that a request that arrived just before has been started.
@@ -190,7 +253,6 @@ class HttpConnection(BoundedConnection):
             self.transport.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        self._headers_arrived()
         direct = self._direct
         super().connection_lost(exc)
         if direct is not None:
@@ -203,53 +265,8 @@ class HttpConnection(BoundedConnection):
             await asyncio.wait([self._direct], timeout=timeout)
         await super().shutdown(timeout)
 
-    def handle_error(
-        self,
-        request: Any,
-        status: int = 500,
-        exc: BaseException | None = None,
-        message: str | None = None,
-    ) -> Any:
-        """Send an error response for a request that could not be parsed, and close the
-        connection."""
-        error: Exception = BadContent("An error occurred when parsing the HTTP request.")
-        if self.head_is_too_large:
-            error = HeadersTooLarge()
-        reply = self._endpoint.service.error_response(error, request)
-        common = self._endpoint.service.common_headers(NO_REQUEST_ID)
-        head = encode_head(reply, keep_alive=False, common=common)
-        if self.transport is not None:
-            self.transport.write(head + reply.body)
-        return SentResponse(False)
-
 
 def _default_receive_size() -> int:
     """Return asyncio's default receive size in bytes."""
     usual: int = selector_events._SelectorTransport.max_size  # type: ignore[attr-defined]
     return usual
-
-
-class HttpServer(BoundedServer):
-    """aiohttp's low-level server, with `HttpConnection` as its protocol."""
-
-    def __init__(self, endpoint: Endpoint, **settings: Any) -> None:
-        self._endpoint = endpoint
-        self._settings = settings
-        super().__init__(
-            endpoint.serve,
-            CONNECTIONS_MAX,
-            request_factory=HttpExchange,
-            handler_cancellation=True,
-        )
-
-    def pre_shutdown(self) -> None:
-        """Close the idle connections. The others close after their current request.
-
-        A closed connection receives no more data, so closing a busy one would cut off its upload.
-        """
-        for connection in self.connections:
-            if isinstance(connection, HttpConnection) and connection.is_idle:
-                connection.close()
-
-    def __call__(self) -> RequestHandler:
-        return HttpConnection(self, self._endpoint, loop=self._loop, **self._settings)

@@ -1,13 +1,9 @@
 """Limits on the resources that an unauthenticated client can consume on an HTTP port.
 
-aiohttp limits the size and number of headers, which still allows 1.6 MB per request, 32 pipelined
-requests per connection and any number of connections. Here, a request head is cut off shortly above
-the size that any service accepts, at most two requests are queued, and a full port evicts its least
-useful connection.
-
-This relies on private names of aiohttp (`_waiter`, `_messages`, `_request_count`,
-`_max_msg_queue_size`, `_msg_queue_resume_size`, `_reading_paused`, `_buffer_paused`, `_upgraded`,
-`_lingering_time`) and on asyncio's `SSLProtocol`. tests/web/http/test_limits.py exercises them.
+`BoundedServer` limits the number of connections: a full port evicts its least useful one.
+`BoundedConnection` adds a deadline and a small write buffer to each. This module uses only public
+interfaces of aiohttp and asyncio. The limits on request heads and pipelining are in the subclasses
+in connection.py and fallback.py.
 """
 
 from __future__ import annotations
@@ -15,15 +11,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import resource
-from asyncio import sslproto
 from collections import Counter
+from contextlib import suppress
 from typing import Any, Final, cast
 
 from aiohttp import StreamReader, web
-from aiohttp.streams import EMPTY_PAYLOAD
-from aiohttp.web_protocol import RequestHandler
 
-from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
 from garage_lite.web.http.tls import HANDSHAKE_SECONDS, Certificate
 
@@ -31,22 +24,26 @@ log: Final = logging.getLogger("garage_lite.web.connections")
 
 HEAD_BYTES_MAX: Final = 2 * HEADER_BYTES_MAX
 """Maximum size of the request line and headers, or of the trailers of a body."""
-WAITING_REQUESTS_MAX: Final = 2
+HEADERS_MAX: Final = 100
+HEADER_SECONDS_MAX: Final = 20
+"""Deadline from the first byte of a request to the end of its headers."""
 WRITE_BUFFER_BYTES: Final = 16 * KIB
 """Writing a response pauses above this size. The kernel's socket buffer keeps the link busy."""
 STALLED_SECONDS: Final = 5.0
 _FILE_LIMIT_DIVISOR: Final = 8
 """A port may use this fraction (1/n) of the open file limit, which leaves enough for storage."""
 _WARNING_SECONDS: Final = 60.0
-_INVALID_HTTP: Final = b"\0"
-"""A byte that is invalid at any position of a request head."""
 
 
 class BoundedServer(web.Server):
-    """aiohttp's low-level server with a limit on the number of connections."""
+    """aiohttp's low-level server with a limit on the number of connections.
+
+    A subclass creates the connections in `__call__`.
+    """
 
     def __init__(self, handler: Any, connections_max: int, **settings: Any) -> None:
         super().__init__(handler, **settings)
+        self.loop = asyncio.get_running_loop()
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         self._connections_max = min(connections_max, files // _FILE_LIMIT_DIVISOR)
         self._transports: dict[BoundedConnection, asyncio.Transport] = {}
@@ -54,9 +51,13 @@ class BoundedServer(web.Server):
         aborted."""
         self._warn_at = 0.0
 
+    def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
+        """Return the response to a request that aiohttp rejects, or None for aiohttp's own."""
+        return None
+
     def tls_protocol(self, certificate: Certificate) -> asyncio.BaseProtocol:
         """Return the protocol for a new TLS connection, which counts during its handshake too."""
-        return _Tls(self, certificate)
+        return _TlsHandshake(self, certificate)
 
     def enter(self, connection: BoundedConnection, transport: asyncio.BaseTransport) -> None:
         """Register the connection if it is new. At the limit, abort this connection or another."""
@@ -72,8 +73,8 @@ class BoundedServer(web.Server):
         self._transports[connection] = cast(asyncio.Transport, transport)
         if evicted is not None:
             self._transports.pop(evicted).abort()
-            if self._loop.time() >= self._warn_at:
-                self._warn_at = self._loop.time() + _WARNING_SECONDS
+            if self.loop.time() >= self._warn_at:
+                self._warn_at = self.loop.time() + _WARNING_SECONDS
                 port = transport.get_extra_info("sockname")
                 log.warning(
                     "%s has %d connections: each new one ends one", port, self._connections_max
@@ -89,7 +90,7 @@ class BoundedServer(web.Server):
         host with the most connections, so that one host cannot lock out the others. Otherwise
         return `new`.
         """
-        now = self._loop.time()
+        now = self.loop.time()
         candidates = [one for one in self._transports if one.is_evictable(now)]
         if not candidates:
             held = Counter(one.host for one in self._transports)
@@ -98,49 +99,71 @@ class BoundedServer(web.Server):
         return min(candidates, key=lambda one: one.heard_at, default=new)
 
 
-class BoundedConnection(RequestHandler):
+class BoundedConnection(web.RequestHandler):
     """One connection of a `BoundedServer`."""
 
-    __slots__ = (
-        "_body",
-        "_body_bytes",
-        "_head_bytes",
-        "_server",
-        "head_is_too_large",
-        "heard_at",
-        "host",
-    )
+    __slots__ = ("_deadline", "_server", "_writable", "head_is_too_large", "heard_at", "host")
 
-    def __init__(self, manager: BoundedServer, **settings: Any) -> None:
-        super().__init__(manager, **settings)
-        self._max_msg_queue_size = WAITING_REQUESTS_MAX
-        self._msg_queue_resume_size = WAITING_REQUESTS_MAX - 1
-        self._server = manager
-        self._body: StreamReader = EMPTY_PAYLOAD
-        """Body stream of the most recent request, unless that request arrived complete."""
-        self._body_bytes = 0
-        """Content-Length of that body, or 0 if it has none."""
-        self._head_bytes = 0
-        """Bytes received since the parser last produced a request or body data."""
+    def __init__(self, server: BoundedServer, **settings: Any) -> None:
+        super().__init__(
+            server,
+            loop=server.loop,
+            access_log=None,  # type: ignore[arg-type]
+            auto_decompress=False,
+            max_line_size=HEADER_BYTES_MAX,
+            max_field_size=HEADER_BYTES_MAX,
+            max_headers=HEADERS_MAX,
+            **settings,
+        )
+        self._server = server
+        self._deadline: asyncio.TimerHandle | None = None
+        self._writable: asyncio.Future[None] | None = None
         self.head_is_too_large = False
         self.host = ""
-        self.heard_at = self._loop.time()
+        self.heard_at = server.loop.time()
 
     @property
     def is_idle(self) -> bool:
         """Whether the connection is waiting for a request."""
-        return self._waiter is not None
-
-    @property
-    def body_bytes_left(self) -> int:
-        """The number of upcoming bytes that are known to belong to a body."""
-        return max(0, self._body_bytes - self._body.total_bytes)
+        raise NotImplementedError
 
     def is_evictable(self, now: float) -> bool:
         """Return whether the connection has no request, or its client has stopped reading."""
-        if self.writing_paused or self._force_close or self._close:
-            return now - self.heard_at >= STALLED_SECONDS
-        return not self._request_count or (self.is_idle and not self._messages)
+        raise NotImplementedError
+
+    def is_stalled(self, now: float) -> bool:
+        """Return whether the client has neither sent nor read anything for STALLED_SECONDS."""
+        return now - self.heard_at >= STALLED_SECONDS
+
+    def request_started(self, body: StreamReader) -> None:
+        """Called by the server's handler before it serves a request."""
+        self.clear_deadline()
+
+    def request_finished(self) -> None:
+        """Called by the server's handler when it returns."""
+
+    def set_deadline(self, seconds: float) -> None:
+        """Close the connection in `seconds`, unless a deadline is already set."""
+        if self._deadline is None and self.transport is not None:
+            self._deadline = self._server.loop.call_later(seconds, self.force_close)
+
+    def clear_deadline(self) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+            self._deadline = None
+
+    async def wait_writable(self) -> None:
+        """Wait until writing is no longer paused. Raises ConnectionError if the client is gone."""
+        if self.transport is not None and self.writing_paused:
+            self._writable = self._server.loop.create_future()
+            await self._writable
+        if self.transport is None:
+            raise ConnectionResetError("the client has gone")
+
+    def _wake_writer(self) -> None:
+        writable, self._writable = self._writable, None
+        if writable is not None and not writable.done():
+            writable.set_result(None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -148,67 +171,60 @@ class BoundedConnection(RequestHandler):
         self._server.enter(self, transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        self.clear_deadline()
         self._server.leave(self)
-        self._body = EMPTY_PAYLOAD
         super().connection_lost(exc)
+        self._wake_writer()
 
     def resume_writing(self) -> None:
-        self.heard_at = self._loop.time()
+        self.heard_at = self._server.loop.time()
         super().resume_writing()
+        self._wake_writer()
 
-    def data_received(self, data: bytes) -> None:
-        self.heard_at = self._loop.time()
-        requests, body_bytes = self._request_count, self._body.total_bytes
-        super().data_received(data)
-        if self._request_count != requests or self._body.total_bytes != body_bytes:
-            self._head_bytes = 0
-        elif not (self._reading_paused or self._buffer_paused or self._upgraded):
-            self._head_bytes += len(data)
-            if self._head_bytes > HEAD_BYTES_MAX:
-                self.head_is_too_large = True
-                # Invalid input is the only way to make the parser fail, in order with other
-                # requests.
-                super().data_received(_INVALID_HTTP)
-        if self._request_count != requests:
-            self._head_arrived()
-
-    def abort_body(self, body: StreamReader) -> None:
-        """Abort a body that will never complete. Its reader gets IncompleteBody."""
-        self._lingering_time = 0.0
-        body.set_exception(IncompleteBody())
-
-    def _head_arrived(self) -> None:
-        message, body = cast(Any, self._messages[-1])
-        if not self._body.is_eof():
-            # The new message is a parse error inside the previous body, whose reader is not
-            # notified.
-            self.abort_body(self._body)
-        if body.is_eof():
-            self._body, self._body_bytes = EMPTY_PAYLOAD, 0
-        else:
-            length = message.headers.get("Content-Length", "").lstrip("0")
-            self._body, self._body_bytes = body, int(length or 0)
+    def handle_error(self, request: Any, status: int = 500, *args: Any, **kwargs: Any) -> Any:
+        """Let the server respond to a request that could not be parsed or whose handler failed."""
+        response = self._server.error_response(self, request, status)
+        if response is None:
+            return super().handle_error(request, status, *args, **kwargs)
+        return response
 
 
-class _Tls(sslproto.SSLProtocol):
-    """asyncio's TLS protocol, extended to register the socket before the handshake completes."""
+class _TlsHandshake(asyncio.Protocol):
+    """The protocol of a TLS connection until its handshake is complete.
+
+    It registers the socket with the server first. With `create_server(ssl=...)`, a connection
+    could be neither counted nor evicted during its handshake.
+    """
 
     def __init__(self, server: BoundedServer, certificate: Certificate) -> None:
         self._server = server
+        self._certificate = certificate
         self._connection = cast(BoundedConnection, server())
-        super().__init__(
-            asyncio.get_running_loop(),
-            self._connection,
-            certificate.context,
-            cast(Any, None),  # no waiter for the handshake
-            server_side=True,
-            ssl_handshake_timeout=cast(Any, HANDSHAKE_SECONDS),
-        )
+        self._received = b""
+        """Data that was decrypted together with the end of the handshake."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
         self._server.enter(self._connection, transport)
+        self._task = asyncio.create_task(self._handshake(cast(asyncio.Transport, transport)))
 
-    def connection_lost(self, exc: BaseException | None) -> None:
-        self._server.leave(self._connection)
-        super().connection_lost(exc)
+    def data_received(self, data: bytes) -> None:
+        self._received += data
+
+    async def _handshake(self, raw: asyncio.Transport) -> None:
+        secured = None
+        if not raw.is_closing():
+            with suppress(OSError):  # any client can fail a handshake; asyncio closes the socket
+                secured = await self._server.loop.start_tls(
+                    raw,
+                    self,
+                    self._certificate.context,
+                    server_side=True,
+                    ssl_handshake_timeout=HANDSHAKE_SECONDS,
+                )
+        if secured is None or raw.is_closing():
+            self._server.leave(self._connection)
+            return
+        secured.set_protocol(self._connection)
+        self._connection.connection_made(secured)
+        if self._received:
+            self._connection.data_received(self._received)

@@ -7,16 +7,34 @@ protocol are needed. Building the full object costs more than the rest of a smal
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from aiohttp import StreamReader
-from aiohttp.http_parser import RawRequestMessage
+from aiohttp import HttpVersion, StreamReader
 from multidict import CIMultiDictProxy
 
 from garage_lite.web.http.response import Connection
 
 NO_REQUEST_ID: Final = "0" * 16
 """Request id for a request that could not be parsed."""
+
+
+class RequestHead(Protocol):
+    """The request line and headers: the fields of aiohttp's RawRequestMessage that are used."""
+
+    @property
+    def method(self) -> str: ...
+    @property
+    def path(self) -> str: ...
+    @property
+    def version(self) -> HttpVersion: ...
+    @property
+    def headers(self) -> CIMultiDictProxy[str]: ...
+    @property
+    def raw_headers(self) -> tuple[tuple[bytes, bytes], ...]: ...
+    @property
+    def should_close(self) -> bool: ...
+    @property
+    def chunked(self) -> bool: ...
 
 
 class HttpExchange:
@@ -38,7 +56,7 @@ class HttpExchange:
 
     def __init__(
         self,
-        message: RawRequestMessage,
+        message: RequestHead,
         payload: StreamReader,
         protocol: Connection,
         writer: object = None,

@@ -54,7 +54,7 @@ class Connection(Protocol):
     def transport(self) -> asyncio.Transport | None: ...
     @property
     def writing_paused(self) -> bool: ...
-    async def _drain_helper(self) -> None: ...
+    async def wait_writable(self) -> None: ...
 
 
 def encode_head(reply: HttpResponse, *, keep_alive: bool, common: str) -> bytes:
@@ -147,7 +147,7 @@ async def drain(connection: Connection) -> None:
         return
     try:
         async with asyncio.timeout(STALL_SECONDS_MAX):
-            await connection._drain_helper()
+            await connection.wait_writable()
     except TimeoutError as error:
         if connection.transport is not None:  # close() would also wait for the client
             connection.transport.abort()

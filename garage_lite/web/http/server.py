@@ -16,33 +16,33 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-import aiohttp
-from aiohttp import http_parser
+from aiohttp import web
 
-from garage_lite.core.errors import CannotListen, ConfigError, StartupError
-from garage_lite.core.limits import HEADER_BYTES_MAX, KIB
+from garage_lite.core.errors import BadContent, CannotListen, ConfigError, HeadersTooLarge
+from garage_lite.core.limits import CONNECTIONS_MAX, KIB
 from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.net.rpc.sockets import describe_socket_error
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
 from garage_lite.systemd import INHERITED_PREFIX
-from garage_lite.web.http.connection import HttpServer
-from garage_lite.web.http.limits import BoundedServer
+from garage_lite.web.http import fallback, internals
+from garage_lite.web.http.connection import HttpConnection
+from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import Endpoint, Service, TracedService
+from garage_lite.web.http.request import NO_REQUEST_ID, HttpExchange, SentResponse
+from garage_lite.web.http.response import encode_head
 from garage_lite.web.http.tls import Certificate
 
 KEEPALIVE_SECONDS: Final = 120
 LINGER_SECONDS: Final = 5
 """How long the rest of a rejected body is read and discarded, so that the client sees the
 response."""
-HEADERS_MAX: Final = 100
 BACKLOG: Final = 512
 ACCEPTS_PER_ITERATION: Final = 64
 """Maximum connections accepted per loop iteration. Each uses a file descriptor for a few iterations
 before a full listener can evict another connection for it."""
 READ_BUFFER_BYTES: Final = 16 * KIB
 """Reading a body pauses when twice this amount is buffered."""
-_AIOHTTP: Final = (3, 14)
 QUIET_ITERATIONS: Final = 4
 """Loop iterations without a new connection, after which all accepted ones have been registered."""
 CLOSE_ITERATIONS_MAX: Final = 100
@@ -53,17 +53,50 @@ _CANCEL_SECONDS: Final = 0.1
 """Time for the remaining requests to handle their cancellation."""
 
 
-def check_aiohttp() -> None:
-    """Check that aiohttp has its C parser and is the release that connection.py depends on.
+class HttpServer(BoundedServer):
+    """The server of an `Endpoint`. It uses the fast path if it can, and otherwise the fallback."""
 
-    The pure-Python parser has had request smuggling vulnerabilities, and connection.py uses
-    aiohttp's internals. Raises StartupError.
-    """
-    if http_parser.HttpRequestParser.__module__ != "aiohttp._http_parser":
-        raise StartupError("aiohttp came without its C parser; refusing to serve with the other.")
-    version = tuple(int(part) for part in aiohttp.__version__.split(".")[:2])
-    if version != _AIOHTTP:
-        raise StartupError(f"aiohttp {aiohttp.__version__} is not the release this was made for.")
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+        self._fast = internals.are_usable()
+        super().__init__(
+            endpoint.serve if self._fast else partial(fallback.serve, endpoint),
+            CONNECTIONS_MAX,
+            request_factory=HttpExchange if self._fast else None,
+            handler_cancellation=True,
+        )
+
+    def __call__(self) -> web.RequestHandler:
+        settings = {
+            "keepalive_timeout": KEEPALIVE_SECONDS,
+            "lingering_time": LINGER_SECONDS,
+            "read_bufsize": READ_BUFFER_BYTES,
+        }
+        if self._fast:
+            return HttpConnection(self, self._endpoint, **settings)
+        return fallback.PlainHttpConnection(self, **settings)
+
+    def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
+        """Send the service's error for a request that could not be parsed, and close."""
+        error: Exception = BadContent("An error occurred when parsing the HTTP request.")
+        if connection.head_is_too_large:
+            error = HeadersTooLarge()
+        exchange = request if self._fast else fallback.exchange_of(request)
+        reply = self._endpoint.service.error_response(error, exchange)
+        common = self._endpoint.service.common_headers(NO_REQUEST_ID)
+        head = encode_head(reply, keep_alive=False, common=common)
+        if connection.transport is not None:
+            connection.transport.write(head + reply.body)
+        return SentResponse(False)
+
+    def pre_shutdown(self) -> None:
+        """Close the idle connections. The others close after their current request.
+
+        A closed connection receives no more data, so closing a busy one would cut off its upload.
+        """
+        for connection in self.connections:
+            if isinstance(connection, BoundedConnection) and connection.is_idle:
+                connection.close()
 
 
 class HttpListener:
@@ -147,19 +180,8 @@ async def open_listener(
 
     Raises StartupError, in particular CannotListen if an address cannot be bound.
     """
-    check_aiohttp()
     endpoint = Endpoint(service, clock, entropy, log_event)
-    web_server = HttpServer(
-        endpoint,
-        access_log=None,
-        auto_decompress=False,
-        keepalive_timeout=KEEPALIVE_SECONDS,
-        lingering_time=LINGER_SECONDS,
-        max_line_size=HEADER_BYTES_MAX,
-        max_field_size=HEADER_BYTES_MAX,
-        max_headers=HEADERS_MAX,
-        read_bufsize=READ_BUFFER_BYTES,
-    )
+    web_server = HttpServer(endpoint)
     listeners: list[asyncio.Server] = []
     try:
         for address in addresses:
@@ -179,8 +201,9 @@ async def listen(
 ) -> asyncio.Server:
     """Listen on `host:port`, a Unix socket path or an inherited socket.
 
-    Raises ConfigError or CannotListen.
+    Raises StartupError, in particular ConfigError or CannotListen.
     """
+    internals.require_c_parser()
     loop = asyncio.get_running_loop()
     protocol: Callable[[], asyncio.BaseProtocol] = web_server
     if certificate is not None:

@@ -22,6 +22,8 @@ from garage_lite.web.admin.service import HttpPort, serve_admin
 from tests.core.layout.build import GB
 from tests.web.admin.conftest import HERE, TOKEN, Lone
 
+pytestmark = pytest.mark.usefixtures("http_handler")
+
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 
@@ -235,6 +237,7 @@ async def test_too_many_connections_are_turned_away(
     await full.stop()
 
 
+@pytest.mark.parametrize("http_handler", ["fast"], indirect=True)
 async def test_headers_without_end_are_refused_before_it(port: Port) -> None:
     lines = b"".join(b"h%d: %s\r\n" % (number, b"a" * 4000) for number in range(10))
     async with asyncio.timeout(5):

@@ -124,7 +124,6 @@ def test_names_that_are_used_are_there() -> None:
     assert callable(BaseProtocol._pause_transport_reading)
     assert {"_keepalive_timeout", "_next_keepalive_close_time", "_loop"} <= slots
     assert hasattr(HttpRequestParser, "message_consumed")
-    assert inspect.iscoroutinefunction(BaseProtocol._drain_helper)
     for name in ("_process_keepalive", "force_close", "handle_error", "shutdown"):
         assert callable(getattr(RequestHandler, name))
     loop_source = inspect.getsource(RequestHandler.start)

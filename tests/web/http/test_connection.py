@@ -12,7 +12,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import pytest
 import pytest_asyncio
 from aiohttp import http_parser, web
@@ -22,6 +21,7 @@ from garage_lite.core.errors import CannotListen, ConfigError, StartupError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.web.http import connection as http_connection
+from garage_lite.web.http import fallback
 from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.middleware import Endpoint
@@ -30,6 +30,9 @@ from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.service import serve_s3
 from tests.sigv4 import UNSIGNED
 from tests.web.world import S3World, Wire, request_bytes
+
+pytestmark = pytest.mark.usefixtures("http_handler")
+FAST_PATH_ONLY = pytest.mark.parametrize("http_handler", ["fast"], indirect=True)
 
 
 @pytest_asyncio.fixture
@@ -181,6 +184,7 @@ async def test_partial_headers_are_not_waited_for_forever(
     w: S3World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(http_connection, "HEADER_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(fallback, "HEADER_SECONDS_MAX", 0.05)
     wire = await w.wire()
     await asyncio.sleep(0.02)
     await wire.send(b"GET / HTTP/1.1\r\nHost: a\r\n")
@@ -412,14 +416,10 @@ def test_addresses() -> None:
             http_server.split_address(address)
 
 
-def test_only_the_parser_that_was_checked_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
-    http_server.check_aiohttp()
-    monkeypatch.setattr(aiohttp, "__version__", "3.15.0")
-    with pytest.raises(StartupError, match=r"3\.15"):
-        http_server.check_aiohttp()
+async def test_only_the_parser_that_was_checked_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_parser, "HttpRequestParser", http_parser.HttpRequestParserPy)
     with pytest.raises(StartupError, match="C parser"):
-        http_server.check_aiohttp()
+        await http_server.listen(BoundedServer(nobody, 1), "127.0.0.1:0")
 
 
 @pytest.mark.parametrize(
@@ -431,6 +431,7 @@ def test_only_the_parser_that_was_checked_is_used(monkeypatch: pytest.MonkeyPatc
         (9 * MIB, http_connection.BODY_RECEIVE_BYTES_MAX),
     ],
 )
+@FAST_PATH_ONLY
 async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     w: S3World, monkeypatch: pytest.MonkeyPatch, together: int, taken: int | None
 ) -> None:
@@ -444,7 +445,7 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
             sizes.append(transport.max_size)
 
     monkeypatch.setattr(http_connection, "RECEIVE_TOGETHER_BYTES", together)
-    monkeypatch.setattr(http_connection, "HttpConnection", Noted)
+    monkeypatch.setattr(http_server, "HttpConnection", Noted)
     usual = selector_events._SelectorTransport.max_size // 2  # type: ignore[attr-defined]
     monkeypatch.setattr(selector_events._SelectorTransport, "max_size", usual)  # type: ignore[attr-defined]
     wire = await w.wire()

@@ -14,11 +14,12 @@ import pytest
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.web.http import connection as http_connection
 from garage_lite.web.http import limits
+from garage_lite.web.http import server as http_server
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
 from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
-from tests.web.http.test_connection import Gate, signed, until
+from tests.web.http.test_connection import FAST_PATH_ONLY, Gate, signed, until
 from tests.web.http.test_tls import seen
 from tests.web.world import S3World, Wire
 
@@ -26,12 +27,12 @@ PLACES: Final = 4
 LINE: Final = b"x-padding: " + b"a" * 4000 + b"\r\n"
 Connect = Callable[..., Awaitable[Wire]]
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.timeout(60), pytest.mark.usefixtures("http_handler")]
 
 
 @pytest.fixture
 async def w(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[S3World]:
-    monkeypatch.setattr(http_connection, "CONNECTIONS_MAX", PLACES)
+    monkeypatch.setattr(http_server, "CONNECTIONS_MAX", PLACES)
     async with S3World(tmp_path / "node") as world:
         await world.buckets.create_by_key("bucket", world.key.id)
         yield world
@@ -57,6 +58,7 @@ def begun_put(w: S3World) -> bytes:
     return signed(w, "PUT", "/bucket/k", b"12")[:-1]
 
 
+@FAST_PATH_ONLY
 async def test_headers_without_end_are_refused_before_it(connect: Connect) -> None:
     wire = await connect(b"GET / HTTP/1.1\r\n" + 9 * LINE)
     assert (await wire.answer()).code == "RequestHeaderSectionTooLarge"
@@ -64,6 +66,7 @@ async def test_headers_without_end_are_refused_before_it(connect: Connect) -> No
 
 
 @pytest.mark.parametrize("rest", [9 * LINE, b"\x01\r\n"], ids=["endless", "malformed"])
+@FAST_PATH_ONLY
 async def test_bad_trailers_are_refused_at_once(w: S3World, connect: Connect, rest: bytes) -> None:
     head = signed(w, "PUT", "/bucket/k", None, **{"Transfer-Encoding": "chunked"})
     wire = await connect(head + b"1\r\nx\r\n0\r\n")
@@ -81,6 +84,7 @@ async def test_each_request_may_have_big_headers(w: S3World, connect: Connect) -
         assert (await wire.answer()).status == 200
 
 
+@FAST_PATH_ONLY
 async def test_few_requests_wait_and_all_are_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -91,7 +95,7 @@ async def test_few_requests_wait_and_all_are_answered(
             await wire.send(signed(w, "GET", "/"))
             await asyncio.sleep(0.02)
         (connection,) = w.server._web_server.connections
-        assert len(connection._messages) == limits.WAITING_REQUESTS_MAX
+        assert len(connection._messages) == http_connection.WAITING_REQUESTS_MAX
         gate.opened.set()
         assert [(await wire.answer()).status for _ in range(10)] == [200] * 10
         wire.close()

@@ -22,6 +22,8 @@ from garage_lite.web.s3.service import serve_s3
 from tests.web.certificates import make_certificate
 from tests.web.world import S3World
 
+pytestmark = pytest.mark.usefixtures("http_handler")
+
 Pair = tuple[Path, Path]
 
 

@@ -18,6 +18,8 @@ from garage_lite.web.s3.body import stream as web_body
 from tests.sigv4 import UNSIGNED
 from tests.web.world import Answer, S3World, request_bytes
 
+pytestmark = pytest.mark.usefixtures("http_handler")
+
 
 @pytest_asyncio.fixture
 async def w(tmp_path: Path) -> AsyncIterator[S3World]:

@@ -14,6 +14,8 @@ from garage_lite.web.s3.body.aws_chunked import ChunkedVariant
 from tests.web.s3.body.test_aws_chunked import encode
 from tests.web.world import Answer, S3World, request_bytes
 
+pytestmark = pytest.mark.usefixtures("http_handler")
+
 CHUNKS = [b"a" * 70_000, b"b" * 70_000, b"the end"]
 CONTENT = b"".join(CHUNKS)
 CRC32 = base64.b64encode(zlib.crc32(CONTENT).to_bytes(4, "big")).decode()
