@@ -96,7 +96,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "privileged.server",
         "cli.local.privileged",
         "core.net.rpc.sockets",
-        "server.listeners",
+        "server.admin_context",
         "server.main",
         "systemd",
         "web.http.server",

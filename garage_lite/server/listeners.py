@@ -9,33 +9,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import platform
 import signal
-import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from garage_lite import FEATURES, __version__
 from garage_lite.config import Config
-from garage_lite.core.disk.fs.atomic import read_whole
-from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.core.metrics import Counter
-from garage_lite.core.net.lan.port_mapping import PortMapper, Router
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import JSON_API, operations_handler
-from garage_lite.core.store.admin_tokens import AdminTokens
-from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.tasks import in_background
-from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
-from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
 from garage_lite.core.workers.loop_lag import LoopLag
 from garage_lite.core.workers.registry import Workers
 from garage_lite.logs import batching_handler
 from garage_lite.node import Node
+from garage_lite.server.admin_context import admin_context
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
@@ -44,13 +34,12 @@ from garage_lite.web.admin.health import network
 from garage_lite.web.admin.health.monitor import HealthMonitor
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.auth import TokenAuthorizer
-from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import AttachedNode
 from garage_lite.web.console.state.traffic_history import TrafficHistory
-from garage_lite.web.http.server import HttpListener, split_address
+from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
@@ -79,7 +68,7 @@ async def open_listeners(
     They open in this order and close in reverse. Console ports that were already open stay open.
     """
     config = node.config
-    admin = _admin_context(node, mesh)
+    admin = admin_context(node, mesh)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         operations = operations_handler(bound_operations(admin))
@@ -106,36 +95,7 @@ async def open_listeners(
                 console_listeners.listen(address, certificates.get(name))
             )
         await _wait_for_quorum(admin, mesh)
-        listeners: list[HttpListener] = []
-        stop.push_async_callback(drain_concurrently, listeners, node.background)
-        if config.s3_api.api_bind_addr is not None:
-            s3_server = await serve_s3(
-                _s3_context(node),
-                [str(config.s3_api.api_bind_addr)],
-                certificate=certificates.get("s3_api"),
-            )
-            listeners.append(s3_server)
-            _instrument(s3_server, "api_s3", measured, spans)
-            log.info("S3 API listens on %s", config.s3_api.api_bind_addr)
-        if config.s3_web is not None:
-            site_listener = await serve_sites(
-                _site_context(node),
-                [str(config.s3_web.bind_addr)],
-                certificate=certificates.get("s3_web"),
-            )
-            listeners.append(site_listener)
-            _instrument(site_listener, "web", measured, spans)
-            log.info("Websites are served on %s", config.s3_web.bind_addr)
-        if config.k2v_api is not None:
-            k2v_listener = await serve_k2v(
-                _k2v_context(node),
-                [str(config.k2v_api.api_bind_addr)],
-                certificate=certificates.get("k2v_api"),
-            )
-            listeners.append(k2v_listener)
-            _instrument(k2v_listener, "api_k2v", measured, spans)
-            stop.callback(node.k2v.end_polls)
-            log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
+        await _open_client_listeners(stop, node, certificates, measured, spans)
         if admin.port_keeper is not None:
             admin.port_keeper.start(partial(network.is_port_mapping_enabled, admin))
             stop.push_async_callback(admin.port_keeper.stop)
@@ -143,6 +103,47 @@ async def open_listeners(
         watcher.start()
         stop.push_async_callback(watcher.stop)
         yield
+
+
+async def _open_client_listeners(
+    stop: contextlib.AsyncExitStack,
+    node: Node,
+    certificates: Mapping[str, Certificate],
+    measured: MetricSources,
+    spans: SpanExporter | None,
+) -> None:
+    """Open the configured S3, website and K2V listeners, and register their shutdown in `stop`."""
+    config = node.config
+    listeners: list[HttpListener] = []
+    stop.push_async_callback(drain_concurrently, listeners, node.background)
+    if config.s3_api.api_bind_addr is not None:
+        s3_server = await serve_s3(
+            _s3_context(node),
+            [str(config.s3_api.api_bind_addr)],
+            certificate=certificates.get("s3_api"),
+        )
+        listeners.append(s3_server)
+        _instrument(s3_server, "api_s3", measured, spans)
+        log.info("S3 API listens on %s", config.s3_api.api_bind_addr)
+    if config.s3_web is not None:
+        site_listener = await serve_sites(
+            _site_context(node),
+            [str(config.s3_web.bind_addr)],
+            certificate=certificates.get("s3_web"),
+        )
+        listeners.append(site_listener)
+        _instrument(site_listener, "web", measured, spans)
+        log.info("Websites are served on %s", config.s3_web.bind_addr)
+    if config.k2v_api is not None:
+        k2v_listener = await serve_k2v(
+            _k2v_context(node),
+            [str(config.k2v_api.api_bind_addr)],
+            certificate=certificates.get("k2v_api"),
+        )
+        listeners.append(k2v_listener)
+        _instrument(k2v_listener, "api_k2v", measured, spans)
+        stop.callback(node.k2v.end_polls)
+        log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
 
 
 async def drain_concurrently(listeners: Iterable[HttpListener], background: Workers) -> None:
@@ -217,12 +218,6 @@ async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[S
         yield lambda: node_status
 
 
-def _port(address: object) -> int | None:
-    """Return the port of a listen address, or None for a Unix socket or no address."""
-    text = "/" if address is None else str(address)
-    return None if text.startswith("/") else split_address(text)[1]
-
-
 def _console_addresses(config: Config) -> list[tuple[str, str]]:
     """Return the console's listen addresses, each with the section whose certificate applies."""
     found = []
@@ -286,36 +281,6 @@ def _k2v_context(node: Node) -> K2vContext:
     )
 
 
-def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
-    bound = mesh.bound
-    if not isinstance(bound, TcpAddress):
-        return None
-    nonce = node.platform.entropy.token(NONCE_BYTES)
-
-    def router() -> Router | None:
-        host = gateway(node.platform.files)
-        return None if host is None else Router(host, nonce)
-
-    return PortMapper(router, lambda: bound.port)
-
-
-def _access(node: Node) -> TokenAuthorizer:
-    storage, admin = node.storage, node.config.admin
-    return TokenAuthorizer(
-        AdminTokens(
-            storage.tables,
-            node.directory,
-            PasswordHasher(storage.budget),
-            storage.clock,
-            storage.entropy,
-        ),
-        node.platform.clock,
-        admin_token=admin.admin_token,
-        metrics_token=admin.metrics_token,
-        metrics_require_token=admin.metrics_require_token,
-    )
-
-
 def _instrument(
     listener: HttpListener | AdminEndpoint,
     name: str,
@@ -339,63 +304,4 @@ def _measured(node: Node, node_status: StatusSource, spans: SpanExporter | None)
         loop_lag=lag.lags,
         memory_bytes=anonymous_bytes,
         dropped_spans=spans.dropped if spans is not None else Counter("why"),
-    )
-
-
-def _admin_context(node: Node, mesh: Mesh) -> AdminContext:
-    config, files = node.config, node.platform.files
-
-    def metadata_space() -> DiskSpace:
-        directory = config.metadata_dir
-        return DiskSpace(files.free_bytes(directory), files.total_bytes(directory))
-
-    def config_text() -> str:
-        source = config.source
-        content = None if source is None else read_whole(files, source, CONFIG_CHARS_MAX)
-        return "" if content is None else content.decode("utf-8", "replace")
-
-    return AdminContext(
-        facts=NodeFacts(
-            node=node.key.node,
-            hostname=socket.gethostname(),
-            version=__version__,
-            python_version=platform.python_version(),
-            features=FEATURES,
-            region=config.s3_api.s3_region,
-            rpc_address=str((*mesh.published_addresses(), config.rpc_bind_addr)[0]),
-            s3_endpoint=config.s3_api.public_endpoint,
-            s3_path_style=config.s3_api.public_endpoint_path_style,
-            k2v_endpoint=config.k2v_api.public_endpoint if config.k2v_api else None,
-            s3_root_domain=config.s3_api.root_domain,
-            site_root_domain=config.s3_web.root_domain if config.s3_web else None,
-            s3_port=_port(config.s3_api.api_bind_addr),
-            s3_secure=config.s3_api.tls_certificate is not None,
-            site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
-            site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
-        ),
-        clock=node.platform.clock,
-        catalog=node.directory,
-        buckets=node.buckets,
-        keys=node.keys,
-        uploads=node.uploads,
-        storage=node.storage,
-        layout=node.layout,
-        features=node.features,
-        metadata=node.metadata,
-        metadata_space=metadata_space,
-        blocks=node.background.store,
-        workers=node.background.runner,
-        variables=node.background.variables,
-        resync=node.background.resync,
-        scrub=node.background.scrub,
-        drain=node.background.drain,
-        sync_tables=node.background.sync_tables,
-        is_recovering=node.background.is_recovering,
-        is_catching_up=node.background.is_catching_up,
-        cluster=node.cluster,
-        access=_access(node),
-        mesh=mesh,
-        port_keeper=_port_keeper(node, mesh),
-        started_us=node.platform.clock.monotonic_us(),
-        config_text=config_text,
     )

@@ -154,7 +154,7 @@ def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
 
 
 def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
-    files, resync, budget = context.blocks.files, context.resync, context.storage.budget
+    files, resync, budget = context.blocks.files, context.background.resync, context.storage.budget
     rows = context.metadata.status().rows_by_table
     for name, info, value in (
         (

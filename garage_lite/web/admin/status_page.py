@@ -61,7 +61,7 @@ async def status_page(context: AdminContext) -> str:
     facts = context.facts
     tone, sentence, remarks = health_summary(context)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
-    workers = "".join(_worker_row(status) for status in context.workers.status())
+    workers = "".join(_worker_row(status) for status in context.background.runner.status())
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
@@ -91,8 +91,10 @@ def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]]:
         remarks.append(f"Compaction has stopped: {metadata.compaction_error}")
     if context.data_space() is None:
         remarks.append("A data disk does not answer.")
-    if context.resync.persistent_errors:
-        remarks.append(f"{context.resync.persistent_errors} data blocks can't be restored.")
+    if context.background.resync.persistent_errors:
+        remarks.append(
+            f"{context.background.resync.persistent_errors} data blocks can't be restored."
+        )
     if not context.layout.ready:
         return (
             "warn",
@@ -133,7 +135,7 @@ async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
         rows.append(("Objects", f"{totals.objects} ({format_size(totals.total_bytes)})"))
     rows.append(("Data disks", _space_text(context.data_space())))
     rows.append(("Metadata disk", _space_text(context.try_metadata_space())))
-    rows.append(("Blocks to look at", str(context.resync.length)))
+    rows.append(("Blocks to look at", str(context.background.resync.length)))
     return rows
 
 

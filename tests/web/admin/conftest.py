@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import copy
+import dataclasses
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -73,6 +75,15 @@ class Lone:
         return str(made["id"])
 
 
+def with_workers(context: AdminContext, **methods: Any) -> AdminContext:
+    """Return a copy of the context in which these methods of its workers are replaced."""
+    background = copy.copy(context.background)
+    for name, method in methods.items():
+        assert hasattr(background, name)
+        setattr(background, name, method)
+    return dataclasses.replace(context, background=background)
+
+
 @pytest_asyncio.fixture
 async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
     files, entropy = LocalFiles(), SystemEntropy()
@@ -112,15 +123,7 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         features=FeatureGate(layout, NoPeers(), state),
         metadata=disk.store,
         metadata_space=lambda: DiskSpace(7 * GB, 10 * GB),
-        blocks=blocks.store,
-        workers=background.runner,
-        variables=background.variables,
-        resync=background.resync,
-        scrub=background.scrub,
-        drain=background.drain,
-        sync_tables=background.sync_tables,
-        is_recovering=background.is_recovering,
-        is_catching_up=background.is_catching_up,
+        background=background,
         cluster=Cluster.without_peers(HERE),
         access=TokenAuthorizer(
             AdminTokens(tables, directory, PasswordHasher(storage.budget), disk.clock, entropy),

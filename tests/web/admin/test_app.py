@@ -304,7 +304,7 @@ async def test_the_page_of_a_working_node(port: Port) -> None:
 
 async def test_the_page_tells_what_is_wrong(port: Port) -> None:
     await give_role(port.lone)
-    port.lone.context.resync.persistent_errors = 3
+    port.lone.context.background.resync.persistent_errors = 3
     text = html.unescape((await port.ask("GET", "/", headers={}))[1])
     assert "something needs your attention" in text
     assert "3 data blocks can't be restored." in text

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core.errors import NoSuchAccessKey
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import (
     AdminFields,
@@ -32,7 +32,7 @@ class _Changes(NamedTuple):
     create_bucket: bool | None
 
 
-async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
+async def list_keys(context: StoreContext, fields: AdminFields) -> Any:
     now_ms = context.now_ms()
     return [
         {
@@ -46,11 +46,11 @@ async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
+async def list_keys_info(context: StoreContext, fields: AdminFields) -> Any:
     return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
 
 
-def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
+def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
     offset = fields.optional_text("offset") or ""
     limit = fields.query_number("limit")
     fields.end()
@@ -58,7 +58,7 @@ def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
-async def get_key(context: AdminContext, fields: AdminFields) -> Any:
+async def get_key(context: StoreContext, fields: AdminFields) -> Any:
     key_id, search = fields.optional_text("id"), fields.optional_text("search")
     show_secret = fields.query_flag("showSecretKey")
     fields.end()
@@ -68,7 +68,7 @@ async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, key, show_secret=show_secret)
 
 
-async def create_key(context: AdminContext, fields: AdminFields) -> Any:
+async def create_key(context: StoreContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     fields.end()
     name = "Unnamed key" if changes.name is None else changes.name
@@ -78,7 +78,7 @@ async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key.id), show_secret=True)
 
 
-async def import_key(context: AdminContext, fields: AdminFields) -> Any:
+async def import_key(context: StoreContext, fields: AdminFields) -> Any:
     key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
     name = fields.optional_text("name")
     fields.end()
@@ -86,7 +86,7 @@ async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key_id))
 
 
-async def update_key(context: AdminContext, fields: AdminFields) -> Any:
+async def update_key(context: StoreContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     changes = fields.inner("body", _changes) or _Changes(None, False, None, None)
     fields.end()
@@ -99,13 +99,13 @@ async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key.id))
 
 
-async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
+async def delete_key(context: StoreContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     fields.end()
     await context.keys.delete(key.id)
 
 
-def existing_key(context: AdminContext, key_id: str) -> AccessKey:
+def existing_key(context: StoreContext, key_id: str) -> AccessKey:
     """Return the access key with this id. Raises AdminError (NoSuchAccessKey)."""
     key = context.catalog.key(key_id)
     if key is None:
@@ -113,7 +113,7 @@ def existing_key(context: AdminContext, key_id: str) -> AccessKey:
     return key
 
 
-def key_json(context: AdminContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
+def key_json(context: StoreContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "accessKeyId": key.id,
         "created": format_date(key.created_ms),
@@ -160,7 +160,7 @@ def read_permissions(fields: AdminFields) -> Permission:
     return found
 
 
-def _find(context: AdminContext, search: str) -> AccessKey:
+def _find(context: StoreContext, search: str) -> AccessKey:
     try:
         return context.keys.find(search)
     except NoSuchAccessKey as error:

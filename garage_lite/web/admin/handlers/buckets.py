@@ -28,7 +28,7 @@ from garage_lite.web.admin.handlers.bucket_config import (
     read_website,
     website_json,
 )
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
@@ -36,7 +36,7 @@ MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
-async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
+async def list_buckets(context: StoreContext, fields: AdminFields) -> Any:
     return [
         {
             "id": bucket.id.hex(),
@@ -50,7 +50,7 @@ async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
+async def list_buckets_info(context: StoreContext, fields: AdminFields) -> Any:
     shown = []
     for bucket in _page(context, fields, INFO_LIST_MAX):
         shown.append(await bucket_json(context, bucket.id))
@@ -58,7 +58,7 @@ async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
     return shown
 
 
-def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
+def _page(context: StoreContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
     offset = fields.optional_text("offset")
     limit = fields.query_number("limit")
     fields.end()
@@ -67,7 +67,7 @@ def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
-async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
+async def get_bucket(context: StoreContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
     match wanted:
@@ -84,7 +84,7 @@ async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, found)
 
 
-async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
+async def create_bucket(context: StoreContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
     fields.end()
@@ -99,7 +99,7 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     return LocalAlias(key_id, name, fields.inner("allow", read_permissions) or Permission.NONE)
 
 
-async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
+async def update_bucket(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     settings = fields.inner("body", partial(_settings, bucket)) or {}
     fields.end()
@@ -127,13 +127,13 @@ def _quotas(fields: AdminFields) -> list[int | None]:
     return [fields.optional_number("maxSize"), fields.optional_number("maxObjects")]
 
 
-async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
+async def delete_bucket(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     fields.end()
     await context.buckets.delete(bucket.id)
 
 
-async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields) -> Any:
+async def cleanup_incomplete_uploads(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     older_than_ms = fields.number("olderThanSecs") * 1000
     fields.end()
@@ -143,20 +143,20 @@ async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields)
     return {"uploadsDeleted": count}
 
 
-async def allow_key(context: AdminContext, fields: AdminFields) -> Any:
+async def allow_key(context: StoreContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
-async def deny_key(context: AdminContext, fields: AdminFields) -> Any:
+async def deny_key(context: StoreContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.deny(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
 def _permission_change(
-    context: AdminContext, fields: AdminFields
+    context: StoreContext, fields: AdminFields
 ) -> tuple[BucketId, str, Permission]:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key_id = fields.text("accessKeyId")
@@ -167,7 +167,7 @@ def _permission_change(
     return bucket.id, existing_key(context, key_id).id, permissions
 
 
-async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
+async def add_alias(context: StoreContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.add_alias(bucket, name)
@@ -176,7 +176,7 @@ async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
+async def remove_alias(context: StoreContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
         await context.buckets.remove_alias(bucket, name)
@@ -185,7 +185,7 @@ async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-def _alias(context: AdminContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
+def _alias(context: StoreContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
     """Parse an alias request into the bucket id, the alias and, for a local alias, the access key
     id."""
     bucket = existing_bucket(context, fields.text("bucketId"))
@@ -210,7 +210,7 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     return {"read": policy["read"], "list": listed}
 
 
-async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]:
+async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]:
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
     website = bucket.website.value
@@ -242,7 +242,7 @@ async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]
     }
 
 
-def _keys_json(context: AdminContext, bucket: Bucket) -> list[dict[str, Any]]:
+def _keys_json(context: StoreContext, bucket: Bucket) -> list[dict[str, Any]]:
     """Return the access keys that have a permission on the bucket or a local alias for it."""
     names: dict[str, list[str]] = {key_id: [] for key_id, rights in bucket.keys.items() if rights}
     for key_id, name in local_aliases_of(bucket):
@@ -277,7 +277,7 @@ def bucket_id(text: str) -> BucketId:
     return BucketId(found)
 
 
-def existing_bucket(context: AdminContext, text: str) -> Bucket:
+def existing_bucket(context: StoreContext, text: str) -> Bucket:
     """Return the bucket with this id. Raises AdminError."""
     found = bucket_id(text)
     try:
@@ -286,14 +286,14 @@ def existing_bucket(context: AdminContext, text: str) -> Bucket:
         raise _no_such_bucket(text) from error
 
 
-def _by_alias(context: AdminContext, alias: str) -> Bucket:
+def _by_alias(context: StoreContext, alias: str) -> Bucket:
     try:
         return context.catalog.resolve(alias)
     except NoSuchBucket as error:
         raise _no_such_bucket(alias) from error
 
 
-def _by_search(context: AdminContext, search: str) -> Bucket:
+def _by_search(context: StoreContext, search: str) -> Bucket:
     """Find a bucket by global alias, or by a unique id prefix."""
     try:
         return context.catalog.resolve(search)

@@ -81,7 +81,7 @@ def quorum_nodes(context: AdminContext) -> set[NodeId]:
 
 def _is_recovering(context: AdminContext, node: NodeId) -> bool:
     if node == context.facts.node:
-        return context.is_recovering()
+        return context.background.is_recovering()
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"recovering": True}:
             return True
@@ -91,7 +91,7 @@ def _is_recovering(context: AdminContext, node: NodeId) -> bool:
 def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     """Return whether a node is up and reports that it is still receiving its data."""
     if node == context.facts.node:
-        return context.is_catching_up()
+        return context.background.is_catching_up()
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
         case {"catchingUp": True}:
             return node in context.up
@@ -166,12 +166,12 @@ def _node_json(
             "garageVersion": context.facts.version,
             "addr": context.facts.rpc_address,
             "hostname": context.facts.hostname,
-            "resyncQueueLen": context.resync.left,
-            "resyncSecsLeft": context.resync.seconds_left,
+            "resyncQueueLen": context.background.resync.left,
+            "resyncSecsLeft": context.background.resync.seconds_left,
             "alarms": _alarms(context),
         }
         shown |= partitions_json(context)
-        empty = context.drain.empty
+        empty = context.background.drain.empty
     else:
         reported = {} if peer is None else peer_json(peer)
         empty = reported.pop("empty", None)
@@ -187,11 +187,11 @@ async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
-        "resyncQueueLen": context.resync.left,
-        "resyncSecsLeft": context.resync.seconds_left,
-        "empty": context.drain.empty,
-        "recovering": context.is_recovering(),
-        "catchingUp": context.is_catching_up(),
+        "resyncQueueLen": context.background.resync.left,
+        "resyncSecsLeft": context.background.resync.seconds_left,
+        "empty": context.background.drain.empty,
+        "recovering": context.background.is_recovering(),
+        "catchingUp": context.background.is_catching_up(),
         **partitions,
     }
 

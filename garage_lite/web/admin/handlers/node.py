@@ -89,8 +89,8 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
     lines += ["", "Block manager stats:"]
     lines += align_columns(
         [
-            ["  resync queue length:", str(context.resync.length)],
-            ["  blocks with resync errors:", str(context.resync.persistent_errors)],
+            ["  resync queue length:", str(context.background.resync.length)],
+            ["  blocks with resync errors:", str(context.background.resync.persistent_errors)],
             ["  blocks written since the start:", str(counts.written)],
             ["  blocks read since the start:", str(counts.read)],
             ["  corrupt blocks found since the start:", str(counts.corrupted)],
@@ -101,8 +101,8 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
         "tableStats": _table_stats(status.rows_by_table),
         "blockManagerStats": {
             "rcEntries": status.rows_by_table.get(Table.BLOCK_REF, 0),
-            "resyncQueueLen": context.resync.left,
-            "resyncErrors": context.resync.persistent_errors,
+            "resyncQueueLen": context.background.resync.left,
+            "resyncErrors": context.background.resync.persistent_errors,
         },
     }
 
@@ -143,7 +143,7 @@ async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
         inner.end()
         if command not in ("start", "pause", "resume", "cancel"):
             raise Malformed("scrub takes start, pause, resume or cancel")
-        await context.scrub.command(command)
+        await context.background.scrub.command(command)
         return
     launch = _REPAIRS.get(wanted) if isinstance(wanted, str) else None
     if launch is None:
@@ -172,20 +172,22 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
 
 def _launch(context: AdminContext, worker: Worker) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
-    for status in context.workers.status():
+    for status in context.background.runner.status():
         if status.name == worker.name and status.state is not WorkerState.DONE:
             raise bad_request(f"{worker.name} runs already.")
-    context.workers.add(worker)
+    context.background.runner.add(worker)
 
 
 _REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
-    "tables": lambda here: here.sync_tables(),
+    "tables": lambda here: here.background.sync_tables(),
     "blocks": lambda here: _launch(here, BlockRepairWorker(here.blocks)),
     "versions": _quorum_repair(VersionRepair),
     "multipartUploads": _quorum_repair(UploadRepair),
     "blockRefs": _quorum_repair(BlockRefRepair),
-    "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.resync)),
-    "rebalance": lambda here: _launch(here, RebalanceWorker(here.blocks, here.variables)),
+    "blockRc": lambda here: _launch(here, BlockCountRepair(here.blocks, here.background.resync)),
+    "rebalance": lambda here: _launch(
+        here, RebalanceWorker(here.blocks, here.background.variables)
+    ),
     "aliases": _quorum_repair(AliasRepair),
     "clearResyncQueue": lambda here: _launch(here, ClearResyncQueue(here.blocks)),
 }

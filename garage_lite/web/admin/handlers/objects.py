@@ -14,7 +14,7 @@ from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.store.objects.sse_c import OVERHEAD
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
@@ -26,7 +26,7 @@ VERSIONS_MAX: Final = 1000
 """Maximum number of versions shown (the newest ones), and of uploads."""
 
 
-async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
+async def inspect_object(context: StoreContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = fields.text("key")
     fields.end()
@@ -51,7 +51,7 @@ async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
     return {"bucketId": bucket.id.hex(), "key": key, "versions": shown}
 
 
-async def _first_rows(context: AdminContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
+async def _first_rows(context: StoreContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
     """Return the first VERSIONS_MAX rows with this prefix. For an object, these are its newest
     versions."""
     found: list[tuple[bytes, bytes]] = []
@@ -106,7 +106,7 @@ def _with_lists(
 
 
 async def _blocks_json(
-    context: AdminContext, bucket: BucketId, version: ObjectVersion, limit: int
+    context: StoreContext, bucket: BucketId, version: ObjectVersion, limit: int
 ) -> list[dict[str, Any]]:
     overhead = OVERHEAD if version.meta.encryption else 0
     found: list[dict[str, Any]] = []
@@ -121,7 +121,7 @@ async def _blocks_json(
 
 
 async def _add_blocks(
-    context: AdminContext,
+    context: StoreContext,
     bucket: BucketId,
     data: DataId,
     part: int,

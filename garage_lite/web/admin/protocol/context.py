@@ -23,11 +23,7 @@ from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.workers.block.drain import DrainWatch
-from garage_lite.core.workers.block.resync import ResyncQueue
-from garage_lite.core.workers.block.scrub import ScrubWorker
-from garage_lite.core.workers.runtime.runner import WorkerRunner
-from garage_lite.core.workers.runtime.variables import LiveVariables
+from garage_lite.core.workers.registry import Workers
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 
 
@@ -65,33 +61,32 @@ class NodeFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class AdminContext:
-    """Everything that the admin operations use. Each node has one."""
+class StoreContext:
+    """The store's services. The operations on access keys, buckets and objects need no more."""
 
-    facts: NodeFacts
     clock: Clock
     catalog: CatalogCache
     buckets: Buckets
     keys: AccessKeys
     uploads: Uploads
     storage: Storage
+
+    def now_ms(self) -> int:
+        return self.clock.now_us() // 1000
+
+
+@dataclass(frozen=True, slots=True)
+class AdminContext(StoreContext):
+    """The store's services plus the node and its cluster, for all other operations."""
+
+    facts: NodeFacts
     layout: ClusterLayout
     features: FeatureGate
     metadata: MetadataStore
     metadata_space: Callable[[], DiskSpace]
     """Returns the space on the metadata file system. The call is fast."""
-    blocks: BlockStore
-    workers: WorkerRunner
-    variables: LiveVariables
-    resync: ResyncQueue
-    scrub: ScrubWorker
-    drain: DrainWatch
-    sync_tables: Callable[[], None]
-    """Starts anti-entropy for all rows with all peers."""
-    is_recovering: Callable[[], bool]
-    """Whether this node is excluded from some reads until it has recovered all its rows."""
-    is_catching_up: Callable[[], bool]
-    """Whether this node is still receiving rows or blocks that it should store."""
+    background: Workers
+    """The background workers, with their queues and variables."""
     cluster: Cluster
     access: TokenAuthorizer
     """Authorizes HTTP requests."""
@@ -118,8 +113,10 @@ class AdminContext:
         peers = (peer.node for peer in self.mesh.peers()) if self.mesh is not None else ()
         return sorted({*self.up, *self.layout.history.nodes(), *peers})
 
-    def now_ms(self) -> int:
-        return self.clock.now_us() // 1000
+    @property
+    def blocks(self) -> BlockStore:
+        """This node's block store."""
+        return self.background.store
 
     def data_space(self) -> DiskSpace | None:
         """Return the space on the disks of all data directories, counting each disk once. Return

@@ -105,7 +105,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
                 blocks=node.storage.blocks.store,
                 catalog=node.directory,
                 uploads=node.uploads,
-                resync=node.background.resync,
+                background=node.background,
             )
             fields = AdminFields({"blockHashes": [named(lost).hex()]})
             return await purge_blocks(cast(AdminContext, context), fields)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.web.admin.handlers.cluster import health, status_for_peers
 from tests.core.layout.build import GB, node
-from tests.web.admin.conftest import HERE, Lone
+from tests.web.admin.conftest import HERE, Lone, with_workers
 
 ROLE = {"zone": "dc1", "capacity": 256 * GB, "tags": ["home"]}
 
@@ -218,7 +217,7 @@ async def test_feature_levels_are_among_the_details(lone: Lone) -> None:
 
 async def test_a_node_that_is_recovering_counts_for_no_quorum(lone: Lone) -> None:
     await assign(lone)
-    found = health(replace(lone.context, is_recovering=lambda: True))
+    found = health(with_workers(lone.context, is_recovering=lambda: True))
     assert (found.status, found.partitions_quorum, found.storage_nodes_up) == ("unavailable", 0, 1)
 
 
@@ -244,7 +243,7 @@ async def test_a_node_that_was_let_go(lone: Lone) -> None:
         await layout.apply(number)
         await layout.skip_dead(number, [], allow_missing_data=True)
         await layout.merge(layout.history.advanced(node(2), None))
-        await lone.context.drain.work()
+        await lone.context.background.drain.work()
         status = await lone.do("GetClusterStatus", {"details": True})
         (shown,) = (one for one in status["nodes"] if one["id"] == HERE.hex())
         return dict(shown)

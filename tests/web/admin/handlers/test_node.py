@@ -14,7 +14,7 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.table.schema import Update
 from garage_lite.web.admin.operations import OPERATIONS, bound_operations, call
 from tests.core.layout.build import GB, node
-from tests.web.admin.conftest import HERE, Lone
+from tests.web.admin.conftest import HERE, Lone, with_workers
 
 BLOCK = BlockHash(b"\x07" * 32)
 
@@ -156,7 +156,7 @@ async def test_repairs_that_there_are_not(lone: Lone, kind: Any) -> None:
 
 async def test_repair_of_tables_begins_a_round(lone: Lone) -> None:
     begun: list[int] = []
-    context = replace(lone.context, sync_tables=lambda: begun.append(1))
+    context = with_workers(lone.context, sync_tables=lambda: begun.append(1))
     parameters = {"node": "self", "body": {"repairType": "tables"}}
     await call(context, "LaunchRepairOperation", parameters)
     assert begun == [1]

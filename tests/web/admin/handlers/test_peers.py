@@ -19,7 +19,7 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.web.admin.conftest import Lone
+from tests.web.admin.conftest import Lone, with_workers
 from tests.web.admin.schema_check import Checker
 
 
@@ -33,7 +33,7 @@ def beside(lone: Lone, node: MeshNode) -> AdminContext:
 async def test_connect_and_status(lone: Lone) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
-        context.resync._due, context.resync._per_second = 600, 5.0
+        context.background.resync._due, context.background.resync._per_second = 600, 5.0
         told = await status_for_peers(context)
         b.running.publish_fact(STATUS_FACT, lambda: told)
         results = await call(
@@ -71,7 +71,7 @@ async def test_a_peer_that_is_recovering_counts_for_no_quorum(
 ) -> None:
     async with nodes(2) as (a, b):
         context = beside(lone, a)
-        there = replace(context, is_recovering=lambda: recovering)
+        there = with_workers(context, is_recovering=lambda: recovering)
         told = await status_for_peers(there)
         b.running.publish_fact(STATUS_FACT, lambda: told)
         await a.running.connect_to(b.peer)
@@ -90,8 +90,8 @@ async def test_who_catches_up_is_no_whole_copy(
     lone: Lone, here: bool, there: bool, copies: int
 ) -> None:
     async with nodes(2) as (a, b):
-        context = replace(beside(lone, a), is_catching_up=lambda: here)
-        told = await status_for_peers(replace(context, is_catching_up=lambda: there))
+        context = with_workers(beside(lone, a), is_catching_up=lambda: here)
+        told = await status_for_peers(with_workers(context, is_catching_up=lambda: there))
         b.running.publish_fact(STATUS_FACT, lambda: told)
         await a.running.connect_to(b.peer)
         said = {context.facts.node.hex(): here, b.id.hex(): there}

@@ -18,7 +18,7 @@ from garage_lite.web.admin.health.probes import display_name, safety
 from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes, until
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.web.admin.conftest import HERE, Lone, lone
+from tests.web.admin.conftest import HERE, Lone, lone, with_workers
 from tests.web.admin.handlers.test_objects import put
 
 __all__ = ["lone"]
@@ -58,7 +58,7 @@ async def test_a_node_that_gets_its_rows_back_is_no_copy(lone: Lone) -> None:
     role = {"id": HERE.hex(), "zone": "z", "capacity": 10**9, "tags": []}
     await lone.do("UpdateClusterLayout", {"roles": [role]})
     await lone.do("ApplyClusterLayout", {"version": 1})
-    found = safety(replace(lone.context, is_recovering=lambda: True))
+    found = safety(with_workers(lone.context, is_recovering=lambda: True))
     assert (found.least, found.readable, found.writable) == (0, False, False)
 
 
@@ -83,10 +83,10 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
     await lone.context.blocks.files.delete(block)
     assert await kinds(lone) == {}
     await lone.context.blocks.queue_resync(block)
-    assert await lone.context.resync.step()
+    assert await lone.context.background.resync.step()
     # The queue is measured once a minute.
     lone.disk.clock.us += 61_000_000
-    await lone.context.resync.step()
+    await lone.context.background.resync.step()
     (trouble,) = (await kinds(lone)).values()
     assert trouble["kind"] == "blocks_missing" and trouble["detail"]["count"] == 1
     assert trouble["actions"]

@@ -1,0 +1,114 @@
+"""Builds the context of the admin operations from a running node and its configuration."""
+
+from __future__ import annotations
+
+import platform
+import socket
+
+from garage_lite import FEATURES, __version__
+from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.interfaces import gateway
+from garage_lite.core.net.lan.port_mapping import PortMapper, Router
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.store.admin_tokens import AdminTokens
+from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.wire.address import TcpAddress
+from garage_lite.core.wire.discovery.port_mapping import NONCE_BYTES
+from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX
+from garage_lite.node import Node
+from garage_lite.web.admin.protocol.auth import TokenAuthorizer
+from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
+from garage_lite.web.http.server import split_address
+
+
+def admin_context(node: Node, mesh: Mesh) -> AdminContext:
+    """Return the context of the admin operations, without the metrics of the listeners."""
+    config, files = node.config, node.platform.files
+
+    def metadata_space() -> DiskSpace:
+        directory = config.metadata_dir
+        return DiskSpace(files.free_bytes(directory), files.total_bytes(directory))
+
+    def config_text() -> str:
+        source = config.source
+        content = None if source is None else read_whole(files, source, CONFIG_CHARS_MAX)
+        return "" if content is None else content.decode("utf-8", "replace")
+
+    return AdminContext(
+        facts=_node_facts(node, mesh),
+        clock=node.platform.clock,
+        catalog=node.directory,
+        buckets=node.buckets,
+        keys=node.keys,
+        uploads=node.uploads,
+        storage=node.storage,
+        layout=node.layout,
+        features=node.features,
+        metadata=node.metadata,
+        metadata_space=metadata_space,
+        background=node.background,
+        cluster=node.cluster,
+        access=_access(node),
+        mesh=mesh,
+        port_keeper=_port_keeper(node, mesh),
+        started_us=node.platform.clock.monotonic_us(),
+        config_text=config_text,
+    )
+
+
+def _node_facts(node: Node, mesh: Mesh) -> NodeFacts:
+    config = node.config
+    return NodeFacts(
+        node=node.key.node,
+        hostname=socket.gethostname(),
+        version=__version__,
+        python_version=platform.python_version(),
+        features=FEATURES,
+        region=config.s3_api.s3_region,
+        rpc_address=str((*mesh.published_addresses(), config.rpc_bind_addr)[0]),
+        s3_endpoint=config.s3_api.public_endpoint,
+        s3_path_style=config.s3_api.public_endpoint_path_style,
+        k2v_endpoint=config.k2v_api.public_endpoint if config.k2v_api else None,
+        s3_root_domain=config.s3_api.root_domain,
+        site_root_domain=config.s3_web.root_domain if config.s3_web else None,
+        s3_port=_port(config.s3_api.api_bind_addr),
+        s3_secure=config.s3_api.tls_certificate is not None,
+        site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
+        site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
+    )
+
+
+def _port(address: object) -> int | None:
+    """Return the port of a listen address, or None for a Unix socket or no address."""
+    text = "/" if address is None else str(address)
+    return None if text.startswith("/") else split_address(text)[1]
+
+
+def _port_keeper(node: Node, mesh: Mesh) -> PortMapper | None:
+    bound = mesh.bound
+    if not isinstance(bound, TcpAddress):
+        return None
+    nonce = node.platform.entropy.token(NONCE_BYTES)
+
+    def router() -> Router | None:
+        host = gateway(node.platform.files)
+        return None if host is None else Router(host, nonce)
+
+    return PortMapper(router, lambda: bound.port)
+
+
+def _access(node: Node) -> TokenAuthorizer:
+    storage, admin = node.storage, node.config.admin
+    return TokenAuthorizer(
+        AdminTokens(
+            storage.tables,
+            node.directory,
+            PasswordHasher(storage.budget),
+            storage.clock,
+            storage.entropy,
+        ),
+        node.platform.clock,
+        admin_token=admin.admin_token,
+        metrics_token=admin.metrics_token,
+        metrics_require_token=admin.metrics_require_token,
+    )
