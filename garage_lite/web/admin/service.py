@@ -418,10 +418,3 @@ async def open_port(
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)
     return HttpPort(web_server, listener)
-
-
-async def serve_admin(
-    context: AdminContext, address: str, *, certificate: Certificate | None = None
-) -> HttpPort:
-    """Serve the Admin API without the console. See `open_port` for arguments and errors."""
-    return await open_port(AdminEndpoint(context).serve, address, certificate)

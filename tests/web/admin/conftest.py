@@ -38,6 +38,7 @@ from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.service import AdminEndpoint, HttpPort, open_port
 from tests.core.blocks_on_disk import lone_blocks
 from tests.core.layout.build import GB, node
 from tests.core.single_node_sync import lone_sync
@@ -73,6 +74,11 @@ class Lone:
         """The id of a new bucket."""
         made = await self.do("CreateBucket", {"globalAlias": name})
         return str(made["id"])
+
+
+async def serve_admin(context: AdminContext, address: str) -> HttpPort:
+    """Serve the Admin API without the console."""
+    return await open_port(AdminEndpoint(context).serve, address)
 
 
 def with_workers(context: AdminContext, **methods: Any) -> AdminContext:

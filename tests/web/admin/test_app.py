@@ -18,9 +18,9 @@ import pytest_asyncio
 
 from garage_lite.web.admin import service as admin_service
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
-from garage_lite.web.admin.service import HttpPort, serve_admin
+from garage_lite.web.admin.service import HttpPort
 from tests.core.layout.build import GB
-from tests.web.admin.conftest import HERE, TOKEN, Lone
+from tests.web.admin.conftest import HERE, TOKEN, Lone, serve_admin
 
 pytestmark = pytest.mark.usefixtures("http_handler")
 
@@ -229,7 +229,7 @@ async def test_too_many_connections_are_turned_away(
     lone: Lone, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admin_service, "CONNECTIONS_MAX", 0)
-    full = await admin_service.serve_admin(lone.context, "127.0.0.1:0")
+    full = await serve_admin(lone.context, "127.0.0.1:0")
     reader, writer = await asyncio.open_connection("127.0.0.1", full.port)
     async with asyncio.timeout(5):
         assert await reader.read() == b""

@@ -10,8 +10,7 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from garage_lite.web.admin.service import serve_admin
-from tests.web.admin.conftest import Lone
+from tests.web.admin.conftest import Lone, serve_admin
 
 Ask = tuple[str, aiohttp.ClientSession]
 

@@ -58,10 +58,6 @@ class DeclaredBody(NamedTuple):
     digests: frozenset[str] = frozenset()
     """The digests to compute in addition to MD5."""
 
-    @property
-    def checksum_by_header(self) -> bool:
-        return self.value is not None
-
     def check(self, digests: Mapping[str, bytes], trailers: Mapping[str, str]) -> Checksum | None:
         """Verify the computed digests and return the additional checksum to store.
 

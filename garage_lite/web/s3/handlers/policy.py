@@ -41,8 +41,6 @@ ANONYMOUS: Final = VerifiedSignature(AccessKey("-", "", 0), "UNSIGNED-PAYLOAD")
 _READS: Final = frozenset(["GetObject", "HeadObject"])
 _LISTS: Final = frozenset(["HeadBucket", "ListObjects", "ListObjectsV2"])
 _LOCATES: Final = frozenset(["GetBucketLocation"])
-PUBLIC_OPERATIONS: Final = _READS | _LISTS | _LOCATES
-"""The operations that a policy can allow."""
 
 _GET, _LIST, _LOCATE = "s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation"
 _BUCKET_ACTIONS: Final = frozenset([_LIST, _LOCATE])

@@ -14,8 +14,7 @@ import pytest
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.rate_limit import TRIES_MAX
-from garage_lite.web.admin.service import serve_admin
-from tests.web.admin.conftest import TOKEN, Lone
+from tests.web.admin.conftest import TOKEN, Lone, serve_admin
 
 Ask = Any
 """(path, token or None, method) -> (status, body)."""

@@ -18,7 +18,7 @@ import pytest_asyncio
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.handlers.policy import PUBLIC_OPERATIONS
+from garage_lite.web.s3.handlers.policy import _LISTS, _LOCATES, _READS
 from garage_lite.web.s3.protocol.operations import (
     OPERATIONS,
     ROUTES,
@@ -198,7 +198,7 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
         if answer.status != 403:
             assert answer.status == 200, cell
             opened.add(cell.operation.name)
-    assert opened == (set() if caller == "expired" else PUBLIC_OPERATIONS)
+    assert opened == (set() if caller == "expired" else _READS | _LISTS | _LOCATES)
 
 
 # --- what holds on every path
