@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from garage_lite import __version__
+from garage_lite.core.errors import ConfigError
 from garage_lite.core.metrics import Counter
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait
@@ -42,10 +43,13 @@ _SERVER, _INTERNAL, _FAILED = 2, 1, 2
 
 def http_url(sink: str) -> str | None:
     """Return the URL to which spans are posted for a `trace_sink`, or None if it is not an HTTP
-    sink."""
-    parts = urlsplit(sink)
-    if parts.scheme not in ("http", "https") or parts.port == _GRPC_PORT:
-        return None
+    sink. Raises ConfigError if it is malformed."""
+    try:
+        parts = urlsplit(sink)
+        if parts.scheme not in ("http", "https") or parts.port == _GRPC_PORT:
+            return None
+    except ValueError as error:
+        raise ConfigError(f"admin.trace_sink is not a valid URL: {error}") from error
     return sink if parts.path.strip("/") else f"{parts.scheme}://{parts.netloc}{_PATH}"
 
 

@@ -13,6 +13,7 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
+from garage_lite.core.errors import ConfigError
 from garage_lite.core.tracing import Span, Tracer, current, read_traceparent, step
 from garage_lite.server.otlp import QUEUE_SPANS, SpanExporter, http_url, tracing
 from garage_lite.system import SystemClock, SystemEntropy
@@ -142,6 +143,13 @@ def test_where_spans_go() -> None:
     assert http_url("http://otel:4318") == "http://otel:4318/v1/traces"
     assert http_url("https://otel/") == "https://otel/v1/traces"
     assert http_url("http://otel:4318/otlp/v1/traces") == "http://otel:4318/otlp/v1/traces"
+
+
+@pytest.mark.parametrize("sink", ["http://x:abc", "http://x:70000", "http://[::1"])
+async def test_a_malformed_sink_is_a_configuration_error(sink: str) -> None:
+    with pytest.raises(ConfigError, match=r"admin\.trace_sink"):
+        async with tracing(sink, "node", SystemClock(), SystemEntropy()):
+            pytest.fail("the sink was accepted")
 
 
 @pytest.mark.parametrize(
