@@ -150,7 +150,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         log.exception("%s %s failed", request.method, request.path)
         internal_error = AdminError("InternalError", "An internal error; the node's log says more.")
         response = _error_response(internal_error, ctx)
-    if ctx.session is not None or response.status == 303:  # audit authenticated requests only
+    if ctx.session is not None:  # otherwise anyone could push real entries out of the log
         about = request.rel_url.query.get("id", "")
         console.audit.record(request.method, request.path, about, request.remote, response.status)
     if not response.prepared:

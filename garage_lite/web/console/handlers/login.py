@@ -66,6 +66,7 @@ async def start_session(ctx: RequestContext, response: web.StreamResponse) -> No
         await ctx.console.account.end_session(ctx.session.id)
     agent = ctx.request.headers.get("User-Agent", "")
     token = await ctx.console.account.log_in(ctx.request.remote or "", agent)
+    ctx.session = ctx.console.account.session(token)
     response.set_cookie(
         SESSION_COOKIE,
         token,

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
+import aiohttp
+
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.system import SystemClock, SystemEntropy
+from garage_lite.web.admin.service import open_port
+from garage_lite.web.console.app import serve
 from garage_lite.web.console.auth.audit import LINES_MAX, NAME, AuditLog
+from garage_lite.web.console.auth.origin_check import OriginCheck
+from garage_lite.web.console.state.context import Console
 from tests.core.tables_on_disk import TurnedClock
 
 
@@ -43,3 +51,28 @@ async def test_it_is_bounded_and_a_damaged_one_keeps_nobody_out(tmp_path: Path) 
     assert len(lines) == LINES_MAX and lines[0]["status"] == LINES_MAX + 9
     assert (tmp_path / NAME).stat().st_size < 512 * 1024
     assert len(AuditLog(LocalFiles(), str(tmp_path), TurnedClock()).entries()) == LINES_MAX
+
+
+async def test_only_authenticated_requests_are_recorded(tmp_path: Path) -> None:
+    console = Console(LocalFiles(), str(tmp_path), SystemClock(), SystemEntropy(), OriginCheck([]))
+    code = console.account.setup_code()
+    port = await open_port(partial(serve, console), "127.0.0.1:0")
+    url, cookies = f"http://127.0.0.1:{port.port}", aiohttp.CookieJar(unsafe=True)
+    async with aiohttp.ClientSession(url, headers={"Origin": url}, cookie_jar=cookies) as client:
+
+        async def post(path: str, **form: str) -> int:
+            async with client.post(path, data=form, allow_redirects=False) as response:
+                return response.status
+
+        statuses = [
+            await post("/logout"),
+            await post("/setup/claim", code=code, password="a long password"),
+            await post("/logout"),
+            await post("/logout"),
+            await post("/login", password="a long password"),
+        ]
+    await port.stop()
+    await saved(console.audit)
+    assert statuses == [303] * 5
+    actions = [entry["action"] for entry in reversed(console.audit.entries())]
+    assert actions == ["POST /setup/claim", "POST /logout", "POST /login"]
