@@ -20,6 +20,7 @@ from typing import Any, Final, TypeVar
 
 from garage_lite.config import Config, from_table
 from garage_lite.config.secret_files import GlobalFlags
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
@@ -78,6 +79,13 @@ async def _merge(history: LayoutHistory, node: Node) -> None:
 
 async def _first(*waits: asyncio.Future[Any]) -> None:
     await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+
+
+def _ignore_node_error(task: asyncio.Task[Any]) -> None:
+    error = None if task.cancelled() else task.exception()
+    if error is not None and not isinstance(error, GarageLiteError):
+        context = {"message": "A request to a stopped node failed", "exception": error}
+        task.get_loop().call_exception_handler(context)
 
 
 class SimNode:
@@ -162,6 +170,9 @@ class SimNode:
             raise
         if task.done():
             return task.result()
+        # After a clean stop the task runs on and fails, but no client is left to see the error.
+        if not process.dead:
+            task.add_done_callback(_ignore_node_error)
         raise NodeDied
 
     async def stop(self) -> None:
