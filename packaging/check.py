@@ -11,6 +11,8 @@ import argparse
 import runpy
 import sys
 
+import release
+
 CHECKS = (
     "armtest",
     "boardtest",
@@ -20,12 +22,17 @@ CHECKS = (
     "smallboard",
     "updatetest",
 )
+NEED_DEPENDENCIES = ("installtest", "updatetest")
+"""These checks sign updates, for which they import Garage Lite and its dependencies."""
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     parser.add_argument("check", choices=CHECKS)
     name = parser.parse_args(sys.argv[1:2]).check
+    if name in NEED_DEPENDENCIES:
+        # This may restart the program in .venv, so it needs the complete command line.
+        release.with_packages()
     sys.argv = [f"{sys.argv[0]} {name}", *sys.argv[2:]]
     runpy.run_module(f"checks.{name}", run_name="__main__")
 

@@ -355,8 +355,6 @@ def main() -> None:
     parser.add_argument("--suite", choices=SUITES, action="append")
     parser.add_argument("--key", type=Path, help="of the package's updates")
     arguments = parser.parse_args()
-    if arguments.key:
-        release.with_packages()
     roots.require_root()
     absent = environment.ensure_commands({"systemd-nspawn": "systemd-container"})
     if absent:

@@ -43,7 +43,6 @@ def main() -> None:
     parser.add_argument("program", type=Path)
     parser.add_argument("--key", type=Path, required=True, help="of the program's updates")
     arguments = parser.parse_args()
-    release.with_packages()
     program, key = arguments.program.resolve(), arguments.key.resolve()
     with tempfile.TemporaryDirectory(prefix="garage-lite-next-", dir="/var/tmp") as name:
         update = build_next(program, key, Path(name) / "clone")
