@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -23,6 +24,23 @@ APPLICATIONS = {
 }
 """Environments of what the tests drive, and what is listed for each."""
 PYTHON_MIN = (3, 11)
+
+SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+_REPLACE_ARGUMENT = """\
+for word; do
+    shift
+    if [ "$word" = {old} ]; then set -- "$@" {new}; else set -- "$@" "$word"; fi
+done
+PATH=${{PATH#*:}} exec "${{0##*/}}" "$@"
+"""
+SERVICE_WRAPPERS = {
+    "deb-systemd-helper": _REPLACE_ARGUMENT.format(old="enable", new="update-state"),
+    "update-rc.d": _REPLACE_ARGUMENT.format(old="defaults", new="defaults-disabled"),
+    "deb-systemd-invoke": "exit 0\n",
+    "invoke-rc.d": "exit 0\n",
+}
+"""Shell scripts that stand in for the commands with which Debian packages enable and start their
+services. A new service is recorded as disabled, so a later upgrade does not enable it either."""
 
 
 def run(
@@ -54,7 +72,10 @@ def _as_root(command: Sequence[str]) -> list[str] | None:
 
 
 def install_packages(packages: Iterable[str]) -> bool:
-    """Install Debian packages; False when this machine or this user can't. Ends on apt's error."""
+    """Install Debian packages without enabling or starting their services.
+
+    Returns False if this machine has no apt or this user cannot become root. Exits if apt fails.
+    """
     wanted = sorted(set(packages))
     if not wanted:
         return True
@@ -65,8 +86,19 @@ def install_packages(packages: Iterable[str]) -> bool:
         return False
     say(f"installing {' '.join(wanted)}")
     _update_package_lists()
-    run(install)
+    # The wrappers are on the PATH of this one apt run, so there is nothing to restore afterwards.
+    # They are kept in the checkout because /tmp may be mounted noexec.
+    with tempfile.TemporaryDirectory(prefix=".apt-", dir=ROOT) as wrappers:
+        write_service_wrappers(Path(wrappers))
+        run([*install, "-o", f"DPkg::Path={wrappers}:{SYSTEM_PATH}"])
     return True
+
+
+def write_service_wrappers(directory: Path) -> None:
+    """Write SERVICE_WRAPPERS into a directory, which must come first on PATH when they run."""
+    for name, script in SERVICE_WRAPPERS.items():
+        (directory / name).write_text(f"#!/bin/sh\n{script}")
+        (directory / name).chmod(0o755)
 
 
 @functools.cache
