@@ -32,6 +32,7 @@ from typing import Final
 import environment
 from builders import freezing, inventory, packages, repository
 from builders.architectures import ARCHITECTURES, Architecture
+from builders.cache import Cache
 from builders.freezing import Frozen
 from image import imager, images
 
@@ -50,6 +51,11 @@ def main() -> None:
             metavar="FILE|HEX",
             help="public key of who may make updates; without one the program takes none",
         )
+        built.add_argument(
+            "--cache",
+            action="store_true",
+            help="reuse a build root of up to a week ago; for tests, not for releases",
+        )
     apt = products.add_parser("apt")
     listed = products.add_parser("imager")
     listed.add_argument("--url", required=True, help="of the folder with the images")
@@ -63,7 +69,8 @@ def main() -> None:
         product = imager.write(DIST, arguments.url, datetime.datetime.now(datetime.UTC).date())
     else:
         build = PRODUCTS[arguments.product]
-        product = build(ARCHITECTURES[arguments.arch], arguments.update_key or "")
+        cache = Cache() if arguments.cache else None
+        product = build(ARCHITECTURES[arguments.arch], arguments.update_key or "", cache)
     write_checksums(DIST)
     if getattr(arguments, "key", None):
         repository.sign(DIST / "SHA256SUMS", arguments.key)
@@ -78,21 +85,21 @@ def update_key(given: str) -> str:
     return text
 
 
-def build_binary(arch: Architecture, key: str) -> Path:
+def build_binary(arch: Architecture, key: str, cache: Cache | None) -> Path:
     """One executable file, with its inventory beside it."""
-    return _keep_binary(freezing.freeze(arch, key), arch)
+    return _keep_binary(freezing.freeze(arch, key, cache), arch)
 
 
-def build_package(arch: Architecture, key: str) -> Path:
+def build_package(arch: Architecture, key: str, cache: Cache | None) -> Path:
     """The Debian package, and the binary of the same build."""
-    frozen = freezing.freeze(arch, key)
+    frozen = freezing.freeze(arch, key, cache)
     _keep_binary(frozen, arch)
     return packages.build(frozen, arch, DIST)
 
 
-def build_image(arch: Architecture, key: str) -> Path:
+def build_image(arch: Architecture, key: str, cache: Cache | None) -> Path:
     """A disk to flash, with the package of the same build."""
-    return images.build(arch, build_package(arch, key), DIST)
+    return images.build(arch, build_package(arch, key, cache), DIST)
 
 
 def _keep_binary(frozen: Frozen, arch: Architecture) -> Path:

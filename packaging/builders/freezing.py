@@ -7,6 +7,8 @@ gets into the result, so the same tree and the same Debian packages give the sam
 
 from __future__ import annotations
 
+import functools
+import inspect
 import re
 import shutil
 import subprocess
@@ -15,8 +17,9 @@ from typing import Final, NamedTuple
 
 import environment
 from armv7 import compiling
-from builders import bootloader, roots, wheels
+from builders import architectures, bootloader, roots, wheels
 from builders.architectures import Architecture
+from builders.cache import Cache
 
 BUILD: Final = environment.ROOT / "build"
 DEBIAN_PACKAGES: Final = (
@@ -35,13 +38,33 @@ class Frozen(NamedTuple):
     """The system it was frozen in."""
 
 
-def freeze(arch: Architecture, update_key: str = "") -> Frozen:
-    """Build both forms anew; they take updates signed by this key. Ends this program when
-    something fails."""
+def freeze(arch: Architecture, update_key: str = "", cache: Cache | None = None) -> Frozen:
+    """Build the single file and the folder. Both accept updates signed with `update_key`.
+
+    With a cache, the build root is reused; the program is always frozen again. Exits on failure.
+    """
     roots.require_root()
     work = BUILD / arch.debian
     shutil.rmtree(work, ignore_errors=True)
     root = work / "root"
+    prepare = functools.partial(_prepare_root, root, arch, work)
+    if cache is None:
+        prepare()
+    else:
+        roots.ensure_emulation(arch)
+        cache.restore_or_make(root, f"build-root-{arch.debian}", _root_inputs(), prepare)
+    return run_pyinstaller(root, update_key)
+
+
+def _root_inputs() -> list[str | Path]:
+    """What a build root is made from: the mirror, the locks, the patch and the code that builds."""
+    modules = (architectures, bootloader, compiling, roots, wheels)
+    code = [Path(__file__), *(Path(inspect.getfile(module)) for module in modules)]
+    return [roots.mirror(), *sorted(wheels.LOCK.glob("*.txt")), bootloader.PATCH, *code]
+
+
+def _prepare_root(root: Path, arch: Architecture, work: Path) -> None:
+    """Make a Debian root with Python, the locked wheels, and PyInstaller with our bootloader."""
     compiled = compiling.PACKAGES if arch.debian == "armhf" else ()
     roots.make_root(root, arch, [*DEBIAN_PACKAGES, *(compiling.HEADERS if compiled else ())])
     run = root / "opt" / "run"
@@ -53,7 +76,6 @@ def freeze(arch: Architecture, update_key: str = "") -> Frozen:
     tools = root / "opt" / "tools"
     wheels.install("tools", PYINSTALLER_NEEDS, arch, tools)
     shutil.copytree(pyinstaller, tools / "PyInstaller")
-    return run_pyinstaller(root, update_key)
 
 
 def run_pyinstaller(root: Path, update_key: str = "") -> Frozen:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
 import json
 import os
 import re
@@ -31,6 +32,7 @@ import environment
 import release
 from builders import freezing, repository, roots
 from builders.architectures import ARCHITECTURES
+from builders.cache import Cache
 from selftest import family
 
 SUITES: Final = ("bookworm", "trixie")
@@ -324,12 +326,20 @@ def _require(holds: bool, what: str) -> None:
         raise Failure(what)
 
 
-def try_on(suite: str, package: Path, key: Path | None) -> None:
-    """The whole life of the package on one release of Debian. `key`: signs its updates."""
+def try_on(suite: str, package: Path, key: Path | None, cache: Cache | None) -> None:
+    """Run all checks on one Debian release. Without a `key` to sign them, skip the updates."""
     arch = ARCHITECTURES[package.stem.rpartition("_")[2]]
     with tempfile.TemporaryDirectory(prefix="garage-lite-install-") as name:
         root = Path(name) / suite
-        roots.make_root(root, arch, PACKAGES, suite=suite, variant="minbase")
+        make = functools.partial(
+            roots.make_root, root, arch, PACKAGES, suite=suite, variant="minbase"
+        )
+        if cache is None:
+            make()
+        else:
+            roots.ensure_emulation(arch)
+            inputs = (roots.mirror(), *PACKAGES, Path(roots.__file__))
+            cache.restore_or_make(root, f"{suite}-{arch.debian}", inputs, make)
         shutil.copy(repacked(package, Path(name), "0.0.1"), root / "opt" / "older.deb")
         shutil.copy(package, root / "opt" / "newer.deb")
         offered = Path(name) / "offered"
@@ -354,13 +364,15 @@ def main() -> None:
     parser.add_argument("package", type=Path)
     parser.add_argument("--suite", choices=SUITES, action="append")
     parser.add_argument("--key", type=Path, help="of the package's updates")
+    parser.add_argument("--cache", action="store_true", help="reuse a Debian of up to a week ago")
     arguments = parser.parse_args()
     roots.require_root()
     absent = environment.ensure_commands({"systemd-nspawn": "systemd-container"})
     if absent:
         raise SystemExit("systemd-nspawn is not here and can't be installed")
+    cache = Cache() if arguments.cache else None
     for suite in arguments.suite or SUITES:
-        try_on(suite, arguments.package.resolve(), arguments.key)
+        try_on(suite, arguments.package.resolve(), arguments.key, cache)
     print(f"{arguments.package.name} installs, upgrades and goes as it should")
 
 
