@@ -1,22 +1,20 @@
 #!/usr/bin/env python3
-"""From a bare checkout to a running node, or to a tested tree, in one command.
+"""Run a node, or test the tree, from a fresh checkout.
 
     python3 packaging/bootstrap.py run
-    python3 packaging/bootstrap.py test [arguments of pytest]
+    python3 packaging/bootstrap.py test [--long [PART,...]] [arguments for pytest]
 
-`run` starts a node on loopback, on the configuration that is built in, and stays in the
-foreground; `test` installs the real S3 clients and runs every check. Standard library only; how
-things get installed is in `environment.py`.
+`run` starts a node on loopback with the built-in configuration and stays in the foreground. `test`
+runs the standard tier of the tests, or with `--long` the long tier; see `testrun.py`. Both first
+install what they need (see `environment.py`), so this script imports only the standard library.
 """
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import http.client
 import os
 import secrets
-import shutil
 import signal
 import subprocess
 import sys
@@ -30,38 +28,8 @@ READY_SECONDS_MAX = 60
 S3_PORT, ADMIN_PORT = 3900, 3903
 REGION = "garage"
 ENDPOINT = f"http://127.0.0.1:{S3_PORT}"
-"""As in the configuration that is built in, which a node without a config file runs on."""
+"""The S3 endpoint of the built-in configuration, which a node uses if it has no config file."""
 BUCKET = "first-bucket"
-
-CLIENT_PACKAGES = {
-    "apt-ftparchive": "apt-utils",
-    "chromium": "chromium",
-    "curl": "curl",
-    "docker-registry": "docker-registry",
-    "duplicity": "duplicity",
-    "faketime": "faketime",
-    "fish": "fish",
-    "fusermount3": "fuse3",
-    "git": "git",
-    "gpg": "gnupg",
-    "miniupnpd": "miniupnpd-nftables",
-    "nft": "nftables",
-    "node": "nodejs",
-    "npm": "npm",
-    "rclone": "rclone",
-    "restic": "restic",
-    "ruby": "ruby",
-    "s3cmd": "s3cmd",
-    "s3fs": "s3fs",
-    "sfdisk": "fdisk",
-    "zsh": "zsh",
-}
-"""Command: Debian package, of the S3 clients and other programs that the tests drive."""
-
-CLIENT_LIBRARIES = ("python3-boto3", "ruby-aws-sdk-s3")
-"""Debian packages without a command: what duplicity speaks S3 with, and Mastodon's SDK."""
-
-_NO_BYTECODE = "PYTHONDONTWRITEBYTECODE"
 
 
 class Credentials(NamedTuple):
@@ -70,23 +38,51 @@ class Credentials(NamedTuple):
 
 
 def main() -> None:
+    verb, long_parts, pytest_arguments = parse_arguments(sys.argv[1:])
+    if verb == "run":
+        sys.exit(serve())
+    import testrun  # imports from tests/, which `run` must work without
+
+    sys.exit(testrun.run(long_parts, pytest_arguments))
+
+
+def parse_arguments(words: list[str]) -> tuple[str, list[str], list[str]]:
+    """The verb, the chosen parts of the long tier, and the arguments for pytest."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     verbs = parser.add_subparsers(dest="verb", required=True)
-    verbs.add_parser("run", help="install what is needed and start a node")
-    verbs.add_parser("test", help="install what the tests need and run them all")
-    arguments, rest = parser.parse_known_args()
-    if arguments.verb == "test":
-        sys.exit(test(rest))
-    if rest:
+    verbs.add_parser("run", help="start a node").set_defaults(long=[])
+    test = verbs.add_parser(
+        "test",
+        help="check format, lint and types, and run the standard tier of the tests",
+        epilog="Other arguments go to pytest. A named file or folder runs whatever its tier.",
+        allow_abbrev=False,
+    )
+    test.add_argument(
+        "--long",
+        nargs="?",
+        const="long",
+        default=[],
+        type=_long_parts,
+        metavar="PART,...",
+        help="run the long tier instead, or only these parts of it (README.md lists them)",
+    )
+    arguments, rest = parser.parse_known_args(words)
+    if rest and arguments.verb == "run":
         parser.error(f"unknown arguments: {' '.join(rest)}")
-    sys.exit(serve())
+    return arguments.verb, arguments.long, rest
 
 
-# --- run
+def _long_parts(names: str) -> list[str]:
+    import testrun
+
+    try:
+        return testrun.parse_long_parts(names)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def serve() -> int:
-    """Start a node and tell how to use it; returns its exit status once it has ended."""
+    """Start a node, print how to use it, and return its exit status."""
     for own in (os.environ.get("GARAGE_CONFIG_FILE"), "/etc/garage.toml"):
         if own and Path(own).exists():
             raise SystemExit(f"{own} is there: start the node it describes: garage-lite server")
@@ -110,7 +106,7 @@ def serve() -> int:
             "GARAGE_DEFAULT_BUCKET": BUCKET,
         },
     )
-    # Hand it on and wait; a terminal's Ctrl-C reaches the node by itself too, which is no harm.
+    # Forward these signals. Ctrl-C in a terminal also reaches the node directly, which is harmless.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: node.terminate())
     while node.poll() is None and not _answers():
@@ -124,7 +120,7 @@ def serve() -> int:
 
 
 def _credentials(path: Path) -> Credentials:
-    """The key made on the first start, kept beside the data where only its owner reads it."""
+    """Read the access key from `path`. On the first start, create it with mode 0600."""
     if path.exists():
         pairs = dict(
             line.removeprefix("export ").split("=", 1) for line in path.read_text().splitlines()
@@ -144,7 +140,7 @@ def _credentials(path: Path) -> Credentials:
 
 
 def _answers() -> bool:
-    """Whether the S3 door answers (it refuses us, unsigned as we are: that is an answer)."""
+    """Whether the S3 port responds. A refusal of this unsigned request counts as a response."""
     connection = http.client.HTTPConnection("127.0.0.1", S3_PORT, timeout=2)
     try:
         connection.request("GET", "/")
@@ -156,10 +152,10 @@ def _answers() -> bool:
 
 
 def _welcome(credentials: Credentials, file: Path) -> str:
-    """What the newcomer needs next. The secret goes to a terminal alone, never into a log."""
+    """The getting-started text. It shows the secret key only on a terminal, never in a log."""
     secret = credentials.secret_key if sys.stdout.isatty() else f"in {file}"
     key = '"$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"'
-    # Without this header curl of Debian 12 signs no content hash, which S3 wants.
+    # S3 requires this header, and Debian 12's curl does not add it.
     unsigned = "-H x-amz-content-sha256:UNSIGNED-PAYLOAD"
     curl = f"curl -fsS --aws-sigv4 aws:amz:{REGION}:s3 {unsigned} --user {key}"
     return f"""
@@ -182,45 +178,6 @@ Store a file and read it back:
 
 Ctrl-C stops the node; its data stay in {file.parent}
 """
-
-
-# --- test
-
-
-def test(arguments: list[str]) -> int:
-    """Every check, in the order in which they are quick; ends with pytest's closing line."""
-    absent = environment.ensure_commands(CLIENT_PACKAGES)
-    absent += environment.ensure_libraries(CLIENT_LIBRARIES)
-    if absent:
-        environment.say(f"not here and not installable by this user: {', '.join(absent)}")
-    python = environment.ensure_venv(["test"])
-    environment.ensure_applications()
-    if shutil.which("npm"):
-        _ensure_node_packages()
-    bin_directory = python.parent
-    environment.run([bin_directory / "ruff", "format", "--check", "--quiet", "."])
-    environment.run([bin_directory / "ruff", "check", "."])
-    environment.run([bin_directory / "mypy"])
-    command = [str(bin_directory / "pytest"), "-n", "2", "--dist", "worksteal", *arguments]
-    # Set on some machines, it makes each of the hundreds of nodes and commands that the tests
-    # start compile the whole package anew.
-    settings = {name: text for name, text in os.environ.items() if name != _NO_BYTECODE}
-    return subprocess.run(
-        command, cwd=environment.ROOT, env=settings, stdin=subprocess.DEVNULL
-    ).returncode
-
-
-def _ensure_node_packages() -> None:
-    """The JavaScript SDK beside its test, as its package.json names it."""
-    directory = environment.ROOT / "tests" / "clients" / "node"
-    fingerprint = hashlib.sha256((directory / "package.json").read_bytes()).hexdigest()
-    stamp = directory / "node_modules" / ".installed"
-    if stamp.exists() and stamp.read_text() == fingerprint:
-        return
-    environment.say("installing the JavaScript SDK")
-    quiet = ("--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error")
-    environment.run(["npm", "install", *quiet], cwd=directory)
-    stamp.write_text(fingerprint)
 
 
 if __name__ == "__main__":

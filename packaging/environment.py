@@ -1,6 +1,6 @@
-"""What a machine needs before anything of ours can run: Debian packages and a virtual environment.
+"""Installs Debian packages and virtual environments.
 
-Standard library only: it runs on a Debian 12 whose python3 has neither pip nor venv yet.
+It imports only the standard library, so it runs on a Debian 12 that has neither pip nor venv yet.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ APPLICATIONS = {
     ROOT / ".venv-applications": ROOT / "packaging" / "applications.txt",
     ROOT / ".venv-generators": ROOT / "packaging" / "generators.txt",
 }
-"""Environments of what the tests drive, and what is listed for each."""
+"""Virtual environments for the applications that the tests run, and their requirements files."""
 PYTHON_MIN = (3, 11)
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -46,8 +46,10 @@ services. A new service is recorded as disabled, so a later upgrade does not ena
 def run(
     command: Sequence[str | Path], *, cwd: Path = ROOT, settings: Mapping[str, str] | None = None
 ) -> None:
-    """Run a command to its end, its output shown on stderr; ends this program if it fails.
-    `settings` are its environment variables, else it has ours."""
+    """Run a command with its output on stderr, and exit if it fails.
+
+    `settings` replaces the environment variables that the command would inherit.
+    """
     words = [str(word) for word in command]
     status = subprocess.run(
         words, cwd=cwd, env=settings, stdin=subprocess.DEVNULL, stdout=sys.stderr
@@ -57,12 +59,12 @@ def run(
 
 
 def say(line: str) -> None:
-    """Progress, kept off stdout: that belongs to what was asked for."""
+    """Print progress on stderr, because stdout is reserved for results."""
     print(line, file=sys.stderr, flush=True)
 
 
 def _as_root(command: Sequence[str]) -> list[str] | None:
-    """The command as the superuser runs it; None when we can't become one without a password."""
+    """The command, with sudo if needed. None if becoming root would need a password."""
     if os.geteuid() == 0:
         return list(command)
     sudo = shutil.which("sudo")
@@ -88,7 +90,8 @@ def install_packages(packages: Iterable[str]) -> bool:
     _update_package_lists()
     # The wrappers are on the PATH of this one apt run, so there is nothing to restore afterwards.
     # They are kept in the checkout because /tmp may be mounted noexec.
-    with tempfile.TemporaryDirectory(prefix=".apt-", dir=ROOT) as wrappers:
+    (ROOT / "build").mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=ROOT / "build") as wrappers:
         write_service_wrappers(Path(wrappers))
         run([*install, "-o", f"DPkg::Path={wrappers}:{SYSTEM_PATH}"])
     return True
@@ -103,14 +106,16 @@ def write_service_wrappers(directory: Path) -> None:
 
 @functools.cache
 def _update_package_lists() -> None:
-    """Once a run: it is the slow part."""
+    """Run `apt-get update`, at most once per process because it is slow."""
     os.environ["DEBIAN_FRONTEND"] = "noninteractive"
     run(_as_root(["apt-get", "-qq", "update"]) or [])
 
 
 def ensure_commands(packages: Mapping[str, str]) -> list[str]:
-    """Install the package of each command that is absent ({command: package}); returns the
-    commands that are still absent because packages can't be installed here."""
+    """Install the package of each missing command, given as {command: package}.
+
+    Returns the commands that are still missing because packages cannot be installed here.
+    """
     absent = [command for command in packages if not shutil.which(command)]
     if install_packages(packages[command] for command in absent):
         return [command for command in absent if not shutil.which(command)]
@@ -131,21 +136,22 @@ def _installed(package: str) -> bool:
     return done.stdout.endswith(" installed")
 
 
-def _fingerprint(extras: Sequence[str]) -> str:
+def _fingerprint() -> str:
     """Changes whenever what pip would install might change."""
     parts = [(ROOT / "pyproject.toml").read_bytes(), sys.version.encode(), str(ROOT).encode()]
-    return hashlib.sha256(b"\0".join([*parts, ",".join(sorted(extras)).encode()])).hexdigest()
+    return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
 
 def ensure_venv(extras: Sequence[str] = ()) -> Path:
-    """The interpreter of `.venv`, with the tree and these extras installed. Quick when it is
-    already so."""
+    """Install the tree and these extras into `.venv` if needed, and return its interpreter."""
     if sys.version_info < PYTHON_MIN:
         raise SystemExit(f"Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer is needed")
     python = VENV / "bin" / "python"
     stamp = VENV / f"installed-{'-'.join(sorted(extras)) or 'run'}"
-    fingerprint = _fingerprint(extras)
-    if python.exists() and stamp.exists() and stamp.read_text() == fingerprint:
+    fingerprint = _fingerprint()
+    # An environment with extras also has everything that is needed without them.
+    stamps = [stamp] if extras else list(VENV.glob("installed-*"))
+    if python.exists() and any(s.exists() and s.read_text() == fingerprint for s in stamps):
         return python
     _ensure_pip(VENV)
     say("installing Python packages")
@@ -156,14 +162,17 @@ def ensure_venv(extras: Sequence[str] = ()) -> Path:
 
 
 def ensure_applications() -> None:
-    """The programs that the tests drive and that PyPI has, in environments of their own: what
-    they need never meets what we need. They are listed whole, so pip resolves nothing."""
+    """Install the applications from PyPI that the tests run.
+
+    They get separate environments, so their dependencies cannot conflict with ours. The
+    requirements files list every dependency, so pip resolves nothing.
+    """
     for directory, listing in APPLICATIONS.items():
         ensure_listed(directory, listing)
 
 
 def ensure_listed(directory: Path, listing: Path) -> None:
-    """A virtual environment with exactly what a requirements file lists."""
+    """Make a virtual environment with the packages that a requirements file lists."""
     stamp = directory / "installed"
     listed = listing.read_text()
     if stamp.exists() and stamp.read_text() == listed:
@@ -176,7 +185,7 @@ def ensure_listed(directory: Path, listing: Path) -> None:
 
 
 def _ensure_pip(directory: Path) -> None:
-    """A virtual environment there, made anew unless it works."""
+    """Create a virtual environment in `directory`, unless it already has a working one."""
     if _works(directory / "bin" / "python"):
         return
     missing = importlib.util.find_spec("ensurepip") is None

@@ -1,14 +1,20 @@
-"""Settings for every test: how hard hypothesis looks.
+"""Settings for all tests: the choice of a tier, and the Hypothesis profiles.
 
-The default profile is the same on every run, so that a red CI can be repeated; `deep` (choose it
-with HYPOTHESIS_PROFILE=deep) draws anew each time and looks much longer.
+`pytest` runs the standard tier, `pytest PATH` runs every test under that path, and `--tier=NAMES`
+selects tiers or parts in both cases. tests/tiers.py has the rules.
+
+The default Hypothesis profile draws the same examples on every run, so that a failure in CI can be
+reproduced. HYPOTHESIS_PROFILE=deep draws many more, and different ones each time.
 """
 
 from __future__ import annotations
 
 import os
 
+import pytest
 from hypothesis import HealthCheck, settings
+
+from tests import tiers
 
 settings.register_profile(
     "ci",
@@ -27,3 +33,54 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
+
+_ALL_TEST_IDS = pytest.StashKey[list[str]]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        metavar="NAMES",
+        help=f"comma-separated: standard, long, all, {', '.join(tiers.LONG_PARTS)}",
+    )
+    parser.addoption(
+        "--force-timeout",
+        type=int,
+        metavar="SECONDS",
+        help="like --timeout, but also for tests that set their own",
+    )
+
+
+def _selected_tiers(config: pytest.Config) -> list[str]:
+    default = "all" if config.args_source is not config.ArgsSource.TESTPATHS else tiers.STANDARD
+    try:
+        return tiers.expand(config.getoption("tier") or default)
+    except ValueError as error:
+        raise pytest.UsageError(str(error)) from None
+
+
+def pytest_report_header(config: pytest.Config) -> str:
+    return f"tiers: {', '.join(_selected_tiers(config))}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
+    """Keep the tests of the selected tiers, in the order of the parts."""
+    config.stash[_ALL_TEST_IDS] = [item.nodeid for item in items]
+    selected = _selected_tiers(config)
+    by_tier: dict[str, list[pytest.Item]] = {name: [] for name in tiers.RULES}
+    for item in items:
+        by_tier[tiers.tier_of(item.nodeid)].append(item)
+    if config.getoption("tier") or selected == [tiers.STANDARD]:
+        items[:] = [item for name in selected for item in by_tier.pop(name)]
+        config.hook.pytest_deselected(items=[item for rest in by_tier.values() for item in rest])
+    if seconds := config.getoption("force_timeout"):
+        for item in items:
+            item.add_marker(pytest.mark.timeout(seconds), append=False)
+    return (yield)
+
+
+@pytest.fixture(scope="session")
+def collected_test_ids(pytestconfig: pytest.Config) -> list[str]:
+    """The id of every test that this run collected, including those that it deselected."""
+    return pytestconfig.stash[_ALL_TEST_IDS]

@@ -1,0 +1,271 @@
+"""The test command, `bootstrap.py test`: install what a tier needs, then run its stages.
+
+The standard tier is format, lint, types and one pytest run. The long tier is the checks of the
+binary and the Debian package, and the remaining tests. tests/tiers.py assigns the tests to tiers.
+This module imports only the standard library, because it runs before anything is installed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import IO, Final, NamedTuple
+
+import environment
+from builders import freezing, packages
+from environment import ROOT, VENV
+
+sys.path.append(str(ROOT))
+from tests import tiers
+
+
+class Requirements(NamedTuple):
+    commands: dict[str, str]
+    """Programs that the tests run, and the Debian package of each."""
+    libraries: tuple[str, ...] = ()
+    """Debian packages that have no command to look for."""
+    applications: bool = False
+    """Whether the tests need the applications from PyPI (`environment.APPLICATIONS`)."""
+    node_modules: bool = False
+    """Whether the tests need the npm packages: the JavaScript SDK, or axe-core for the browser."""
+
+
+COMMON_COMMANDS: Final = {
+    "curl": "curl",
+    "git": "git",
+    "ip": "iproute2",
+    "mkfs.ext4": "e2fsprogs",
+    "openssl": "openssl",
+}
+_BROWSER: Final = {"chromium": "chromium", "node": "nodejs", "npm": "npm"}
+
+REQUIREMENTS: Final = {
+    tiers.STANDARD: Requirements({**_BROWSER, "rclone": "rclone"}, node_modules=True),
+    "mutants": Requirements({}),
+    "simulator": Requirements({}),
+    "cluster": Requirements(
+        {
+            "faketime": "faketime",
+            "miniupnpd": "miniupnpd-nftables",
+            "nft": "nftables",
+            "rclone": "rclone",
+        }
+    ),
+    "power-cuts": Requirements({}),
+    "browser": Requirements(_BROWSER, node_modules=True),
+    "applications": Requirements(
+        {
+            "docker-registry": "docker-registry",
+            "duplicity": "duplicity",
+            "fish": "fish",
+            "fusermount3": "fuse3",
+            "gpg": "gnupg",
+            "node": "nodejs",
+            "npm": "npm",
+            "rclone": "rclone",
+            "restic": "restic",
+            "ruby": "ruby",
+            "s3cmd": "s3cmd",
+            "s3fs": "s3fs",
+            "zsh": "zsh",
+        },
+        # duplicity uses boto3 for S3, and Mastodon uses the Ruby SDK.
+        libraries=("python3-boto3", "ruby-aws-sdk-s3"),
+        applications=True,
+        node_modules=True,
+    ),
+    # The builders install their own tools.
+    "packages": Requirements({"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}),
+    "slow": Requirements({}),
+}
+"""What each tier or part needs in addition to COMMON_COMMANDS."""
+
+BACKGROUND_TIMEOUT_SECONDS: Final = 3600
+"""Per test. A test at the lowest priority may get almost no processor time for many minutes."""
+
+
+def run(long_parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
+    """Run these parts of the long tier, or the standard tier if there are none.
+
+    Returns the exit status. If everything passes, the output ends with pytest's closing line.
+    """
+    # With this set, each of the hundreds of processes that the tests start would compile the
+    # whole package again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    with _stage("Python environment"):
+        environment.ensure_venv(["test"])
+    if not long_parts:
+        _check_source()
+    with _stage("programs for the tests"):
+        _install(long_parts or named_tiers(pytest_arguments) or [tiers.STANDARD])
+    if long_parts:
+        return _run_long_tier(long_parts, pytest_arguments)
+    return _start(_pytest(*pytest_arguments)).wait()
+
+
+def parse_long_parts(names: str) -> list[str]:
+    """The parts that `--long` was given. Raises ValueError for an unknown name."""
+    if not set(names.split(",")) <= {"long", *tiers.LONG_PARTS}:
+        raise ValueError(f"choose from {', '.join(tiers.LONG_PARTS)}")
+    return tiers.expand(names)
+
+
+def named_tiers(pytest_arguments: Iterable[str]) -> set[str]:
+    """The tiers and parts of the tests that these arguments name by path or with --tier=."""
+    named: set[str] = set()
+    for argument in pytest_arguments:
+        file, separator, test = argument.partition("::")
+        path = Path(os.path.normpath(ROOT / file))
+        if argument.startswith("--tier="):
+            with contextlib.suppress(ValueError):  # pytest will report it
+                named.update(tiers.expand(argument.removeprefix("--tier=")))
+        elif path == ROOT:
+            named.update(tiers.RULES)
+        elif path.is_relative_to(ROOT / "tests"):
+            named |= tiers.tiers_under(f"{path.relative_to(ROOT)}{separator}{test}")
+    return named
+
+
+@contextlib.contextmanager
+def _stage(name: str) -> Iterator[None]:
+    """Print how long a stage took, and how much CPU time the processes that it waited for used."""
+    started, before = time.monotonic(), os.times()
+    try:
+        yield
+    finally:
+        after = os.times()
+        cpu = after.children_user + after.children_system
+        cpu -= before.children_user + before.children_system
+        environment.say(f"--- {name}: {time.monotonic() - started:.1f} s ({cpu:.1f} s of CPU)")
+
+
+def _check_source() -> None:
+    for name, tool, *arguments in (
+        ("format", "ruff", "format", "--check", "."),
+        ("lint", "ruff", "check", "."),
+        ("types", "mypy"),
+    ):
+        with _stage(name):
+            environment.run([VENV / "bin" / tool, *arguments])
+
+
+def _install(names: Iterable[str]) -> None:
+    """Install what these tiers or parts need, as far as this user can."""
+    needs = [REQUIREMENTS[name] for name in names]
+    commands = dict(COMMON_COMMANDS)
+    for each in needs:
+        commands |= each.commands
+    absent = environment.ensure_commands(commands)
+    absent += environment.ensure_libraries(name for each in needs for name in each.libraries)
+    if absent:
+        environment.say(f"missing, and this user cannot install them: {', '.join(absent)}")
+    if any(each.applications for each in needs):
+        environment.ensure_applications()
+    if any(each.node_modules for each in needs) and shutil.which("npm"):
+        _ensure_node_modules()
+
+
+def _ensure_node_modules() -> None:
+    directory = ROOT / "tests" / "clients" / "node"
+    fingerprint = hashlib.sha256((directory / "package.json").read_bytes()).hexdigest()
+    stamp = directory / "node_modules" / ".installed"
+    if stamp.exists() and stamp.read_text() == fingerprint:
+        return
+    environment.say("installing npm packages")
+    quiet = ("--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error")
+    environment.run(["npm", "install", *quiet], cwd=directory)
+    stamp.write_text(fingerprint)
+
+
+def long_tier_commands(
+    parts: Sequence[str], pytest_arguments: Sequence[str]
+) -> tuple[list[str], list[str] | None]:
+    """The pytest command for the foreground, and the one for the background, if any.
+
+    Tests with real processes spend much of their time waiting. The CPU-bound parts fill those gaps
+    from a second pytest run at the lowest priority, where they do not delay the other tests. With
+    extra arguments there is only one run, because options such as --junitxml would conflict.
+    """
+    cpu_bound = [part for part in parts if part in tiers.CPU_BOUND_PARTS]
+    others = [part for part in parts if part not in cpu_bound]
+    if pytest_arguments or not cpu_bound or not others:
+        return _pytest(f"--tier={','.join(parts)}", *pytest_arguments), None
+    # Workers take whole files, in order, so each module's browser or cluster starts only once.
+    foreground = _pytest(f"--tier={','.join(others)}", "--dist=loadfile", "--no-loadscope-reorder")
+    background = _pytest(
+        f"--tier={','.join(cpu_bound)}", f"--force-timeout={BACKGROUND_TIMEOUT_SECONDS}"
+    )
+    return foreground, ["nice", "-n", "19", *background]
+
+
+def _run_long_tier(parts: Sequence[str], pytest_arguments: Sequence[str]) -> int:
+    """Run all of these parts, even if one fails."""
+    foreground, background = long_tier_commands(parts, pytest_arguments)
+    failed = []
+    with tempfile.TemporaryFile() as log, contextlib.ExitStack() as cleanup:
+        if background:
+            environment.say("CPU-bound parts run in the background; their output comes last")
+            process = _start(background, log)
+            cleanup.callback(_interrupt, process)
+        if "packages" in parts:
+            try:
+                _check_packages()
+            except SystemExit as failure:
+                environment.say(str(failure))
+                failed.append("the binary or the Debian package")
+        if status := _start(foreground).wait():
+            failed.append(f"pytest (status {status})")
+        if background:
+            with _stage("waiting for the background tests"):
+                status = process.wait()
+            log.seek(0)
+            print(log.read().decode(errors="replace"), end="", flush=True)
+            if status:
+                failed.append(f"pytest in the background (status {status})")
+    if failed:
+        environment.say(f"FAILED: {', '.join(failed)}")
+    return 1 if failed else 0
+
+
+def _check_packages() -> None:
+    """Build the binary and the Debian package for amd64, and test both. Exits on failure."""
+    python, scripts, dist = VENV / "bin" / "python", ROOT / "packaging", ROOT / "dist"
+    version = freezing.version()
+    with tempfile.TemporaryDirectory() as directory:
+        key = Path(directory) / "release.key"
+        with _stage("build"):
+            environment.run([python, scripts / "release.py", "key", key])
+            options = ("--arch=amd64", "--cache", f"--update-key={key}.pub")
+            environment.run([python, scripts / "build.py", "deb", *options])
+        with _stage("self-test of the binary"):
+            binary = dist / f"garage-lite-{version}-amd64"
+            environment.run([python, scripts / "selftest.py", binary])
+        with _stage("install test of the package"):
+            package = dist / f"garage-lite_{packages.debian_version(version)}_amd64.deb"
+            options = ("--suite=bookworm", "--cache", f"--key={key}")
+            environment.run([python, scripts / "check.py", "installtest", *options, package])
+
+
+def _pytest(*arguments: str) -> list[str]:
+    """A pytest command. Later arguments override the defaults."""
+    defaults = ("-n", "auto", "--dist=worksteal", "--durations=15")
+    return [str(VENV / "bin" / "pytest"), *defaults, *arguments]
+
+
+def _start(command: Sequence[str], log: IO[bytes] | None = None) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+
+def _interrupt(process: subprocess.Popen[bytes]) -> None:
+    """Stop a pytest run, if it is still going, in the way that also stops its workers."""
+    process.send_signal(signal.SIGINT)
+    process.wait()

@@ -1,0 +1,151 @@
+"""Every test belongs to exactly one tier or part, and CI runs all of them."""
+
+import os
+import shutil
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+import bootstrap
+import testrun
+from tests import tiers
+
+ROOT = Path(__file__).parent.parent
+
+
+def pytest_output(directory, *arguments):
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *arguments]
+    return subprocess.check_output(command, cwd=directory, text=True)
+
+
+@pytest.fixture(scope="module")
+def all_test_ids(pytestconfig, collected_test_ids):
+    """The ids of the whole suite. Collecting them is slow, so use this run's if it has them all."""
+    partial = any(pytestconfig.getoption(name, None) for name in ("lf", "ignore", "ignore_glob"))
+    if pytestconfig.args_source is pytestconfig.ArgsSource.TESTPATHS and not partial:
+        return collected_test_ids
+    lines = pytest_output(ROOT, "--collect-only", "-q", "--tier=all").splitlines()
+    return [line for line in lines if "::" in line]
+
+
+def test_every_rule_decides_the_tier_of_some_test(all_test_ids):
+    used = {tiers.deciding_rule(test_id) for test_id in all_test_ids}
+    assert not set(tiers.TIER_OF_RULE) - used, "renamed or removed: update tests/tiers.py"
+
+
+def test_no_rule_is_listed_twice():
+    counts = Counter(rule for rules in tiers.RULES.values() for rule in rules)
+    assert [rule for rule, count in counts.items() if count > 1] == []
+
+
+@pytest.mark.parametrize(
+    ("test_id", "tier"),
+    [
+        ("tests/test_new.py::test_a", "standard"),
+        ("tests/cluster/test_new.py::test_a[b/c::d]", "cluster"),
+        ("tests/cluster_new/test_new.py::test_a", "standard"),
+        ("tests/e2e/test_wizard.py::test_a", "standard"),
+        ("tests/e2e/test_wizard_ways.py::test_a", "browser"),
+    ],
+)
+def test_the_most_specific_rule_decides(test_id, tier):
+    assert tiers.tier_of(test_id) == tier
+
+
+def test_every_tier_and_part_has_its_requirements():
+    assert set(testrun.REQUIREMENTS) == set(tiers.RULES)
+
+
+def test_named_tests_get_the_requirements_of_their_parts():
+    assert testrun.named_tiers(["-x", "-k", "wizard"]) == set()
+    assert testrun.named_tiers(["./tests/e2e/"]) == {"standard", "browser"}
+    assert testrun.named_tiers([f"{ROOT}/tests/cluster/test_new.py::test_a"]) == {"cluster"}
+    assert testrun.named_tiers(["--tier=long"]) == set(tiers.LONG_PARTS)
+
+
+@pytest.fixture
+def small_suite(tmp_path):
+    """A suite with the real conftest.py and one test in each tier and part."""
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
+    for name in ("__init__.py", "conftest.py", "tiers.py"):
+        shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
+    rules = {f"tests/test_all.py::test_in[{part}]": part for part in tiers.LONG_PARTS}
+    with (tmp_path / "tests" / "tiers.py").open("a") as file:
+        file.write(f"TIER_OF_RULE = {rules}\n")
+    (tmp_path / "tests" / "test_all.py").write_text(
+        f"import pytest\n@pytest.mark.parametrize('tier', {list(tiers.RULES)})\n"
+        "def test_in(tier): pass\n"
+    )
+    return tmp_path
+
+
+def tiers_that_ran(suite, *arguments):
+    lines = pytest_output(suite, *arguments, "-rp").splitlines()
+    return sorted(line.partition("[")[2][:-1] for line in lines if line.startswith("PASSED"))
+
+
+def test_the_commands_of_both_tiers_together_run_every_test_once(small_suite):
+    ran = tiers_that_ran(small_suite, "-n1")
+    assert ran == ["standard"]
+    _, parts, arguments = bootstrap.parse_arguments(["test", "--long"])
+    for command in testrun.long_tier_commands(parts, arguments):
+        ran += tiers_that_ran(small_suite, *command[command.index("auto") + 1 :], "-n1")
+    assert sorted(ran) == sorted(tiers.RULES)
+
+
+def test_a_named_file_runs_completely(small_suite):
+    assert tiers_that_ran(small_suite, "tests/test_all.py", "-n1") == sorted(tiers.RULES)
+
+
+@pytest.mark.parametrize(
+    ("words", "parts", "arguments"),
+    [
+        ("", [], []),
+        ("--lf -x", [], ["--lf", "-x"]),
+        ("--long -x", list(tiers.LONG_PARTS), ["-x"]),
+        ("--long browser,cluster -k a", ["cluster", "browser"], ["-k", "a"]),
+    ],
+)
+def test_arguments_of_the_test_command(words, parts, arguments):
+    assert bootstrap.parse_arguments(["test", *words.split()]) == ("test", parts, arguments)
+
+
+@pytest.mark.parametrize("part", ["typo", "standard"])
+def test_an_unknown_part_is_refused(part):
+    with pytest.raises(SystemExit):
+        bootstrap.parse_arguments(["test", "--long", part])
+
+
+@pytest.mark.parametrize("failing", [None, "packages", "foreground", "background"])
+def test_the_long_tier_runs_everything_and_fails_if_anything_does(failing, monkeypatch, capfd):
+    def command(name):
+        return ["sh", "-c", f"echo {name}; exit {int(name == failing)}"]
+
+    def check_packages():
+        os.write(1, b"packages\n")
+        if failing == "packages":
+            raise SystemExit("failed")
+
+    commands = command("foreground"), command("background")
+    monkeypatch.setattr(testrun, "long_tier_commands", lambda *_: commands)
+    monkeypatch.setattr(testrun, "_check_packages", check_packages)
+    assert testrun._run_long_tier(tiers.LONG_PARTS, []) == (1 if failing else 0)
+    assert capfd.readouterr().out.split() == ["packages", "foreground", "background"]
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_ci_runs_the_standard_tier_and_then_the_long_tier(status):
+    fake_python = f'python3() {{ echo "$*"; return {status}; }}; . "$0"'
+    done = subprocess.run(
+        ["bash", "-c", fake_python, ROOT / ".ci" / "run"],
+        env={"PATH": os.environ["PATH"]},
+        capture_output=True,
+        text=True,
+    )
+    expected = ["packaging/bootstrap.py test", "packaging/bootstrap.py test --long"]
+    assert done.stdout.splitlines() == (expected[:1] if status else expected)
+    assert done.returncode == status
