@@ -7,16 +7,17 @@
     python3 packaging/build.py apt --key release@example.org
     python3 packaging/build.py imager --url https://download.example.org
 
-A program that is to take updates needs the public key of who signs them (packaging/release.py):
+A program accepts updates only if it is built with the public signing key (packaging/release.py):
 
     python3 packaging/build.py binary --arch amd64 --update-key release.key.pub
 
-Run it as root on Debian 12. It installs what it needs and leaves in dist/ the product, a list of
-all that is inside it (an SBOM), and SHA256SUMS. It prints the product's path. The same tree and the
-same Debian packages give the same bytes.
+Run it as root on Debian 12. It installs what it needs, writes the product, its SBOM and SHA256SUMS
+to dist/, and prints the product's path. The same tree and the same Debian packages give the same
+bytes.
 
-The last two are about what lies in dist/: an apt repository of the packages, and the list by which
-Raspberry Pi Imager offers the images. A key of GnuPG signs the repository, and SHA256SUMS.
+`apt` and `imager` work on the files in dist/. They make an apt repository of the packages, and the
+list from which Raspberry Pi Imager offers the images. With --key, GnuPG signs the repository and
+SHA256SUMS.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ def main() -> None:
 
 
 def update_key(given: str) -> str:
-    """The public key as 64 hex digits, from them or from a file with them."""
+    """Parse a public key given as 64 hex digits, or as a file that contains them."""
     text = Path(given).read_text().strip() if Path(given).is_file() else given
     if not re.fullmatch(r"[0-9a-f]{64}", text):
         raise argparse.ArgumentTypeError(f"{given} is no public key, which has 64 hex digits")
@@ -86,19 +87,19 @@ def update_key(given: str) -> str:
 
 
 def build_binary(arch: Architecture, key: str, cache: Cache | None) -> Path:
-    """One executable file, with its inventory beside it."""
+    """Build the single executable and its SBOM."""
     return _keep_binary(freezing.freeze(arch, key, cache), arch)
 
 
 def build_package(arch: Architecture, key: str, cache: Cache | None) -> Path:
-    """The Debian package, and the binary of the same build."""
+    """Build the Debian package, and keep the single executable of the same build."""
     frozen = freezing.freeze(arch, key, cache)
     _keep_binary(frozen, arch)
     return packages.build(frozen, arch, DIST)
 
 
 def build_image(arch: Architecture, key: str, cache: Cache | None) -> Path:
-    """A disk to flash, with the package of the same build."""
+    """Build a disk image, and keep the package of the same build."""
     return images.build(arch, build_package(arch, key, cache), DIST)
 
 
@@ -112,7 +113,7 @@ def _keep_binary(frozen: Frozen, arch: Architecture) -> Path:
 
 
 def write_checksums(directory: Path) -> None:
-    """Of all that lies there, as `sha256sum --check` reads them; what signed the old ones goes."""
+    """Write SHA256SUMS for all files in the directory, and remove its outdated signature."""
     (directory / "SHA256SUMS.asc").unlink(missing_ok=True)
     lines = [
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"

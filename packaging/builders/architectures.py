@@ -1,4 +1,4 @@
-"""The kinds of machine that releases are built for, and what each tool calls them."""
+"""The architectures that releases are built for, and each tool's name for them."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 class Architecture(NamedTuple):
     debian: str
     machine: str
-    """As the kernel says, and the names of wheels."""
+    """The name that the kernel and wheel files use."""
     triplet: str
     bootloader: str
-    """PyInstaller's name of a system."""
+    """PyInstaller's name for the platform."""
     emulator: str
-    """Of binfmt_misc, where this machine is another one."""
+    """The binfmt_misc entry that runs it on another architecture."""
 
 
 ARCHITECTURES: Final = {

@@ -1,6 +1,6 @@
-"""PyInstaller with a bootloader of our own: the C program at the head of a frozen binary.
+"""Builds PyInstaller with a patched bootloader, the C program at the start of a frozen binary.
 
-`unpacking.patch` says how it differs: where a one-file binary unpacks itself, and how it cleans up.
+`unpacking.patch` changes where a one-file binary unpacks itself and how it cleans up.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from builders.architectures import Architecture
 
 PATCH: Final = environment.ROOT / "packaging" / "unpacking.patch"
 GLIBC_MAX: Final = (2, 36)
-"""Debian 12's."""
+"""The version in Debian 12."""
 
 
 def build(arch: Architecture, work: Path) -> Path:
-    """PyInstaller's package, complete for this architecture; returns its folder."""
+    """Compile the bootloader for this architecture, and return PyInstaller's package folder."""
     compiler = f"{arch.triplet}-gcc"
     absent = environment.ensure_commands(
         {
@@ -60,7 +60,7 @@ def _c_library(arch: Architecture) -> str:
 
 
 def _require_old_glibc(program: Path) -> None:
-    """A compiler of a newer system would make what Debian 12 can't start."""
+    """Exit if the program needs a newer glibc than Debian 12 has."""
     table = subprocess.run(["objdump", "-T", program], capture_output=True, text=True, check=True)
     needed = max(
         (int(major), int(minor)) for major, minor in re.findall(r"GLIBC_(\d+)\.(\d+)", table.stdout)

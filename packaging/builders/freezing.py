@@ -1,8 +1,8 @@
-"""One executable that needs no Python: the tree, frozen with the Python of Debian 12.
+"""Freezes the tree with Debian 12's Python into an executable that needs no Python.
 
-Every architecture takes the same way: a root of that architecture is unpacked, the locked packages
-are put into it, and PyInstaller runs there, emulated where it is foreign. Nothing of this machine
-gets into the result, so the same tree and the same Debian packages give the same bytes.
+The steps are the same for every architecture: unpack a Debian root, install the locked packages in
+it, and run PyInstaller there, under emulation if necessary. Nothing from the build machine gets
+into the result, so the same tree and the same Debian packages give the same bytes.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ class Frozen(NamedTuple):
     file: Path
     """The program in one file, which unpacks itself at each start."""
     directory: Path
-    """The same as a folder, which packages and images carry."""
+    """The same program as a folder, for packages and images."""
     root: Path
-    """The system it was frozen in."""
+    """The Debian root that it was frozen in."""
 
 
 def freeze(arch: Architecture, update_key: str = "", cache: Cache | None = None) -> Frozen:
@@ -79,7 +79,7 @@ def _prepare_root(root: Path, arch: Architecture, work: Path) -> None:
 
 
 def run_pyinstaller(root: Path, update_key: str = "") -> Frozen:
-    """Freeze the tree as it is now, in a root that has all that it takes."""
+    """Freeze the current tree in a prepared root."""
     for made in ("source", "frozen", "work"):
         shutil.rmtree(root / made, ignore_errors=True)
     _copy_tree(root / "source")
@@ -104,7 +104,7 @@ def run_pyinstaller(root: Path, update_key: str = "") -> Frozen:
 
 
 def _copy_tree(target: Path) -> None:
-    """What git would ship of the program, and no leftovers of its runs."""
+    """Copy the source and the PyInstaller spec, without generated files."""
     ignored = shutil.ignore_patterns("__pycache__", "*.pyc", "node_modules")
     shutil.copytree(environment.ROOT / "garage_lite", target / "garage_lite", ignore=ignored)
     (target / "packaging").mkdir()
@@ -112,7 +112,7 @@ def _copy_tree(target: Path) -> None:
 
 
 def build_in(package: Path, update_key: str) -> None:
-    """Write the key into a copy of the program."""
+    """Write the public update key into a copy of the source."""
     file = package / "updates" / "key.py"
     text, count = re.subn(
         r'(?m)^(PUBLIC_KEY: Final = )"\w*"$', rf'\1"{update_key}"', file.read_text()
@@ -130,7 +130,7 @@ def version() -> str:
 
 
 def commit_time() -> str:
-    """Seconds since 1970 of the commit being built, so that the build has no time of its own."""
+    """The Unix time of the last commit. Builds use it instead of the current time."""
     git = subprocess.run(
         ["git", "log", "-1", "--format=%ct"],
         cwd=environment.ROOT,

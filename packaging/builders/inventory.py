@@ -1,4 +1,4 @@
-"""What is inside a binary, for those who must know: an SBOM in CycloneDX's JSON."""
+"""Writes the software bill of materials (SBOM) of a binary or an image, as CycloneDX JSON."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ _SHOWN: Final = "${Package} ${Version} ${Architecture}\\n"
 
 
 def write(path: Path, frozen: Frozen, arch: Architecture, version: str) -> None:
-    """List the Python packages, PyInstaller's bootloader, and the Debian packages whose libraries
-    were taken along."""
+    """List the bundled Python packages, the bootloader and the bundled Debian libraries."""
     components = [
         _component("pypi", name, each)
         for name, each in sorted(
@@ -76,7 +75,7 @@ def _component(kind: str, name: str, version: str, suffix: str = "") -> dict[str
 
 
 def _debian_components(frozen: Frozen, arch: Architecture) -> list[dict[str, Any]]:
-    """The packages that have a library of the same name as one taken along."""
+    """The Debian packages that contain a library with the name of a bundled one."""
     taken = {path.name for path in frozen.directory.rglob("*") if ".so" in path.name}
     return [
         _component("deb/debian", name, version, f"?arch={arch.debian}")

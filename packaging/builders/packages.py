@@ -1,4 +1,4 @@
-"""The Debian package: one frozen program as a folder, with the service that runs it."""
+"""Builds the Debian package: the frozen program as a folder, and its systemd units."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BUILD_TOOLS: Final = {"dh": "debhelper", "dpkg-buildpackage": "dpkg-dev", "linti
 
 
 def build(frozen: Frozen, arch: Architecture, target: Path) -> Path:
-    """Package it, and let lintian find nothing; returns the .deb's path in `target`."""
+    """Build the package, check it with lintian, and return the path of the .deb in `target`."""
     absent = environment.ensure_commands(BUILD_TOOLS)
     if absent:
         raise SystemExit(f"needed to build, and not installable here: {', '.join(absent)}")
@@ -31,8 +31,8 @@ def build(frozen: Frozen, arch: Architecture, target: Path) -> Path:
     version = debian_version(freezing.version())
     stamp = int(freezing.commit_time())
     (source / "debian" / "changelog").write_text(changelog(version, stamp))
-    # dpkg takes over the times of files that are older than the commit, as in a tree that was
-    # cloned before it.
+    # dpkg keeps modification times that are older than SOURCE_DATE_EPOCH. Reset them all, or the
+    # package would depend on when the tree was cloned.
     for path in source.rglob("*"):
         os.utime(path, (stamp, stamp), follow_symlinks=False)
     options = ("-us", "-uc", "-b", "-d", f"--host-arch={arch.debian}")
@@ -47,7 +47,7 @@ def build(frozen: Frozen, arch: Architecture, target: Path) -> Path:
 
 
 def debian_version(version: str) -> str:
-    """1.2rc1 comes before 1.2; so does 1.2~rc1, as Debian writes it."""
+    """Convert 1.2rc1 to 1.2~rc1, which Debian sorts before 1.2."""
     return re.sub(r"(?<=\d)\.?(a|b|rc|dev)(?=\d)", r"~\1", version)
 
 

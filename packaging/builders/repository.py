@@ -1,4 +1,4 @@
-"""An apt repository, as plain files for any web server, out of the packages that were built."""
+"""Makes an apt repository of the built packages, as static files for any web server."""
 
 from __future__ import annotations
 
@@ -17,8 +17,11 @@ KEYRING: Final = "garage-lite.asc"
 
 
 def build(packages: Path, target: Path, key: str | None) -> Path:
-    """Put the .debs of `packages` into a new repository at `target`. `key` is the one of GnuPG
-    that signs it; without one apt takes it only with `[trusted=yes]`."""
+    """Put the .debs in `packages` into a new repository at `target`.
+
+    `key` names the GnuPG key that signs it. apt accepts an unsigned repository only with
+    `[trusted=yes]`.
+    """
     found = sorted(packages.glob("*.deb"))
     if not found:
         raise SystemExit(f"there is no .deb in {packages}: make one with build.py deb")
@@ -52,7 +55,7 @@ def _archive(target: Path, *words: str) -> bytes:
 
 
 def _release(target: Path, architectures: list[str]) -> bytes:
-    """The list of lists, with the hashes that apt checks."""
+    """The Release file, which lists the package indexes and their hashes."""
     fields = {
         "Origin": "Garage Lite",
         "Label": "Garage Lite",
@@ -72,6 +75,6 @@ def _sign_suite(suite: Path, keyring: Path, key: str) -> None:
 
 
 def sign(path: Path, key: str) -> None:
-    """Leave a signature beside the file, as `gpg --verify` reads it."""
+    """Write a detached signature beside the file, for `gpg --verify`."""
     gpg = ["gpg", "--batch", "--yes", "--local-user", key, "--output", f"{path}.asc"]
     environment.run([*gpg, "--armor", "--detach-sign", path])

@@ -1,7 +1,7 @@
-"""Small Debian systems in folders, of any architecture, in which things are built and tried.
+"""Debian roots: minimal Debian systems in folders, for building and testing.
 
-They are made by mmdebstrap from the mirror that this machine uses. A foreign one runs under
-qemu-user, by the kernel's binfmt_misc.
+mmdebstrap makes them from this machine's mirror. A root of another architecture runs under
+qemu-user, through binfmt_misc.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _LIST_THEM: Final = (
     r" | sed -En 's/^[-l]\S+ +\S+ +\S+ +\S+ +\S+ \.(\S+).*/\1/p';"
     f' done > "$1/{LISTING}"'
 )
-"""mmdebstrap runs it with the root's path; a root that is only unpacked has no list of its own."""
+"""An mmdebstrap hook that lists the packages. A root that is only unpacked has no dpkg database."""
 
 
 def require_root() -> None:
@@ -50,8 +50,10 @@ def make_root(
     options: Sequence[str] = (),
     sources: Sequence[str] = (),
 ) -> None:
-    """A new system at `directory`, which is removed first. The variant `extract` only unpacks the
-    packages and runs nothing of them. `sources` are lines for apt, instead of the suite's `main`.
+    """Make a new root at `directory`, replacing what is there.
+
+    The variant `extract` only unpacks the packages and runs none of their scripts. `sources` are
+    apt source lines to use instead of the suite's `main` component.
     """
     needed = {"mmdebstrap": "mmdebstrap", "unshare": "util-linux"}
     if is_foreign(arch):
@@ -74,7 +76,7 @@ def make_root(
 
 
 def unpacked_packages(directory: Path) -> list[tuple[str, str, list[str]]]:
-    """Name, version and files of each package that was unpacked there, by name."""
+    """The name, version and files of each package unpacked in a root, sorted by name."""
     found = []
     for block in (directory / LISTING).read_text().split("@ ")[1:]:
         head, *files = block.splitlines()
@@ -84,8 +86,7 @@ def unpacked_packages(directory: Path) -> list[tuple[str, str, list[str]]]:
 
 
 def mirror(archive: str = "Debian") -> str:
-    """Where this machine gets an archive's packages (Debian or Debian-Security); the public place
-    if it is no Debian."""
+    """This machine's mirror of "Debian" or "Debian-Security", or the public one if it has none."""
     query = ("apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages")
     done = subprocess.run(
         [*query, "Origin: Debian", f"Label: {archive}"], capture_output=True, text=True
@@ -98,7 +99,7 @@ def is_foreign(arch: Architecture) -> bool:
 
 
 def ensure_emulation(arch: Architecture) -> None:
-    """Let this kernel run the architecture's programs. Ends this program if it can't."""
+    """Set up emulation if the architecture needs it. Exits on failure."""
     if not is_foreign(arch):
         return
     entry = BINFMT / arch.emulator
@@ -112,7 +113,7 @@ def ensure_emulation(arch: Architecture) -> None:
 
 
 def run_inside(directory: Path, command: Sequence[str], settings: Mapping[str, str]) -> None:
-    """Run a command in that system with these variables alone; ends this program if it fails."""
+    """Run a command in a root with only these environment variables. Exits on failure."""
     variables = [f"{name}={value}" for name, value in settings.items()]
     environment.run(
         [

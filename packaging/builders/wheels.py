@@ -1,9 +1,9 @@
-"""The Python packages inside a release: exactly those of the lock, each checked by its hash.
+"""Installs the Python packages of a release from the lock files, with hash checking.
 
-`lock/run.txt` is what a node imports, `lock/tools.txt` what builds it. PyPI has no wheel of some
-packages for ARMv7: `armv7/` makes those.
+`lock/run.txt` lists the run-time dependencies and `lock/tools.txt` the build tools. PyPI has no
+ARMv7 wheel of some packages, so `armv7/` compiles those.
 
-To move the lock up, with uv from PyPI (`tools.in` in the place of pyproject.toml for `tools.txt`):
+To update a lock, use uv from PyPI (for `tools.txt`, with `tools.in` instead of pyproject.toml):
 
     uv pip compile --no-header --no-annotate --generate-hashes --python-version 3.11 \\
         --python-platform linux --upgrade pyproject.toml -o packaging/lock/run.txt
@@ -23,15 +23,15 @@ from builders.architectures import Architecture
 
 LOCK: Final = environment.ROOT / "packaging" / "lock"
 TOOLS: Final = environment.ROOT / "build" / "tools"
-"""A virtual environment of this machine with what `lock/tools.txt` lists."""
+"""A virtual environment on the build machine with the packages of `lock/tools.txt`."""
 
 PYTHON: Final = "3.11"
-"""Of Debian 12, which all binaries are frozen with."""
+"""The version in Debian 12, which all binaries are frozen with."""
 GLIBC_MINORS: Final = (17, 28, 31, 34, 36)
 
 
 def locked(listing: str) -> dict[str, str]:
-    """Each package's lines, name and version and hashes, by its name."""
+    """Map each package's name to its requirement lines, with version and hashes."""
     text = (LOCK / f"{listing}.txt").read_text()
     blocks = re.findall(r"^([\w.-]+)(==.*(?:\n .*)*)", text, re.MULTILINE)
     return {name: f"{name}{rest}\n" for name, rest in blocks}
@@ -42,13 +42,13 @@ def versions(listing: str) -> dict[str, str]:
 
 
 def ensure_tools() -> Path:
-    """The Python that builds."""
+    """Install the build tools if needed, and return their interpreter."""
     environment.ensure_listed(TOOLS, LOCK / "tools.txt")
     return TOOLS / "bin" / "python"
 
 
 def install(listing: str, names: Iterable[str], arch: Architecture, target: Path) -> None:
-    """Put these packages' wheels for another machine into a folder."""
+    """Install these packages' wheels for an architecture into a folder."""
     platforms = [f"--platform=manylinux_2_{minor}_{arch.machine}" for minor in GLIBC_MINORS]
     pip(
         listing,
@@ -64,11 +64,11 @@ def install(listing: str, names: Iterable[str], arch: Architecture, target: Path
 
 
 def fetch_source(listing: str, name: str, directory: Path) -> Path:
-    """The unpacked source of one package."""
+    """Download and unpack a package's source, and return its folder."""
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    # pip builds a package to learn its name. PyInstaller's build would compile a bootloader, unless
-    # it believes that there is one.
+    # pip runs the package's build to read its metadata. Naming a platform that has a prebuilt
+    # bootloader keeps PyInstaller from compiling one at this point.
     settings = {"PYI_PLATFORM": "Darwin-64bit"}
     options = ("--no-build-isolation", "--no-binary=:all:", "--dest", str(directory))
     pip(listing, [name], directory, "download", *options, settings=settings)
@@ -85,7 +85,7 @@ def pip(
     *options: str,
     settings: Mapping[str, str] | None = None,
 ) -> None:
-    """pip on some of the locked packages, which it verifies."""
+    """Run pip on some of the locked packages, with hash checking."""
     work.mkdir(parents=True, exist_ok=True)
     lock = locked(listing)
     wanted = work / f"{listing}-wanted.txt"

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Build the release for an ARM machine on this one, try it emulated, and note how it went.
+"""Build the release for ARM, test it under emulation, and record the outcome.
 
     python3 packaging/check.py armtest arm64 armhf
 
-For each architecture the Debian package and the single file are built, used as a stranger would on
-an emulated board, and built again, to the same bytes. That takes long; run it as root, on a
-committed tree. `results.md` keeps what came out last, good or bad.
+For each architecture, this builds the Debian package and the single file, runs the self-test on an
+emulated board, and checks that the build is reproducible. It takes over half an hour each. Run it
+as root, on a committed tree. `results.md` records the latest outcome, including a failure.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def main() -> None:
 
 
 def committed() -> str:
-    """The commit that the tree is. Ends this program if something was changed since."""
+    """The current commit. Exits if the tree has uncommitted changes."""
     git = ("git", "-C", str(environment.ROOT))
     ours = f":!{RESULTS.relative_to(environment.ROOT)}"
     changed = subprocess.check_output([*git, "status", "--porcelain", "--", ".", ours], text=True)
@@ -60,7 +60,7 @@ def committed() -> str:
 
 
 def build_and_try(arch: str) -> str:
-    """What was made, once it has passed; ends with the first failure."""
+    """Build and test, and return a description of the products. Exits at the first failure."""
     script = environment.ROOT / "packaging"
     build = [sys.executable, str(script / "build.py"), "deb", "--arch", arch]
     done = subprocess.run(build, stdout=subprocess.PIPE, text=True)

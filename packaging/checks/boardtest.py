@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Try an ARM program on a whole emulated board: an ARM kernel of Debian's, and 1 GiB of memory.
+"""Test an ARM program on an emulated board with Debian's ARM kernel and 1 GiB of memory.
 
     python3 packaging/check.py boardtest arm64 dist/garage-lite-0.1.0-arm64
 
-`selftest.py` runs there beside the program, as it would on a real one. What the board has is a
-processor that fits; it is none that can be bought, and its speed says nothing. Run it as root.
+`selftest.py` runs on the board beside the program. The board is QEMU's generic machine, so its
+speed says nothing about real hardware. Run it as root.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from builders.architectures import ARCHITECTURES
 
 class Board(NamedTuple):
     kernel: str
-    """Debian's package."""
+    """The Debian package of its kernel."""
     machine: tuple[str, ...]
-    """Of qemu, as the words that start it."""
+    """The start of its QEMU command line."""
 
 
 BOARDS: Final = {
@@ -54,11 +54,11 @@ uname -srm
 python3.11 /selftest.py /program/garage-lite && echo '{PASSED}'
 poweroff -f
 """
-"""The first and only process that the kernel starts: the test, from a file system in memory."""
+"""The init script. It runs the self-test from an in-memory file system and powers off."""
 
 
 def try_on_board(arch: str, program: Path) -> None:
-    """Run the self-test of a single file, or of a folder's `garage-lite`; ends with its failure."""
+    """Run the self-test on a single file, or on a folder's `garage-lite`. Exits on failure."""
     board = BOARDS[arch]
     commands = {board.machine[0]: "qemu-system-arm", "cpio": "cpio"}
     if absent := environment.ensure_commands(commands):

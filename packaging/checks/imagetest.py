@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Prove that an image starts, sets itself up, and stores what it is given.
+"""Test that an image boots, can be set up, and keeps its objects.
 
     python3 packaging/check.py imagetest dist/garage-lite-0.1.0-amd64.img.xz
 
-The image is put onto a larger disk, as people do it, and started in QEMU. The test then is its
-owner: settings on the card, the code from the screen, the wizard, objects, a power cut, and a
-second start. The guest reaches nothing but this test. Nothing here is a Raspberry Pi's own boot
-firmware (`machines.py` says what stands for it), nor a real Wi-Fi card.
+The image is written to a larger disk and booted in QEMU. The test then acts as the user: it puts
+settings on the card, reads the setup code from the screen, completes the wizard, stores objects,
+cuts the power and boots again. The guest has no access to other hosts. The Raspberry Pi's boot
+firmware (see `machines.py`) and real Wi-Fi cards are not tested.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from selftest import Failure, Reply, exchange, found, require
 
 DISK_GIB: Final = 8
 PLUGGED: Final = "11111111-2222-3333-4444-555555555555"
-"""The file system on a second disk, as people plug one in."""
+"""The file system UUID of a second disk, which stands for one that the user plugs in."""
 PLUGGED_GIB: Final = 4
 START_SECONDS_MAX: Final = 900
 """Everything is emulated, on a machine that may be busy."""
@@ -67,8 +67,9 @@ timeout 300 sh -c 'until grep -qx up /sys/class/net/wlan0/operstate; do sleep 1;
 kill "$(cat /run/router.pid)"
 modprobe -r mac80211_hwsim
 """
-"""Two cards that the kernel plays appear. One is the router; the box itself must join with the
-other."""
+"""Creates two simulated Wi-Fi cards. One is the access point, and the image must join with the
+other.
+"""
 
 
 class Ports(NamedTuple):
@@ -78,7 +79,7 @@ class Ports(NamedTuple):
 
 
 class Box:
-    """A disk, and how to start it."""
+    """A virtual machine with the image on its disk."""
 
     def __init__(self, image: Path, directory: Path) -> None:
         self.directory, self.disk = directory, directory / "disk.img"
@@ -94,7 +95,7 @@ class Box:
         environment.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
 
     def prepare(self) -> None:
-        """Write settings onto the card, as its owner would."""
+        """Write a settings file onto the card, as a user would."""
         key = (self.directory / "key.pub").read_text().strip()
         written = self.directory / settings.NAME
         written.write_text(SETTINGS.format(name=NAME, key=key))
@@ -103,7 +104,7 @@ class Box:
 
     @contextlib.contextmanager
     def running(self, machine: list[str]) -> Iterator[None]:
-        """Started on entry, and cut off from its power on exit."""
+        """Boot the machine and wait for the console and SSH. Cut its power on exit."""
         forwards = [
             f"hostfwd=tcp:127.0.0.1:{port}-:{inside}"
             for port, inside in zip(self.ports, (80, 3900, 22), strict=True)
@@ -126,7 +127,7 @@ class Box:
 
     @contextlib.contextmanager
     def powered(self, command: list[str]) -> Iterator[subprocess.Popen[bytes]]:
-        """An emulator, from entry to exit."""
+        """Start QEMU, and kill it on exit."""
         quiet = ("-accel", "tcg", "-display", "none", "-monitor", "none")
         self.console.write_bytes(b"")
         process = subprocess.Popen([*command, *quiet])
@@ -137,7 +138,7 @@ class Box:
             process.wait()
 
     def until_code(self, process: subprocess.Popen[bytes]) -> None:
-        """The screen, here a serial port, shows it once the service has started."""
+        """Wait until the serial console shows the setup code."""
         last = time.monotonic() + START_SECONDS_MAX
         while b"Setup code: " not in self.console.read_bytes():
             require(process.poll() is None, "the emulator ended")
@@ -155,7 +156,7 @@ class Box:
         raise Failure(f"no answer within {START_SECONDS_MAX} s")
 
     def until_login(self) -> None:
-        """The first start makes the keys that it needs for this."""
+        """Wait until SSH works. The first boot must generate the host keys first."""
         last = time.monotonic() + START_SECONDS_MAX
         while True:
             try:
@@ -167,7 +168,7 @@ class Box:
                 time.sleep(5)
 
     def run(self, command: str) -> str:
-        """The output of a command on the box, as root."""
+        """Run a command on the machine as root, and return its output."""
         options = ("StrictHostKeyChecking=no", f"UserKnownHostsFile={self.directory}/known")
         login = ["ssh", "-i", f"{self.directory}/key", "-p", f"{self.ports.ssh}", "root@127.0.0.1"]
         words = [*login, *(f"-o{option}" for option in options), "-oLogLevel=ERROR", command]
@@ -180,7 +181,7 @@ class Box:
 
 
 def check_first_start(box: Box) -> str:
-    """It took over the settings and became a box of its own; returns the code on its screen."""
+    """The first boot applied the settings and made a new identity. Returns the setup code."""
     require(box.run("cat /etc/hostname") == NAME, "the name on the card was not taken")
     require(re.fullmatch(r"[0-9a-f]{32}", box.run("cat /etc/machine-id")) is not None, "no id")
     require("correct horse" not in box.run("cat /boot/firmware/*.toml"), "a secret is on the card")
@@ -204,7 +205,7 @@ def check_first_start(box: Box) -> str:
 
 
 def check_system(box: Box) -> None:
-    """What nobody looks after: the card is spared, updates come, and the clock can be believed."""
+    """Check the settings for unattended use: few writes, updates, the clock and new disks."""
     options = box.run("findmnt --noheadings --output OPTIONS /")
     require("noatime" in options and "commit=60" in options, f"the root is mounted {options}")
     updates = box.run("apt-config dump APT::Periodic::Unattended-Upgrade")
@@ -212,9 +213,9 @@ def check_system(box: Box) -> None:
         "dpkg-query --show unattended-upgrades && systemctl is-enabled apt-daily-upgrade.timer"
     )
     require('"1"' in updates and timer.endswith("enabled"), f"no updates: {updates} {timer}")
-    # A Raspberry Pi, which may have started it first, has no clock of its own.
+    # The first boot may have been on a Raspberry Pi, which has no real-time clock.
     box.run("test /etc/machine-id -nt /usr/lib/clock-epoch")
-    # Of a Raspberry Pi, and the same package serves many PCs.
+    # The Raspberry Pi's Wi-Fi firmware. Its package also covers many PCs.
     box.run("test -e /usr/lib/firmware/brcm/brcmfmac43455-sdio.bin")
     place = f"/media/{PLUGGED}"
     box.run(f"timeout 300 sh -c 'until [ -d {place}/garage-lite ]; do sleep 1; done'")
@@ -279,7 +280,7 @@ def prove(image: Path, directory: Path) -> None:
 
 
 def start_board(box: Box, board: list[str]) -> None:
-    """The first start on a Raspberry Pi 3, up to the setup code. QEMU's has no network."""
+    """Boot a Raspberry Pi 3 as far as the setup code. It has no network in QEMU."""
     print("a Raspberry Pi 3 without a network", flush=True)
     started = time.monotonic()
     words = (

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Prove that the Debian package installs, serves, upgrades and goes as it should.
+"""Test installing, running, upgrading and removing the Debian package.
 
     python3 packaging/check.py installtest dist/garage-lite_0.1.0_amd64.deb
     python3 packaging/check.py installtest --key release.key dist/garage-lite_0.1.0_amd64.deb
 
-The second also updates it by its console; the package was built with that key's public half.
-A clean Debian of each release is made and booted with its own systemd, network and processes
-(systemd-nspawn); nothing of this machine is touched. Run it as root.
+The second form also tests updates through the console. The package must have been built with that
+key's public half. Each Debian release is tested in a new systemd-nspawn container with its own
+systemd and network, so the host is not changed. Run it as root.
 """
 
 from __future__ import annotations
@@ -50,18 +50,18 @@ SETTING: Final = "GARAGE_LITE_LOG=info"
 
 
 class Failure(Exception):
-    """Something the package should do, and did not."""
+    """The package did not behave as it should."""
 
 
 class Box:
-    """A booted Debian; `leader` is its first process, as seen from here."""
+    """A booted Debian container. `leader` is the host's process id of its init."""
 
     def __init__(self, leader: int) -> None:
         self._leader = leader
         self._enter = ("nsenter", f"--target={leader}", "--all", "--wdns=/", "env", "-i")
 
     def run(self, *command: str, check: bool = True, **settings: str) -> str:
-        """The command's output. Failure if it fails and `check`."""
+        """Run a command and return its output. Raises Failure if it fails and `check` is set."""
         variables = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8", **settings}
         words = [*self._enter, *(f"{name}={value}" for name, value in variables.items()), *command]
         done = subprocess.run(words, capture_output=True, text=True, stdin=subprocess.DEVNULL)
@@ -72,7 +72,7 @@ class Box:
         return done.stdout
 
     def until(self, seconds: int, *command: str) -> str:
-        """The command's output once it succeeds."""
+        """Retry a command for up to `seconds` until it succeeds, and return its output."""
         last = time.monotonic() + seconds
         while time.monotonic() < last:
             with contextlib.suppress(Failure):
@@ -81,7 +81,7 @@ class Box:
         return self.run(*command)
 
     def cut_power(self) -> None:
-        """Nobody gets to do anything any more."""
+        """Stop all processes at once, so that none can clean up, then kill the container."""
         for process in family(self._leader)[1:]:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGSTOP)
@@ -90,7 +90,7 @@ class Box:
 
 @contextlib.contextmanager
 def booted(root: Path) -> Iterator[Box]:
-    """That system, running; powered off on exit."""
+    """Boot the root in a container, and power it off on exit."""
     command = [
         *("systemd-nspawn", "--quiet", "--boot", f"--directory={root}", "--private-network"),
         *("--register=no", "--keep-unit", f"--machine={root.name}"),
@@ -113,7 +113,7 @@ def booted(root: Path) -> Iterator[Box]:
 
 @contextlib.contextmanager
 def watched(root: Path) -> Iterator[Box]:
-    """As `booted`; its log is shown after a failure."""
+    """Like `booted`, but print the services' journal after a failure."""
     with booted(root) as box:
         try:
             yield box
@@ -124,7 +124,7 @@ def watched(root: Path) -> Iterator[Box]:
 
 
 def _leader(process: subprocess.Popen[bytes]) -> int:
-    """The first process of the system that this systemd-nspawn starts."""
+    """Wait for the init process that this systemd-nspawn starts, and return its id."""
     children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
     for _ in range(BOOT_SECONDS_MAX * 10):
         if process.poll() is not None:
@@ -137,7 +137,7 @@ def _leader(process: subprocess.Popen[bytes]) -> int:
 
 
 def repacked(package: Path, directory: Path, version: str) -> Path:
-    """The same package, called another version."""
+    """Make a copy of the package with another version number."""
     tree = directory / version
     environment.run(["dpkg-deb", "--raw-extract", package, tree])
     control = tree / "DEBIAN" / "control"
@@ -152,7 +152,7 @@ def repacked(package: Path, directory: Path, version: str) -> Path:
 
 
 def check_installed(box: Box) -> None:
-    """It serves, port 80 shows the console, and it is shut in."""
+    """The service runs in its sandbox, and port 80 shows the console."""
     box.until(ANSWER_SECONDS_MAX, "systemctl", "is-active", "garage-lite.service")
     page = box.until(ANSWER_SECONDS_MAX, "curl", "-fsSL", f"{CONSOLE}/")
     _require("Garage Lite" in page, f"port 80 shows something else: {page[:300]}")
@@ -171,7 +171,7 @@ def check_installed(box: Box) -> None:
 
 
 def check_caretaker(box: Box) -> None:
-    """It answers the node's user, through a door that nobody else can open, and is shut in."""
+    """The privileged service is sandboxed, and only the node's user can connect to it."""
     ask = f'echo \'{{"verb": "list_disks"}}\' | curl -sS --unix-socket {CARETAKER} telnet://box'
     answer = box.run("runuser", "-u", "garage-lite", "--", "sh", "-c", ask)
     _require(answer.startswith('{"done":'), f"the caretaker says {answer}")
@@ -191,8 +191,7 @@ def _exposure(box: Box, unit: str) -> float:
 
 
 def set_up(box: Box) -> str:
-    """Claim the node and go through the wizard, as a browser without scripts would. Returns the
-    password."""
+    """Claim the node and complete the wizard with plain form posts. Returns the password."""
     password = secrets.token_urlsafe(24)
     issue = box.until(ANSWER_SECONDS_MAX, "cat", "/etc/issue.d/garage-lite.issue")
     code = re.search(r"Setup code: (\S+)", issue)
@@ -212,7 +211,7 @@ def set_up(box: Box) -> str:
 
 
 def ask(box: Box, path: str, *options: str, status: str = "200") -> str:
-    """The answer to a browser's request to the console, which must have this status."""
+    """Send a browser's request to the console, check the status, and return the body."""
     cookies = ("-b", "/tmp/cookies", "-c", "/tmp/cookies")
     page = ("-H", f"Origin: {CONSOLE}", "-H", "X-Garage-Lite: 1", f"{CONSOLE}/{path}")
     said = box.run("curl", "-sS", "-w", "\n%{http_code}", *cookies, *options, *page)
@@ -222,7 +221,7 @@ def ask(box: Box, path: str, *options: str, status: str = "200") -> str:
 
 
 def store_object(box: Box) -> list[str]:
-    """Put one with a new key; returns how to get it back."""
+    """Create a key and a bucket, store an object, and return the command that reads it."""
     made = box.run("garage-lite", "key", "create", "test")
     key = re.search(r"Key ID:\s+(\S+)", made)
     secret = re.search(r"Secret key:\s+(\S+)", made)
@@ -239,7 +238,7 @@ def store_object(box: Box) -> list[str]:
 
 
 class Stored(NamedTuple):
-    """An object."""
+    """A stored object: the command that reads it, and its expected content."""
 
     get: list[str]
     content: str
@@ -249,7 +248,7 @@ class Stored(NamedTuple):
 
 
 def upgrade_by_apt(box: Box) -> None:
-    """The repository is the only source that this machine reaches."""
+    """Upgrade from the local repository only, because the container has no network."""
     own = ("-oDir::Etc::SourceList=/opt/apt.list", "-oDir::Etc::SourceParts=-")
     box.run("apt-get", *own, "update")
     upgrade = ("apt-get", *own, "install", "--yes", "--only-upgrade", "garage-lite")
@@ -257,8 +256,7 @@ def upgrade_by_apt(box: Box) -> None:
 
 
 def begin_update(box: Box, password: str, name: str) -> str:
-    """Its owner has no shell: upload the signed file. Returns the version that is being installed
-    from now on."""
+    """Upload a signed update to the console and start it. Returns the new version."""
     ask(box, "login", "--data-urlencode", f"password={password}", status="303")
     offered = ask(box, "api/update", "--upload-file", f"/opt/{name}.update")
     version: str = json.loads(offered)["version"]
@@ -274,7 +272,7 @@ def await_update(box: Box, version: str) -> None:
 
 
 def check_updates(root: Path) -> Stored:
-    """Install, upgrade by apt, update by the console: all is as it was but for the version."""
+    """Install, upgrade with apt, and update through the console. Data and settings must survive."""
     with watched(root) as box:
         box.run("dpkg", "--install", "/opt/older.deb")
         check_installed(box)
@@ -306,7 +304,7 @@ def check_updates(root: Path) -> Stored:
 
 
 def check_end(root: Path, stored: Stored) -> None:
-    """Remove, install again, purge: the object stays until it is to go."""
+    """Remove, reinstall and purge. Data must survive until a purge explicitly deletes it."""
     with watched(root) as box:
         box.run("dpkg", "--remove", "garage-lite")
         _require(box.run("ls", "/var/lib/garage-lite") != "", "removing it removed the data")

@@ -1,7 +1,7 @@
-"""How QEMU starts an image: the computers it plays, and what a Raspberry Pi finds on its card.
+"""QEMU command lines for the machines that boot an image, and checks of a Raspberry Pi's card.
 
-QEMU has no boot firmware of Raspberry Pis. What that one would do is done here: read the card's
-config.txt and cmdline.txt, and start the kernel that they name.
+QEMU cannot run the Raspberry Pi's boot firmware. This module does its work instead: it reads
+config.txt and cmdline.txt from the card and starts the kernel that they name.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ EMULATORS: Final = {
 UEFI: Final = Path("/usr/share/OVMF")
 SIZE: Final = ("-smp", "2", "-m", "1024")
 FIRMWARE: Final = ("bootcode.bin", "start.elf", "fixup.dat", "start4.elf", "fixup4.dat")
-"""What the boot ROM of a Raspberry Pi starts, the last two on a Pi 4."""
+"""The files that a Raspberry Pi's boot ROM loads. The last two are for the Pi 4."""
 BOARDS: Final = {
     "arm64": ("bcm2837-rpi-3-b", "bcm2837-rpi-3-b-plus", "bcm2711-rpi-4-b"),
     "armhf": ("bcm2836-rpi-2-b", "bcm2837-rpi-3-b", "bcm2837-rpi-3-b-plus"),
 }
-"""The device trees of those that an image is for."""
+"""The device trees of the boards that each image supports."""
 COMPUTERS: Final = {
     "arm64": ("-M", "virt", "-cpu", "cortex-a53"),
     "armhf": ("-M", "virt,highmem=off", "-cpu", "cortex-a7"),
 }
-"""That no shop has, but with a processor that fits, and a network."""
+"""QEMU's generic machines, which have the right processor and a network card."""
 
 
 PATIENCE: Final = "systemd.default_device_timeout_sec=900"
-"""systemd gives disks 90 s to appear: too few where a busy machine emulates a board."""
+"""By default systemd waits 90 s for disks, which is too short under emulation on a busy host."""
 
 
 class Card(NamedTuple):
-    """What the firmware of a Raspberry Pi starts."""
+    """The kernel, initrd and kernel options that a Raspberry Pi's firmware would start."""
 
     kernel: Path
     initrd: Path
@@ -52,14 +52,14 @@ class Card(NamedTuple):
 
 
 def partitions(image: Path) -> dict[str, Any]:
-    """The table of partitions, as sfdisk shows it."""
+    """The partition table, as sfdisk reports it."""
     shown = subprocess.run(["sfdisk", "--json", image], check=True, capture_output=True).stdout
     table: dict[str, Any] = json.loads(shown)["partitiontable"]
     return table
 
 
 def card_offset(image: Path) -> int:
-    """Where the partition for people begins: it has its name in its first sector."""
+    """The byte offset of the FAT partition for the user's settings, found by its label."""
     with image.open("rb") as file:
         for partition in partitions(image)["partitions"]:
             file.seek(int(partition["start"]) * 512)
@@ -69,7 +69,7 @@ def card_offset(image: Path) -> int:
 
 
 def pc(directory: Path) -> dict[str, list[str]]:
-    """The ways in which a PC starts."""
+    """QEMU commands for a PC, by kind of firmware."""
     command = EMULATORS["amd64"][0]
     variables = directory / "variables.fd"
     shutil.copy(UEFI / "OVMF_VARS_4M.ms.fd", variables)
@@ -86,20 +86,22 @@ def pc(directory: Path) -> dict[str, list[str]]:
 
 
 def computer(arch: str, card: Card) -> list[str]:
-    """An ARM machine with a network. Only its serial port is one that no Raspberry Pi has."""
+    """A QEMU command for a generic ARM machine. Its serial port differs from a Raspberry Pi's."""
     port = "console=ttyAMA0,115200"
     return [EMULATORS[arch][0], *COMPUTERS[arch], *SIZE, *starting(card, port)]
 
 
 def raspberry_pi_3(card: Card) -> list[str]:
-    """The board with all that it has but a network, which QEMU does not play. Its second serial
-    port is the one on its pins."""
+    """A QEMU command for a Raspberry Pi 3, which has no network in QEMU.
+
+    The second serial port is the one on the board's pins.
+    """
     tree = card.kernel.with_name("bcm2837-rpi-3-b.dtb")
     return [EMULATORS["arm64"][0], "-M", "raspi3b", "-dtb", f"{tree}", *starting(card)]
 
 
 def starting(card: Card, *more: str) -> list[str]:
-    """What the firmware would start, and how; `more` are options for the kernel."""
+    """QEMU options that start the card's kernel. `more` are additional kernel options."""
     files = ("-kernel", f"{card.kernel}", "-initrd", f"{card.initrd}")
     return [*files, "-append", " ".join([card.options, PATIENCE, *more])]
 
@@ -117,7 +119,7 @@ def take_card(image: Path, arch: str, directory: Path) -> Card:
 
 
 def read_card(directory: Path, arch: str) -> Card:
-    """What the firmware starts from these files; fails if some that it needs are not there."""
+    """Find what the firmware would start from these files. Fails if a required file is missing."""
     config = (directory / "config.txt").read_text()
     named = dict(re.findall(r"^(\w+)[= ](\S+)$", config, re.MULTILINE))
     require(named.get("arm_64bit", "0") == str(int(arch == "arm64")), f"another mode: {config}")

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Prove that a product can be built again, to the same bytes.
+"""Check that a build is reproducible.
 
     python3 packaging/check.py repeattest dist/garage-lite_0.1.0_amd64.deb
 
-The last commit is cloned into a new folder elsewhere, everything is made anew there, and all that
-came out is compared with what lies beside the product. Run it as root, on a tree that was committed
-before it was built; what follows the product is given to build.py.
+This clones the last commit into a temporary folder, builds there, and compares every output with
+the files beside the product. Run it as root. The product must have been built from a committed
+tree. Further arguments go to build.py.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import environment
 
 
 def build_again(product: Path, clone: Path, options: list[str]) -> Path:
-    """Build what `product` is from a clone of the last commit; returns where the results lie."""
+    """Rebuild `product` from a clone of the last commit, and return the clone's dist/ folder."""
     kind, arch = kind_and_arch(product.name)
     environment.run(["git", "clone", "--quiet", "--no-hardlinks", environment.ROOT, clone])
     command = [sys.executable, "packaging/build.py", kind, "--arch", arch, *options]
@@ -30,7 +30,7 @@ def build_again(product: Path, clone: Path, options: list[str]) -> Path:
 
 
 def kind_and_arch(name: str) -> tuple[str, str]:
-    """What build.py calls the product of this name."""
+    """The product and architecture arguments with which build.py makes a file of this name."""
     match = re.fullmatch(r"garage-lite[_-].+[_-]([a-z0-9]+?)(\.deb)?", name)
     if match is None:
         raise SystemExit(f"{name} is no product of build.py")
@@ -38,8 +38,10 @@ def kind_and_arch(name: str) -> tuple[str, str]:
 
 
 def differing(ours: Path, theirs: Path) -> list[str]:
-    """The files made anew that are absent here or have other bytes. The list of checksums is of
-    all that a folder holds, so it may differ."""
+    """The files in `theirs` that are missing or different in `ours`.
+
+    SHA256SUMS is ignored, because it covers everything else that a folder happens to hold.
+    """
     names = sorted(path.name for path in theirs.iterdir() if path.name != "SHA256SUMS")
     _, unequal, absent = filecmp.cmpfiles(ours, theirs, names, shallow=False)
     return sorted(unequal + absent)

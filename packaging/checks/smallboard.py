@@ -3,14 +3,14 @@
 
     python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64 server
 
-The memory is that of the program with its share of the disk's cache. Needs root, and control groups
-of either version. Tests can use such a program in place of the tree's (see tests/process.py):
+The memory limit includes the program's page cache. This needs root and cgroups v1 or v2. Tests can
+run such a program instead of the source tree (see tests/process.py):
 
     TESTED_PROGRAM="python3 $PWD/packaging/check.py smallboard $PWD/dist/garage-lite-0.1.0-amd64" \\
         .venv/bin/pytest tests/clients tests/durability --ignore-glob "*/test_full_*"
 
-Of those left out, one has its disk in memory, which here would be the program's, and one waits for
-a moment that a slow board hardly has.
+One of the ignored tests keeps its disk in memory, which would count against the limit. The other
+waits for a state that a slow board rarely reaches.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def main() -> None:
 
 
 def join(groups: Path, name: str, settings: dict[str, str]) -> None:
-    """Make a group with these settings and enter it; those that nobody is in any more go."""
+    """Remove the empty cgroups of earlier runs, then enter a new one with these settings."""
     for left in groups.glob(f"{NAME}-*"):
         with contextlib.suppress(OSError):
             left.rmdir()

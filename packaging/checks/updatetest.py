@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Prove that a program is updated to another build while clients use its cluster.
+"""Test a rolling update from one build to the next while clients use the cluster.
 
     python3 packaging/check.py updatetest --key release.key dist/garage-lite-0.1.0-amd64
 
-The program was built with that key's public half. The next version is built from a clone of the
-last commit and signed; then tests/updates/test_rolling.py runs with both. Run it as root.
+The program must have been built with the key's public half. This builds and signs the next version
+from a clone of the last commit, then runs tests/updates/test_rolling.py with both. Run it as root.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ import release
 from checks import repeattest
 
 VERSION: Final = "0.2.0"
-"""Of the next one, as tests/updates expects it."""
+"""The version to update to, which tests/updates expects."""
 
 
 def build_next(program: Path, key: Path, clone: Path) -> Path:
-    """The update to the next version."""
+    """Build and sign the next version, and return the update file."""
     environment.run(["git", "clone", "--quiet", "--no-hardlinks", environment.ROOT, clone])
     file = clone / "garage_lite" / "__init__.py"
     text = re.sub(r'(?m)^__version__ = ".*"$', f'__version__ = "{VERSION}"', file.read_text())
