@@ -20,21 +20,69 @@ from typing import Final
 STANDARD: Final = "standard"
 
 RULES: Final[dict[str, tuple[str, ...]]] = {
-    # Exceptions to the folders and files that are listed below.
+    # Exceptions to the rules of the long tier.
     STANDARD: (
+        # A few real clients
         "tests/clients/test_boto3.py",
+        "tests/clients/test_javascript_sdk.py",
+        "tests/clients/test_k2v.py",
+        "tests/clients/test_recorded.py",
+        "tests/clients/test_settings.py",
+        "tests/clients/test_programs.py::test_aws_s3api",
+        "tests/clients/test_programs.py::test_rclone_syncs_and_checks",
+        # One real three-node cluster, and one pass through the wizard
         "tests/cluster/test_websites.py",
         "tests/e2e/test_wizard.py",
+        # One case of each simulated power cut
+        "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged[0]",
+        "tests/core/disk/block/test_crashes.py::test_a_power_cut_at_any_moment_loses_nothing_acknowledged[0]",
+        "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged[0]",
+        # Runs in-process
+        "tests/durability/test_load.py",
     ),
-    # The long tier. Parts run in this order, which puts the longest files first.
+    # The long tier. Its parts run in this order, so that short files come last.
     "mutants": ("tests/sim/mutants",),
-    "simulator": ("tests/sim/test_cluster.py",),
-    "cluster": ("tests/cluster",),
-    "power-cuts": ("tests/durability",),
-    "browser": ("tests/e2e", "tests/clients/test_browser.py"),
-    "applications": ("tests/clients",),
-    "packages": ("tests/packaging/test_bootstrap.py", "tests/packaging/test_repository.py"),
-    "slow": ("tests/updates/test_update.py",),
+    "simulator": (
+        "tests/sim/test_cluster.py",
+        "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
+        "tests/sim/cases/test_healing.py::test_a_low_rate_makes_no_block_fail",
+        "tests/sim/cases/test_healing.py::test_a_new_node_says_that_it_catches_up_until_it_has_all",
+        "tests/sim/cases/test_healing.py::test_a_node_is_emptied_side_by_side",
+        "tests/sim/cases/test_long_reads.py::test_what_is_overwritten_meanwhile_is_read_to_its_end",
+        "tests/sim/cases/test_versioning_change.py::test_no_version_is_lost_by_writes_that_know_an_older_versioning",
+    ),
+    "cluster": (
+        "tests/cluster",
+        "tests/release/test_rolling_upgrade.py",
+        "tests/updates/test_rolling.py",
+    ),
+    "browser": (
+        "tests/e2e",
+        "tests/clients/test_browser.py",
+    ),
+    "power-cuts": (
+        "tests/durability",
+        "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged",
+        "tests/core/disk/block/test_crashes.py::test_a_power_cut_at_any_moment_loses_nothing_acknowledged",
+    ),
+    "packages": (
+        "tests/packaging/test_bootstrap.py",
+        "tests/packaging/test_repository.py",
+        "tests/packaging/test_image.py::test_partitions_follow_each_other",
+    ),
+    "slow": (
+        "tests/updates/test_update.py",
+        "tests/updates/test_console.py::test_it_takes_a_signed_file_and_the_password",
+        "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",
+        "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
+        "tests/web/http/test_garbage.py",
+        "tests/web/s3/test_small_disk.py",
+    ),
+    "applications": (
+        "tests/clients",
+        "tests/cli/test_completions.py::test_shells[fish]",
+        "tests/cli/test_completions.py::test_shells[zsh]",
+    ),
 }
 
 LONG_PARTS: Final = tuple(name for name in RULES if name != STANDARD)
