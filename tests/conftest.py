@@ -9,6 +9,7 @@ reproduced. HYPOTHESIS_PROFILE=deep draws many more, and different ones each tim
 
 from __future__ import annotations
 
+import gc
 import os
 
 import pytest
@@ -78,6 +79,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         for item in items:
             item.add_marker(pytest.mark.timeout(seconds), append=False)
     return (yield)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from scanning thousands of collected tests again and again."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
