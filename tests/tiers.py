@@ -45,9 +45,8 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "simulator": (
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
-        "tests/sim/cases/test_healing.py::test_a_low_rate_makes_no_block_fail",
-        "tests/sim/cases/test_healing.py::test_a_new_node_says_that_it_catches_up_until_it_has_all",
-        "tests/sim/cases/test_healing.py::test_a_node_is_emptied_side_by_side",
+        "tests/sim/cases/test_healing.py",
+        "tests/sim/cases/test_versioning_change.py::test_also_where_the_writer_and_its_replica_missed_the_change",
         "tests/sim/cases/test_long_reads.py::test_what_is_overwritten_meanwhile_is_read_to_its_end",
         "tests/sim/cases/test_versioning_change.py::test_no_version_is_lost_by_writes_that_know_an_older_versioning",
     ),
@@ -76,6 +75,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/admin/handlers/test_blocks.py::test_purging_in_a_cluster_leaves_what_other_objects_need",
         "tests/web/console/handlers/test_pairing.py::test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined",
         "tests/web/http/test_garbage.py",
+        "tests/core/store/listing/test_prefix_skip.py::test_pages_of_versions_are_those_of_all_rows",
         "tests/web/s3/test_small_disk.py",
     ),
     "applications": (
