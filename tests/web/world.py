@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
+from unittest.mock import patch
 
 import boto3
 from botocore.config import Config
@@ -27,6 +28,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.system import SystemEntropy
+from garage_lite.web.http import server as http_server
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.xml import Element, parse
@@ -111,6 +113,16 @@ def request_bytes(method: str, target: str, headers: Mapping[str, str], body: by
     return f"{method} {target} HTTP/1.1\r\n{lines}\r\n".encode("utf-8", "surrogateescape") + body
 
 
+async def stop_listener(listener: HttpListener) -> None:
+    """Stop a listener at the end of a test.
+
+    This skips the pause in which open connections may send a last request, which would take most of
+    a short test's time. Tests of the shutdown itself call `listener.stop`.
+    """
+    with patch.object(http_server, "LAST_REQUESTS_SECONDS", 0):
+        await listener.stop(1)
+
+
 class S3World(World):
     clock: OffsetClock
     server: HttpListener
@@ -156,7 +168,7 @@ class S3World(World):
 
     async def __aexit__(self, *_: object) -> None:
         self._hang_up()
-        await self.server.stop(1)
+        await stop_listener(self.server)
         await super().__aexit__()
 
     async def new_key(self, name: str, *, create_bucket: bool = True) -> AccessKey:

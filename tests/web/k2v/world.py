@@ -35,6 +35,7 @@ from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import serve_k2v
 from tests.test_node import settings
+from tests.web.world import stop_listener
 
 REGION = "garage"
 BUCKET = "bucket"
@@ -87,7 +88,7 @@ class K2vWorld:
             node.directory, node.k2v, world.clock, world.entropy, REGION, lambda: node.layout.ready
         )
         self.door = await serve_k2v(context, ["127.0.0.1:0"])
-        self._stack.push_async_callback(self.door.stop, 1.0)
+        self._stack.push_async_callback(stop_listener, self.door)
         self._stack.callback(node.k2v.end_polls)
         self._session = await enter(aiohttp.ClientSession(auto_decompress=False))
         return self

@@ -15,7 +15,7 @@ from typing import Any, Self
 from garage_lite.core.model.website import WebsiteDocument
 from garage_lite.system import SystemEntropy
 from garage_lite.web.site.service import SiteContext, serve_sites
-from tests.web.world import Answer, S3World, Wire, request_bytes
+from tests.web.world import Answer, S3World, Wire, request_bytes, stop_listener
 
 ROOT = "web.example.org"
 
@@ -35,7 +35,7 @@ class SiteWorld(S3World):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.site_door.stop(1)
+        await stop_listener(self.site_door)
         await super().__aexit__()
 
     async def site(
