@@ -7,6 +7,8 @@ outside: its command, its configuration file, its ports.
 from __future__ import annotations
 
 import contextlib
+import errno
+import functools
 import hashlib
 import http.client
 import itertools
@@ -19,6 +21,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,10 +32,9 @@ REGION = "garage"
 CLIENT_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """Where clients are looked for: those of this environment first."""
 
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_OWN_PORTS = itertools.cycle(range(12_000 + _WORKER % 8 * 2500, 14_500 + _WORKER % 8 * 2500))
-"""Of this worker alone, and below those that the system gives by itself: a program needs a second
-until it listens, and another one would answer in its place."""
+PORT_BLOCKS = [range(first, first + 1000) for first in range(12_000, 32_000, 1000)]
+"""Each test process reserves one. They lie below the ephemeral ports, because a program needs a
+second until it listens, and the kernel could give its port to another one meanwhile."""
 
 READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 10
@@ -181,7 +183,27 @@ def _field(name: str, text: str) -> str:
 
 def free_ports(count: int) -> list[int]:
     """Ports that nobody has now, nor will take before the program that is told them."""
-    return list(itertools.islice(filter(_is_free, _OWN_PORTS), count))
+    return list(itertools.islice(filter(_is_free, _own_ports()), count))
+
+
+@functools.cache
+def _own_ports() -> Iterator[int]:
+    """Reserve a block of ports against all other test processes, and cycle through it.
+
+    The lock is the name of an abstract Unix socket. Like a port, it belongs to the network
+    namespace, and the kernel releases it when this process ends.
+    """
+    for block in PORT_BLOCKS:
+        with socket.socket(socket.AF_UNIX) as lock:
+            try:
+                lock.bind(f"\0garage-lite-test-ports-{block.start}")
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                continue
+            lock.detach()
+            return itertools.cycle(block)
+    raise AssertionError(f"more than {len(PORT_BLOCKS)} test processes need ports")
 
 
 def _is_free(port: int) -> bool:
