@@ -129,15 +129,32 @@ class Module(NamedTuple):
     tree: ast.Module
 
 
+@pytest.fixture(scope="module", autouse=True)
+def without_garbage_collection() -> Iterator[None]:
+    """Keep the cycle collector away from the syntax trees, and free them after the last test.
+
+    Traversing a million nodes again and again costs more than parsing them. Python 3.11 also fails
+    if an earlier test's garbage is finalized during a parse (gh-106905).
+    """
+    gc.disable()
+    yield
+    for cached in (parsed, nodes, imported):
+        cached.cache_clear()
+    gc.enable()
+
+
 @functools.cache
 def parsed(directory: str) -> tuple[tuple[Path, ast.Module], ...]:
-    # Python 3.11 breaks where what an earlier test left is finalized amid a parse (gh-106905).
-    gc.collect()
     return tuple(
         (path, ast.parse(path.read_text(), str(path)))
         for path in sorted((ROOT / directory).rglob("*.py"))
         if "node_modules" not in path.parts
     )
+
+
+@functools.cache
+def nodes(tree: ast.Module) -> tuple[ast.AST, ...]:
+    return tuple(ast.walk(tree))
 
 
 def modules() -> Iterator[Module]:
@@ -146,11 +163,13 @@ def modules() -> Iterator[Module]:
         yield Module(dotted.removesuffix("__init__").rstrip("."), path, tree)
 
 
-def imported(tree: ast.Module) -> Iterator[str]:
+@functools.cache
+def imported(tree: ast.Module) -> tuple[str, ...]:
     """Full names of what is imported, anywhere in the module (also inside functions)."""
-    for node in ast.walk(tree):
+    names: list[str] = []
+    for node in nodes(tree):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            names += (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
             assert node.level == 0, "imports are absolute here"
             module = node.module or ""
@@ -158,7 +177,8 @@ def imported(tree: ast.Module) -> Iterator[str]:
                 # `from garage_lite.core import limits` imports the module core.limits.
                 path = ROOT.joinpath(*module.split("."), alias.name)
                 is_module = path.is_dir() or path.with_suffix(".py").is_file()
-                yield f"{module}.{alias.name}" if is_module else module
+                names.append(f"{module}.{alias.name}" if is_module else module)
+    return tuple(names)
 
 
 def own_imports(module: Module) -> Iterator[str]:
@@ -181,9 +201,8 @@ def place(name: str) -> tuple[int, str] | None:
 
 
 def functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    yield from (
-        node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-    )
+    kinds = (ast.FunctionDef, ast.AsyncFunctionDef)
+    yield from (node for node in nodes(tree) if isinstance(node, kinds))
 
 
 def test_every_module_has_its_layer() -> None:
@@ -254,7 +273,7 @@ def test_time_comes_in_through_the_clock() -> None:
     bad = [
         f"{module.name}:{node.lineno}"
         for module in modules()
-        for node in ast.walk(module.tree)
+        for node in nodes(module.tree)
         if isinstance(node, ast.Call)
         and isinstance(node.func, ast.Attribute)
         and isinstance(node.func.value, ast.Name)
@@ -292,7 +311,7 @@ def test_names_say_what_a_thing_does() -> None:
     bad = [
         f"{module.name}: {node.name}"
         for module in modules()
-        for node in ast.walk(module.tree)
+        for node in nodes(module.tree)
         if isinstance(node, ast.ClassDef) and vague.search(node.name)
     ]
     bad += [m.name for m in modules() if {"util", "utils", "helpers"} & set(m.name.split("."))]
@@ -356,7 +375,7 @@ def test_only_rowkeys_takes_row_keys_apart() -> None:
         for module in modules()
         if not within(module.name, exempt)
         and (within(module.name, users) or "core.model.rowkeys" in own_imports(module))
-        for node in ast.walk(module.tree)
+        for node in nodes(module.tree)
         if isinstance(node, ast.expr) and takes_key_apart(node)
     ]
     assert not bad
