@@ -212,6 +212,8 @@ class Buckets:
         counters = counter_row(bucket_id)
         before = self._tables.latest().get(counters)
         await self._check_empty(bucket_id)
+        # A single node checks emptiness again atomically with the write. A cluster cannot, so it
+        # fences the bucket first, at the price of rejecting writes during the deletion.
         single_node = self._tables.single_node
         if not single_node:
             await close_for_deletion(self._tables, self._entropy, bucket_id, self._check_empty)

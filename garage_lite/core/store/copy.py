@@ -42,7 +42,6 @@ from garage_lite.core.store.objects.commit import (
     find,
     newest_live_version,
     placeholder_timestamp,
-    prefetch_newest_clock,
 )
 from garage_lite.core.store.objects.reader import (
     ByteStream,
@@ -292,7 +291,7 @@ class Copies:
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         bucket = request.bucket.id
         async with (
-            prefetch_newest_clock(tables, object_prefix(bucket, request.key)) as above,
+            tables.prefetch_clock(object_prefix(bucket, request.key)) as above,
             self._storage.data_writer(bucket, DataId(version_id)) as writer,
         ):
             with self._storage.blocks.leases.hold(request.source.bucket, source.id):

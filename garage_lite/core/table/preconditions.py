@@ -90,6 +90,10 @@ class Precondition(NamedTuple):
     value: bytes = b""
 
 
+Checks = tuple[Precondition, ...]
+"""Preconditions in a hashable form."""
+
+
 def check_all(checks: Sequence[Precondition], view: View, *, single_node: bool) -> None:
     """Raise the error of the first precondition that fails.
 
@@ -207,6 +211,7 @@ _BUCKETS: Final = catalog_row(Table.BUCKET, b"")
 _ABORTED_STATES = (PendingState.FENCED, PendingState.REMOVED)
 
 
+@functools.lru_cache(maxsize=64)
 def bucket_exists(bucket: BucketId) -> Precondition:
     return Precondition(PreconditionKind.BUCKET_EXISTS, catalog_row(Table.BUCKET, bucket))
 

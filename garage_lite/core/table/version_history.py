@@ -173,6 +173,11 @@ def rows_that_decide(
     return history_for(view, prefix, named).rows
 
 
+def decode_versions(rows: Iterable[tuple[bytes, bytes]]) -> list[ObjectVersion]:
+    """Decode the rows of one key into versions, newest first."""
+    return [ObjectVersion.decode(timestamp_of(key), value) for key, value in rows]
+
+
 def current_row_keys(
     prefix: bytes, rows: Sequence[tuple[bytes, bytes]]
 ) -> tuple[bytes, bytes | None]:
@@ -180,7 +185,7 @@ def current_row_keys(
 
     If no version is live, the first key sorts after all versions.
     """
-    alive = live_versions([ObjectVersion.decode(timestamp_of(key), value) for key, value in rows])
+    alive = live_versions(decode_versions(rows))
     if not alive:
         return prefix + b"\xff" * TIMESTAMP_BYTES, None
     inline = inline_row(bucket_of(prefix), alive[0].id)

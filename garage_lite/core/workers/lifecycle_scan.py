@@ -46,11 +46,11 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.multipart.service import Uploads
-from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.tasks import map_bounded
 
 

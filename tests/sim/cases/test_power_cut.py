@@ -20,6 +20,7 @@ import pytest
 from garage_lite.config import Config, from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.resync import entry_key
+from garage_lite.core.cluster.table import single_node
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket
@@ -28,7 +29,6 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects import put_batch
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node, Platform, running_node
@@ -197,7 +197,7 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if seed % 2:  # small puts go in groups, as under more load than these clients make
-        monkeypatch.setattr(put_batch, "FEW_PUTS", 0)
+        monkeypatch.setattr(single_node, "FEW_WRITES", 0)
     keys = {b"key %d" % number: Expected() for number in range(CLIENTS * KEYS_EACH)}
     files = SimFiles()
     for cut in range(CUTS):

@@ -20,10 +20,10 @@ from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster, NodeDied

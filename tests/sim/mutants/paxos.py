@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from garage_lite.core.cluster.table import paxos_registers
+from garage_lite.core.cluster.table import paxos_registers, version_changes
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_proposer import voters
@@ -30,7 +30,6 @@ from garage_lite.core.paxos import (
     PaxosResult,
     Proposal,
 )
-from garage_lite.core.store.objects import commit
 from garage_lite.core.table import cas
 from garage_lite.core.table.cas import VERSION_RULES
 from garage_lite.core.table.schema import Update
@@ -178,7 +177,7 @@ BALLOTS: Final = (
     Mutant(
         "conditions are not looked at",
         DECIDED,
-        named("garage_lite.core.store.objects.commit.conditional_write", _unchecked),
+        named("garage_lite.core.cluster.table.version_changes.conditional_write", _unchecked),
     ),
     Mutant(
         "readers pass over what is undecided",
@@ -201,13 +200,13 @@ BALLOTS: Final = (
     Mutant(
         "a refusal settles nothing",
         LATE,
-        around(commit, "conditional_write", _judging(_refusing_at_once)),
+        around(version_changes, "conditional_write", _judging(_refusing_at_once)),
     ),
     Mutant(
         "a refused proposal is not voided",
         ("a creator is refused later",),
         both(  # what settles the version that a refusal rests on voids, too
-            around(commit, "conditional_write", _judging(_refusing_at_once)),
+            around(version_changes, "conditional_write", _judging(_refusing_at_once)),
             around(paxos_registers, "decide_steps", _never_voiding),
         ),
     ),

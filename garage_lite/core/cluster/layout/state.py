@@ -108,6 +108,8 @@ class ClusterLayout:
 
     history: LayoutHistory
     lookup: Lookup
+    single_node: bool
+    """`is_single_node` for the current layout."""
 
     def on_change(self, listener: Callable[[], None]) -> None:
         """Call `listener()` after every change to the history, whatever its source."""
@@ -329,6 +331,7 @@ class ClusterLayout:
     def _publish(self, history: LayoutHistory) -> None:
         self.history = history
         self.lookup = Lookup(history, self.mode)
+        self.single_node = self.is_single_node(self.lookup)
 
     def _applied(
         self, history: LayoutHistory, number: int, now_us: int

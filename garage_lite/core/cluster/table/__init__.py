@@ -4,6 +4,7 @@ Paxos. The pure rules are in core/table and core/paxos.py.
     coordinator      reads and writes any row on behalf of core/store
     single_node      the coordinator's operations on a single node
     quorum_tables    the coordinator's operations in a cluster
+    version_changes  the functions of a compare-and-set on the versions of a key
     quorum_io        quorum reads and writes, with read repair
     service          the replica side: applies writes and serves reads
     messages         parses and validates row messages from peers

@@ -3,6 +3,9 @@
 The layout determines a row's replicas. Catalog rows are stored on every node and read locally.
 Local rows never leave the node. All other rows are stored on the replicas of their partition.
 
+There are two ways to change rows. `write` merges them into whatever is stored. `compare_and_set`
+applies a function to the versions of one key, atomically with respect to all other writes of it.
+
 This module states the contract of each operation and records its duration in the table metrics.
 `single_node` and `quorum_tables` implement the operations. The choice between them is made for each
 call, because a node can join a cluster while it runs.
@@ -11,31 +14,46 @@ call, because a node can join a cluster while it runs.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Sequence
-from typing import Final
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import Final, TypeVar
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table import single_node
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.cluster.table.quorum_tables import QuorumTables
-from garage_lite.core.cluster.table.scan import LocalScan, Row
+from garage_lite.core.cluster.table.scan import LocalScan, ReadFolded, Row
 from garage_lite.core.cluster.table.service import RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
-from garage_lite.core.cluster.table.single_node import SingleNodeTables
+from garage_lite.core.cluster.table.single_node import (
+    SingleNodeTables,
+    TimestampedRows,
+    WriteBatcher,
+)
 from garage_lite.core.cluster.table.version_cache import VersionCache
+from garage_lite.core.cluster.table.version_changes import (
+    VersionChange,
+)
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Listener, Replica
-from garage_lite.core.errors import OperationAborted
+from garage_lite.core.errors import DamagedRow, OperationAborted
 from garage_lite.core.ids import BucketId, NodeId
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     TABLE_AT,
     Table,
+    after_prefix,
+    bucket_of,
+    inline_row,
+    object_row,
     table_of,
+    timestamp_of,
 )
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.table.cas import Edit
+from garage_lite.core.paxos import Prepared
+from garage_lite.core.table.cas import CasFunction, Edit
 from garage_lite.core.table.metrics import TableMetrics
-from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 from garage_lite.core.table.schema import (
     Change,
@@ -45,15 +63,17 @@ from garage_lite.core.table.schema import (
     is_local,
 )
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED
-from garage_lite.core.table.version_history import rows_that_decide
+from garage_lite.core.table.version_history import decode_versions, rows_that_decide
 
 _EDIT_ATTEMPTS_MAX: Final = 32
 
 Batch = tuple[list[bytes], list[bytes]]
+T = TypeVar("T")
+U = TypeVar("U")
 
 
-class _EditConflict(Exception):
-    """The rows changed between the two runs of an edit."""
+class _Conflict(Exception):
+    """Another write came between a decision and its write."""
 
 
 class TableCoordinator:
@@ -78,7 +98,6 @@ class TableCoordinator:
         self._quorum = quorum
         self.timestamps = timestamps
         self.next_timestamp = timestamps.next
-        self.barrier = replica.barrier
         self.pull_layout = quorum.pull_layout
         self.rows = rows
         """The replica service for this node's own rows."""
@@ -89,6 +108,8 @@ class TableCoordinator:
         self.prefetched = quorum.prefetched
         """Rows prefetched with versions for which this node is not a replica."""
         self.version_cache = version_cache
+        self._batcher = WriteBatcher(self._write_batch)
+        self._small_writes = 0
         # Bound once, because every small request reads twice and the lookups add up.
         self._time = asyncio.get_running_loop().time
         self._record_read = replica.counts.record_read
@@ -97,7 +118,12 @@ class TableCoordinator:
     @property
     def single_node(self) -> bool:
         """Whether this is the only node, so that its own rows are complete."""
-        return self._layout.is_single_node(self._layout.lookup)
+        return self._layout.single_node
+
+    @property
+    def linearizable(self) -> bool:
+        """Whether `compare_and_set` is available. A cluster needs intersecting quorums for it."""
+        return self.single_node or self.registers.linearizable
 
     def latest(self) -> View:
         """Return this node's rows including writes that are not yet durable, as a guard must see
@@ -161,6 +187,146 @@ class TableCoordinator:
         if bound is not None:
             self.timestamps.bound_written(bound)
 
+    async def write_small(self, rows: TimestampedRows, checks: Checks) -> None:
+        """Write `rows(timestamp)` like `write`, with a new timestamp. They must be a few KiB.
+
+        On a single node, concurrent calls may share a record. `rows` is called when the write is
+        ordered, and again if it is repeated; the last call counts.
+        """
+        self._small_writes += 1
+        try:
+            if self._small_writes > single_node.FEW_WRITES and self.single_node:
+                batch = self._batcher.join(rows, checks)
+                if batch is not None and await batch:
+                    return
+            await self.write(rows(self.next_timestamp()), checks=checks)
+        finally:
+            self._small_writes -= 1
+
+    async def _write_batch(self, writes: list[TimestampedRows], checks: Checks) -> bool:
+        """Write several small writes in one record, and return whether that was possible.
+
+        Timestamps are assigned only now. A compare-and-set that was decided while these writes
+        waited did not see them, and must be ordered before them.
+        """
+        if not self.single_node:
+            return False
+        changes = [row for rows in writes for row in rows(self.next_timestamp())]
+        try:
+            await self.write(changes, checks=checks)
+        except DamagedRow:
+            return False  # One damaged key must not fail the others.
+        return True
+
+    async def compare_and_set(
+        self,
+        prefix: bytes,
+        function: VersionChange[T],
+        checks: Sequence[Precondition] = (),
+        prepared: Prepared | None = None,
+    ) -> T:
+        """Apply a function to the versions of an object key, and return its result once durable.
+
+        No other write of the key is ordered between the versions that the function saw and its
+        change. `checks` are as for `write`, and `prepared` comes from `prepare`.
+
+        Raises the errors of the function and of `checks`; nothing has changed then. Also raises
+        DiskFull and the errors of `PaxosRegisters.decide`.
+        """
+        if not self.single_node:
+            named = await self.versions(prefix, function.named) if function.named else []
+            return await self._quorum.compare_and_set(prefix, function, named, checks, prepared)
+        begun, tables = self._time(), {prefix[TABLE_AT]}
+        try:
+            result, changes = await self._single.compare_and_set(prefix, function, checks)
+            tables.update(change.key[TABLE_AT] for change in changes)
+        finally:
+            self._record_write(tables, self._time() - begun)
+        return result
+
+    async def prepare(self, prefix: bytes, checks: Sequence[Precondition]) -> Prepared | None:
+        """Make the first round trip of a later `compare_and_set` now, if it has one.
+
+        Raises the error of a failed precondition, or StorageFailed.
+        """
+        return None if self.single_node else await self.registers.prepared(prefix, checks)
+
+    async def check_before_write(
+        self, prefix: bytes, check: CasFunction, new: ObjectVersion
+    ) -> bool:
+        """Run a check that is not worth a Paxos round on the versions that a quorum has now.
+
+        Return False without running it if `compare_and_set` costs no more than `write`, as on a
+        single node. The caller then uses that, and the check is exact.
+        """
+        if self.single_node:
+            return False
+        check(live_versions(decode_versions(await self.versions(prefix, ()))), new)
+        return True
+
+    async def row_for_check(self, key: bytes) -> Callable[[], bytes | None]:
+        """Return a function through which a check of versions can read another row.
+
+        On a single node it returns the value at the time of the check. In a cluster it returns the
+        value that a quorum has now.
+        """
+        if self.single_node:
+            return lambda: self._replica.latest.get(key)
+        value = await self.get(key)
+        return lambda: value
+
+    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+        """Merge a changed copy of a version into the stored one. Raises the errors of `write`.
+
+        Return False, without writing, if the version is found to have been deleted since the read.
+        """
+        rows = [Update(object_row(prefix, version.timestamp), version.encode())]
+
+        def check_still_live() -> None:
+            # A single node drops tombstones quickly, and could then not reject the version.
+            alive = live_versions(self._single.versions_for_write(prefix, [rows[0].key]))
+            if all(one.timestamp != version.timestamp for one in alive):
+                raise _Conflict
+
+        guard = check_still_live if self.single_node else None
+        if guard is None and version.kind is VersionKind.INLINE:
+            # A replica that missed the version must receive all of it.
+            key = inline_row(bucket_of(prefix), version.id)
+            if (content := await self.get(key)) is None:
+                return False
+            rows.append(Update(key, content))
+        try:
+            await self.write(rows, guard, new=False)
+        except _Conflict:
+            return False
+        return True
+
+    async def write_local_first(
+        self,
+        compute: Callable[[], Sequence[Change]],
+        checks: Sequence[Precondition],
+        deletes_only: bool,
+    ) -> None:
+        """Write rows that `compute` derives from `latest()`, first here and then to a quorum.
+
+        This node must be a replica of the rows. `compute` is atomic with the local write. Raises
+        its errors and those of `write`.
+        """
+        single = self.single_node
+        changes = await self.rows.write_computed(compute, checks, deletes_only, single_node=single)
+        if not single:
+            shared = [change for change in changes if not is_local(change.key)]
+            await self.write(shared, checks=checks, deletes_only=deletes_only, new=False)
+
+    async def fence(self, fence: Update, check: Precondition) -> None:
+        """Keep a commit that failed, but may have reached some replicas, from taking effect.
+
+        A single node needs no fence, because its writes are applied entirely or not at all.
+        Raises the errors of `write`.
+        """
+        if not self.single_node:
+            await self.write([fence], checks=[check], deletes_only=True)
+
     async def edit_catalog(self, edit: Edit) -> Sequence[Update]:
         """Apply an edit of the catalog, and return its rows once they are durable on a quorum.
 
@@ -180,11 +346,11 @@ class TableCoordinator:
 
             def check_unchanged(stamp: int = stamp, updates: Sequence[Update] = updates) -> None:
                 if edit(latest, stamp) != updates:
-                    raise _EditConflict
+                    raise _Conflict
 
             try:
                 await self.write(updates, check_unchanged)
-            except _EditConflict:
+            except _Conflict:
                 continue
             return updates
         raise OperationAborted
@@ -217,6 +383,13 @@ class TableCoordinator:
         A single node returns the latest written value, after waiting for it to become durable.
         """
         return await (self._single.get_latest(key) if self.single_node else self.get(key))
+
+    def known_absent(self, key: bytes) -> bool:
+        """Return whether it is certain that no replica has the row.
+
+        In a cluster it never is, because a failed write may have left the row on a minority.
+        """
+        return self.single_node and not self._replica.latest.get(key)
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
         """Return the rows whose key, without its table's suffix, is `prefix`, in ascending order.
@@ -253,15 +426,77 @@ class TableCoordinator:
         finally:
             self._record_read(prefix[TABLE_AT], self._time() - begun)
 
+    async def versions_if_local(self, prefix: bytes) -> list[Row] | None:
+        """Return `versions(prefix, ())`, or None if that would cost a round trip."""
+        return await self.versions(prefix, ()) if self.single_node else None
+
+    def peek_versions(self, prefix: bytes) -> list[ObjectVersion] | None:
+        """Return a key's versions down to the current one, or None if that needs a round trip.
+
+        They may not be durable yet. A caller that responds without writing calls `barrier` first.
+        """
+        return self._single.versions_for_write(prefix, None) if self.single_node else None
+
     async def lookup_versions(
         self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
     ) -> dict[bytes, list[Row]]:
-        """Look up versions of many keys in one request (see core/table/version_history.py).
+        """Look up the object rows `keys`, and the null versions of `prefixes`, in one request.
 
-        Not for a single node. Raises QuorumNotReached, or InvalidArgument if the replicas run a
-        release that lacks this operation.
+        The rows are grouped by object prefix. The caller reads any prefix that is missing from the
+        result by itself. As with `peek_versions`, the rows may not be durable yet.
         """
+        if self.single_node:
+            return self._single.lookup_versions(prefixes, keys)
         return await self._quorum.lookup_versions(bucket, prefixes, keys)
+
+    async def barrier(self) -> None:
+        """Wait until the rows that `peek_versions` and `lookup_versions` returned are durable."""
+        if self.single_node:
+            await self._replica.barrier()
+
+    async def clock_to_exceed(self, prefix: bytes) -> int:
+        """Return the value to pass to `next_timestamp` for a new version of an object or a part.
+
+        That is the clock value of the newest row on a quorum, whose writer's clock may be ahead.
+        A single node issued all timestamps itself, so it returns 0 without reading.
+        """
+        if self.single_node:
+            return 0
+        if table_of(prefix) == Table.OBJECT:
+            rows = await self.versions(prefix)
+            return timestamp_of(rows[0][0]).clock if rows else 0
+        async for keys, _ in self.scan(prefix, after_prefix(prefix)):
+            if keys:
+                return timestamp_of(keys[0]).clock
+        return 0
+
+    @contextlib.asynccontextmanager
+    async def prefetch_clock(self, prefix: bytes) -> AsyncIterator[Awaitable[int] | None]:
+        """Run `clock_to_exceed` during a long write. Yield its task, or None if none is needed."""
+        if self.single_node:
+            yield None
+            return
+        task = asyncio.create_task(self.clock_to_exceed(prefix))
+        try:
+            yield task
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+
+    def prefetch(self, prefix: bytes) -> asyncio.Task[None] | None:
+        """Start reading the first rows under `prefix` into `prefetched`, unless they are local."""
+
+        async def read() -> None:
+            keys, values = await anext(self.scan(prefix, after_prefix(prefix)), ([], []))
+            self.prefetched.add(zip(keys, values, strict=True))
+
+        return None if self.single_node else asyncio.create_task(read())
+
+    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+        """Return `read(item)` for each item. The reads are concurrent if they cost round trips."""
+        if self.single_node:
+            return [await read(item) for item in items]
+        return list(await asyncio.gather(*map(read, items)))
 
     def scan(
         self, start: bytes, end: bytes, *, pushed_rows: Sequence[Update] = ()
@@ -279,17 +514,39 @@ class TableCoordinator:
         )
         return _TimedBatches(batches, table, self._replica.counts)
 
-    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
-        """Read one page of a bucket's objects or uploads, skipping most rows under common prefixes.
+    def folded_reader(self) -> ReadFolded | None:
+        """Return the function that reads a listing with a delimiter in few round trips.
 
-        The page begins at `start`, and each replica returns at most `most` rows. Not for a single
-        node.
+        Return None on a single node, where it is cheaper to `scan` and seek.
         """
+        return None if self.single_node else self._folded
+
+    async def _folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         begun = self._time()
         try:
             return await self._quorum.folded(start, end, fold, most)
         finally:
             self._record_read(table_of(start), self._time() - begun)
+
+    # --- replicas
+
+    def replicas(self, key: bytes) -> Sequence[NodeId]:
+        """Return the nodes that a read of the row goes to."""
+        return (self._cluster.node,) if self.single_node else self._quorum.replicas(key)
+
+    def write_replicas(self, key: bytes) -> Sequence[NodeId]:
+        """Return the nodes that store the row in any active layout version."""
+        return (self._cluster.node,) if self.single_node else self._quorum.write_replicas(key)
+
+    def stores(self, partition: int) -> bool:
+        """Return whether this node stores the partition in any active layout version."""
+        return self.single_node or self._layout.lookup.holds(self._cluster.node, partition)
+
+    def require_readable(self, keys: Iterable[bytes]) -> None:
+        """Raise Recovering if another replica may have rows of these shards that are lost here."""
+        if not self.single_node:
+            for key in keys:
+                self.rows.readable(key)
 
     def is_first_replica(self, key: bytes) -> bool:
         """Return whether this node is the first reachable replica of the row.

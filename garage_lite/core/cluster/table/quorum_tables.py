@@ -14,7 +14,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
@@ -27,12 +27,16 @@ from garage_lite.core.cluster.table.quorum_io import (
 )
 from garage_lite.core.cluster.table.scan import QuorumScan, Row, fill_gaps
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
+from garage_lite.core.cluster.table.version_changes import (
+    VersionChange,
+)
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Replica
-from garage_lite.core.errors import CallerError, QuorumNotReached
+from garage_lite.core.errors import CallerError, InvalidArgument, QuorumNotReached
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.buckets import Alias
+from garage_lite.core.model.objects import live_versions
 from garage_lite.core.model.rowkeys import (
     TABLE_AND_PARTITION,
     Table,
@@ -41,6 +45,7 @@ from garage_lite.core.model.rowkeys import (
     partition_of_row,
     table_of,
 )
+from garage_lite.core.paxos import Prepared
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_alias
@@ -55,6 +60,7 @@ from garage_lite.core.table.schema import (
     is_local,
 )
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED, is_placed_with_blocks
+from garage_lite.core.table.version_history import decode_versions
 
 _PAGE_ROWS: Final = 1_100
 """Rows per response to a scan: the 1,000 keys of a listing, plus some rows that are not listed."""
@@ -64,6 +70,7 @@ _SETTLE_TRIES_MAX: Final = 5
 _PROPOSAL_NAME_BYTES: Final = 16
 
 Placement = tuple[NodeSet, ...]
+T = TypeVar("T")
 
 
 class QuorumTables:
@@ -97,6 +104,11 @@ class QuorumTables:
     def replicas(self, key: bytes) -> Sequence[NodeId]:
         """Return the nodes that a read of the row goes to."""
         return _readers(self._layout.lookup, key).nodes
+
+    def write_replicas(self, key: bytes) -> Sequence[NodeId]:
+        """Return the nodes that a write of the row goes to."""
+        sets = _writers(self._layout.lookup, key)
+        return list(dict.fromkeys(node for one in sets for node in one.nodes))
 
     # --- writing
 
@@ -163,6 +175,21 @@ class QuorumTables:
                 known[key_prefix] = parts.setdefault(tuple(_writers(lookup, key)), [])
             known[key_prefix].append(change)
         return local, parts
+
+    async def compare_and_set(
+        self,
+        prefix: bytes,
+        function: VersionChange[T],
+        named: Sequence[Row],
+        checks: Sequence[Precondition],
+        prepared: Prepared | None,
+    ) -> T:
+        """`named` are the rows from a read of `function.named`, which the acceptors do not send."""
+        proposal = function.propose(prefix, live_versions(decode_versions(named)))
+        result = await self.registers.decide(prefix, proposal, checks, prepared)
+        if isinstance(result, CallerError):
+            raise result
+        return result
 
     async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> list[Update]:
         """Decide by Paxos an edit that changes these global aliases, and return its rows.
@@ -245,13 +272,14 @@ class QuorumTables:
     async def lookup_versions(
         self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
     ) -> dict[bytes, list[Row]]:
-        """Look up versions of many keys in one request (see core/table/version_history.py).
-
-        Raises QuorumNotReached, or InvalidArgument if the replicas run a release that lacks
-        this operation.
-        """
+        if len(prefixes) + len(keys) < 2:
+            return {}
         start = in_bucket(Table.OBJECT, bucket)
-        merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
+        try:
+            merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
+        except (InvalidArgument, QuorumNotReached):
+            # Older nodes reject this request. Any other error recurs when the caller reads the key.
+            return {}
         return version_history.group_by_object(
             merged, prefixes + [object_prefix_of(key) for key in keys]
         )

@@ -23,6 +23,11 @@ ReadPage = Callable[[bytes, bytes], Awaitable[tuple[list[Row], bytes | None]]]
 """Reads one page: (start, end) -> the rows from `start`, and the key to continue at."""
 
 
+ReadFolded = Callable[[bytes, bytes, Delimiter, int], Awaitable[list[RowRun]]]
+"""Reads one page of a bucket's objects or uploads, skipping most rows under common prefixes:
+(start, end, delimiter, most rows per replica) -> runs of rows, the first of which is at `start`."""
+
+
 class LocalScan:
     """Adapts an iterator of batches to an asynchronous iterator.
 

@@ -201,6 +201,26 @@ class RowService:
         await self._replica.apply(taken, now_ms, guard, bool(flags & WriteFlags.DELETES))
         return late
 
+    async def write_computed(
+        self,
+        compute: Callable[[], Sequence[Change]],
+        checks: Sequence[Precondition],
+        deletes_only: bool,
+        *,
+        single_node: bool,
+    ) -> Sequence[Change]:
+        """Apply the changes that `compute` returns while the write is ordered, and return them."""
+        changes: list[Change] = []
+
+        def guard() -> None:
+            check_all(checks, self._replica.latest, single_node=single_node)
+            changes.extend(compute())
+
+        with self.layout.writing():
+            now_ms = self._clock.now_us() // 1000
+            await self._replica.apply(changes, now_ms, guard, deletes_only, single_node=single_node)
+        return changes
+
     def _refuse_fenced(self, changes: Sequence[Change]) -> None:
         """Raise Fenced if a fence conflicts with one of the changes.
 

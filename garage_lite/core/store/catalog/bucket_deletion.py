@@ -20,6 +20,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.errors import (
     CallerError,
     GarageLiteError,
@@ -32,7 +33,6 @@ from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, DeletionPh
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.table.preconditions import not_in_deletion_phase
-from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 from garage_lite.core.table.schema import Update
 
 ABANDONED_AFTER_US: Final = 60_000_000
@@ -52,15 +52,11 @@ class FencedScan:
         self._tables = tables
         self._rows = rows
 
-    @property
-    def single_node(self) -> bool:
-        return self._tables.single_node
-
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
         return self._tables.scan(start, end, pushed_rows=self._rows)
 
-    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
-        return await self._tables.folded(start, end, fold, most)
+    def folded_reader(self) -> ReadFolded | None:
+        return self._tables.folded_reader()
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None

@@ -7,5 +7,4 @@ and long polls.
     subscriptions   change notifications between replicas
     index           partition keys and their counts
     ranges          key ranges, pages and the memory budget for responses
-    fan_out         one request to all replicas
 """

@@ -16,6 +16,7 @@ from heapq import merge
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.cluster.fan_out import FanOut
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import InvalidArgument, StorageFailed
@@ -28,11 +29,9 @@ from garage_lite.core.model.rowkeys import (
     after_prefix,
     k2v_partition_key_of,
     k2v_prefix,
-    partition_of_row,
 )
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
-from garage_lite.core.store.k2v.fan_out import FanOut
 from garage_lite.core.store.k2v.ranges import PARTITION_KEYS, K2vRange, rows_between
 from garage_lite.core.table.schema import Update, View
 
@@ -97,9 +96,6 @@ class K2vIndex:
     async def _pages(
         self, bucket: BucketId, start: bytes, end: bytes | None, pushed_rows: Sequence[Update]
     ) -> dict[NodeId, IndexPage]:
-        if self._tables.single_node:
-            return {self._cluster.node: await self.page(bucket, start, end)}
-
         async def question(node: NodeId, version: int) -> IndexPage:
             if pushed_rows:
                 await self._tables.push_rows(node, pushed_rows)
@@ -119,10 +115,7 @@ class K2vIndex:
         self, bucket: BucketId, name: bytes, pages: dict[NodeId, IndexPage]
     ) -> list[Counts]:
         found = {node: page.counts[name] for node, page in pages.items() if name in page.counts}
-        if self._tables.single_node:
-            return list(found.values())
-        readers = self._layout.lookup.read_set(partition_of_row(k2v_prefix(bucket, name)))
-        owners = readers.nodes if readers is not None else ()
+        owners = self._tables.replicas(k2v_prefix(bucket, name))
         return [Counts(), *(counts for node, counts in found.items() if node in owners)]
 
     # --- replica side
@@ -171,8 +164,8 @@ class K2vIndex:
 
     def _check_readable(self, bucket: BucketId) -> None:
         """Raise Recovering if rows that this node once counted may be missing."""
-        for partition in self._layout.lookup.partitions_of(self._cluster.node):
-            self._tables.rows.readable(bytes((Table.K2V_ITEM, partition)) + bucket)
+        partitions = self._layout.lookup.partitions_of(self._cluster.node)
+        self._tables.require_readable(bytes((Table.K2V_ITEM, one)) + bucket for one in partitions)
 
 
 def has_local_items(view: View, bucket: BucketId) -> bool:

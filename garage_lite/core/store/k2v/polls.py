@@ -12,10 +12,11 @@ read returns older data.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NamedTuple, TypeVar
 
+from garage_lite.core.cluster.fan_out import GRACE_SECONDS, FanOut
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import InvalidArgument, StorageFailed, Unavailable
@@ -35,7 +36,6 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
-from garage_lite.core.store.k2v.fan_out import GRACE_SECONDS, FanOut
 from garage_lite.core.store.k2v.ranges import (
     SORT_KEYS,
     K2vRange,
@@ -167,23 +167,12 @@ class Polls:
     def _polling(self, key: bytes) -> Iterator[asyncio.Event]:
         if len(self._polls) >= K2V_POLLS_MAX:
             raise Unavailable("Too many requests wait for changes at this node.")
-        with self._subscriptions.subscribe(key, self._owners(key)) as event:
+        with self._subscriptions.subscribe(key, self._tables.write_replicas(key)) as event:
             self._polls[event] = None
             try:
                 yield event
             finally:
                 del self._polls[event]
-
-    def _owners(self, key: bytes) -> Sequence[NodeId]:
-        if self._tables.single_node:
-            return ()
-        return list(
-            dict.fromkeys(
-                node
-                for one in self._layout.lookup.write_sets(partition_of_row(key))
-                for node in one.nodes
-            )
-        )
 
     # --- ranges
 
@@ -196,20 +185,16 @@ class Polls:
             """Reserve memory for one replica's response."""
             return rooms.enter_context(self._response_budget.reserve())
 
-        if self._tables.single_node:
-            news = {self._cluster.node: await self._local_delta(bounds, packed, room())}
-        else:
+        async def question(node: NodeId, version: int) -> RangeDelta:
+            if node == self._cluster.node:
+                return await self._local_delta(bounds, packed, room())
+            return await self._remote_delta(node, version, bounds, packed, room())
 
-            async def question(node: NodeId, version: int) -> RangeDelta:
-                if node == self._cluster.node:
-                    return await self._local_delta(bounds, packed, room())
-                return await self._remote_delta(node, version, bounds, packed, room())
-
-            news = await self._fan_out.query(
-                lambda lookup: [lookup.read_set(partition_of_row(prefix))],
-                question,
-                grace=GRACE_SECONDS,
-            )
+        news = await self._fan_out.query(
+            lambda lookup: [lookup.read_set(partition_of_row(prefix))],
+            question,
+            grace=GRACE_SECONDS,
+        )
         rows = _merge_items(news)
         await self._read_repair(rows, news)
         at = len(prefix)
@@ -235,13 +220,13 @@ class Polls:
                 lacking, size = [], 0
             lacking.append(Update(key, row))
             size += len(row) + len(key)
-        if lacking and not self._tables.single_node:
+        if lacking:
             await self._tables.write(lacking, new=False)
 
     async def _local_delta(
         self, bounds: tuple[bytes, bytes], marker: bytes, room: ResponseReservation
     ) -> RangeDelta:
-        self._readable(bounds[0])
+        self._tables.require_readable(bounds[:1])
         return await _fetch_all_pages(lambda after: self._delta_page(bounds, marker, after), room)
 
     async def _remote_delta(
@@ -283,11 +268,6 @@ class Polls:
                         return RangeDelta(dot_counter, rows, key)
             await asyncio.sleep(0)
         return RangeDelta(dot_counter, rows, None)
-
-    def _readable(self, key: bytes) -> None:
-        """Raise Recovering if items may be missing on this node."""
-        if not self._tables.single_node:
-            self._tables.rows.readable(key)
 
     async def _on_delta_request(self, request: RpcRequest) -> list[Any]:
         match request.payload:

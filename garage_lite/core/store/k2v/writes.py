@@ -47,8 +47,8 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
-from garage_lite.core.table.preconditions import Precondition, bucket_exists, check_all
-from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.table.preconditions import bucket_exists
+from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 
 INSERT: Final = "k2v/insert"
@@ -128,9 +128,7 @@ class ItemWriter:
 
         async def write_one(partition: int, its: list[ItemWrite]) -> None:
             async with semaphore:
-                if self._tables.single_node or self._layout.lookup.holds(
-                    self._cluster.node, partition
-                ):
+                if self._tables.stores(partition):
                     await self.insert_local(bucket, its)
                 else:
                     for part in _messages(its):
@@ -171,32 +169,18 @@ class ItemWriter:
 
     async def _write_batch(self, bucket: BucketId, writes: Sequence[ItemWrite]) -> int:
         """Apply as many of the leading writes as fit in one WAL record, and return their number."""
-        checks = [bucket_exists(bucket)]
-        changes: list[Change] = []
         done = 0
 
-        def guard() -> None:
+        def compute() -> list[Update]:
             nonlocal done
-            check_all(checks, self._replica.latest, single_node=single_node)
             stored = self._replica.latest.get(_DOT_COUNTER_ROW)
             done, dot_counter, rows = self._assign_dots(writes, stored)
-            changes.extend(Update(key, item.encode()) for key, item in rows.items())
-            changes.append(Update(_DOT_COUNTER_ROW, dot_counter.encode()))
+            items = [Update(key, item.encode()) for key, item in rows.items()]
+            return [*items, Update(_DOT_COUNTER_ROW, dot_counter.encode())]
 
         deletes = all(write.value is None for write in writes)
-        with self._layout.writing():
-            single_node = self._tables.single_node
-            await self._replica.apply(
-                changes, self._clock.now_us() // 1000, guard, deletes, single_node=single_node
-            )
-        if not single_node:
-            await self._replicate(changes[:-1], checks, deletes)
+        await self._tables.write_local_first(compute, [bucket_exists(bucket)], deletes)
         return done
-
-    async def _replicate(
-        self, changes: Sequence[Change], checks: Sequence[Precondition], deletes: bool
-    ) -> None:
-        await self._tables.write(changes, checks=checks, deletes_only=deletes, new=False)
 
     def _assign_dots(
         self, writes: Sequence[ItemWrite], stored: bytes | None

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final, Protocol
 
+from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, VersionKind
@@ -28,8 +29,8 @@ from garage_lite.core.store.listing.pages import (
     VersionPage,
     VersionPageBuilder,
 )
-from garage_lite.core.store.objects.commit import decode_versions
-from garage_lite.core.table.prefix_skip import Delimiter, RowRun
+from garage_lite.core.table.prefix_skip import Delimiter
+from garage_lite.core.table.version_history import decode_versions
 
 _BATCHES_BEFORE_SEEK: Final = 3
 """Number of irrelevant batches to read before seeking. A seek costs about as much as reading a few
@@ -48,12 +49,7 @@ class ListingSource(Protocol):
 
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]: ...
 
-    async def folded(
-        self, start: bytes, end: bytes, fold: Delimiter, most: int
-    ) -> list[RowRun]: ...
-
-    @property
-    def single_node(self) -> bool: ...
+    def folded_reader(self) -> ReadFolded | None: ...
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None
@@ -144,17 +140,17 @@ class Listing:
         return preceding
 
     async def _fill(self, builder: _Builder, end: bytes, fold: Delimiter, limit: int) -> None:
-        if fold.delimiter and not self._rows.single_node:
-            await self._fill_skipping_prefixes(builder, end, fold, limit + _SPARE_ROWS)
+        if fold.delimiter and (folded := self._rows.folded_reader()) is not None:
+            await self._fill_skipping_prefixes(folded, builder, end, fold, limit + _SPARE_ROWS)
         else:
             await self._fill_by_scan(builder, end)
 
     async def _fill_skipping_prefixes(
-        self, builder: _Builder, end: bytes, fold: Delimiter, most: int
+        self, folded: ReadFolded, builder: _Builder, end: bytes, fold: Delimiter, most: int
     ) -> None:
         at = builder.resume
         while not builder.done and at < end:
-            for run in await self._rows.folded(at, end, fold, most):
+            for run in await folded(at, end, fold, most):
                 if at < run.first:
                     break
                 builder.feed(run.keys, run.values)

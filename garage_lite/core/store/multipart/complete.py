@@ -4,8 +4,8 @@ The new version, the upload's final state and the part lists are one atomic writ
 races with an abort, one of them wins and nothing is left half done.
 
 Of two completions that name different parts, also only one wins, and a completion that reached only
-a few replicas must not mix with another. In a cluster each completion is therefore a Paxos
-compare-and-set, whose prepare phase runs while the parts are read.
+a few replicas must not mix with another. Each completion is therefore a compare-and-set, which is
+prepared while the parts are read. Outside the consistent mode it is a plain write.
 
 The parts' data is not moved. The result is stored in the upload's row, so that a client that missed
 the response gets it again on retry.
@@ -65,8 +65,6 @@ from garage_lite.core.store.objects.checksums import combine, composite, is_comb
 from garage_lite.core.store.objects.commit import (
     ExclusiveCommit,
     commit_version,
-    decode_versions,
-    newest_clock,
     placeholder_timestamp,
     versioning_preconditions,
 )
@@ -78,7 +76,8 @@ from garage_lite.core.table.preconditions import (
     bucket_exists,
     parts_not_replaced,
 )
-from garage_lite.core.table.schema import Update, View
+from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -135,10 +134,11 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
     row = upload_row(request.bucket.id, request.key, request.upload_id)
     prefix = parts_prefix(request.bucket.id, request.upload_id)
     for _ in range(_ATTEMPTS_MAX):
+        exclusive = tables.linearizable
         upload, rows, (above, prepared) = await asyncio.gather(
             stored_upload(tables, row),
             _read_part_rows(tables, prefix),
-            _prepare_ordering(tables, request.bucket, request.key),
+            _prepare_ordering(tables, request.bucket, request.key, exclusive),
         )
         if upload.state is UploadState.COMPLETED:
             replayed = await _replay_result(storage, request, upload, wanted)
@@ -167,16 +167,7 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
 
         open_ = Precondition(PreconditionKind.COMPLETABLE, row, stamp.text.encode())
         depends = [Precondition(PreconditionKind.UPLOAD_OPEN, row), planned.current]
-        once = (
-            ExclusiveCommit(prepared, depends)
-            if tables.registers.linearizable and not tables.single_node
-            else None
-        )
-
-        def check(rows: Rows = rows) -> None:
-            if _rows_in(tables.latest(), prefix) != rows:
-                raise OperationAborted
-
+        once = ExclusiveCommit(prepared, depends) if exclusive else None
         try:
             placed = await commit_version(
                 storage,
@@ -186,7 +177,6 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
                 companions,
                 condition=request.guard,
                 checks=() if once else [open_, planned.current],
-                guard=check if tables.single_node else None,
                 stamp=stamp,
                 once=once,
             )
@@ -208,15 +198,15 @@ async def stored_upload(tables: TableCoordinator, row: bytes) -> Upload:
 
 
 async def _prepare_ordering(
-    tables: TableCoordinator, bucket: Bucket, key: bytes
+    tables: TableCoordinator, bucket: Bucket, key: bytes, exclusive: bool
 ) -> tuple[int, Prepared | None]:
     """Return what is needed to order the version: the newest clock value, or a Paxos prepare
     result."""
     prefix = object_prefix(bucket.id, key)
-    if tables.single_node or not tables.registers.linearizable:
-        return await newest_clock(tables, prefix), None
+    if not exclusive:
+        return await tables.clock_to_exceed(prefix), None
     checks = [bucket_exists(bucket.id), *versioning_preconditions(bucket)]
-    return 0, await tables.registers.prepared(prefix, checks)
+    return 0, await tables.prepare(prefix, checks)
 
 
 def _version_timestamp(
@@ -269,13 +259,14 @@ async def _replay_result(
     ):
         raise NoSuchUpload
     prefix = object_prefix(request.bucket.id, request.key)
-    rows = await storage.tables.versions(prefix, [object_row(prefix, done.timestamp)])
+    row = object_row(prefix, done.timestamp)
+    rows = await storage.tables.versions(prefix, [row])
     versions = decode_versions(rows)
     mine = [version for version in versions if version.id == request.upload_id]
     newer = any(
         v.supersedes is not Supersedes.NONE and v.timestamp > done.timestamp for v in versions
     )
-    if not (mine or newer or storage.tables.single_node):
+    if not (mine or newer or storage.tables.known_absent(row)):
         return None
     version_id = mine[0].version_id if mine else NULL_VERSION_ID
     etag = f"{done.etag.hex()}-{done.parts}"
@@ -284,18 +275,9 @@ async def _replay_result(
 
 
 async def _read_part_rows(tables: TableCoordinator, prefix: bytes) -> Rows:
-    if tables.single_node:
-        return _rows_in(tables.latest(), prefix)
     rows: Rows = []
     async for keys, values in tables.scan(prefix, after_prefix(prefix)):
         rows += zip(keys, values, strict=True)
-    return rows
-
-
-def _rows_in(view: View, prefix: bytes) -> Rows:
-    rows: Rows = []
-    for keys, values in view.scan(prefix, after_prefix(prefix)):
-        rows += [row for row in zip(keys, values, strict=True) if row[1]]
     return rows
 
 

@@ -96,14 +96,15 @@ async def list_uploads(
     start = key_range.start(after.key if after else b"", inclusive=inclusive)
     if limit <= 0:
         return page
-    if not delimiter or tables.single_node:
+    folded = tables.folded_reader() if delimiter else None
+    if folded is None:
         resume: bytes | None = start
         while resume is not None and page.next is None:
             resume = await _fill_by_scan(tables, page, key_range, resume, after, limit)
         return page
     fold, most = Delimiter(len(prefix), delimiter, False), limit + _SPARE_ROWS
     while start < key_range.end and page.next is None:
-        for run in await tables.folded(start, key_range.end, fold, most):
+        for run in await folded(start, key_range.end, fold, most):
             if start < run.first or page.next is not None:
                 break
             start = run.past

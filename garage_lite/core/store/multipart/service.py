@@ -27,11 +27,9 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import Checksum, ChecksumType, Encryption, ObjectMeta
 from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
-    after_prefix,
     object_prefix,
     part_number_prefix,
     part_row,
-    timestamp_of,
     upload_row,
 )
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
@@ -158,7 +156,7 @@ class Uploads:
     async def create(self, request: CreateUploadRequest) -> tuple[VersionId, Upload]:
         """Start an upload. Its id becomes the id of the resulting version.
 
-        In a cluster, raises NoSuchBucket or BucketClosing.
+        Raises NoSuchBucket or BucketClosing.
         """
         entropy = self._storage.entropy
         upload_id = VersionId(entropy.token(VERSION_ID_BYTES))
@@ -174,7 +172,7 @@ class Uploads:
             attributes=request.attributes,
         )
         row = upload_row(request.bucket.id, request.key, upload_id)
-        checks = () if self._tables.single_node else [bucket_exists(request.bucket.id)]
+        checks = [bucket_exists(request.bucket.id)]
         try:
             await self._tables.write([Update(row, upload.encode())], checks=checks)
         except BucketClosing:
@@ -200,13 +198,14 @@ class Uploads:
     async def _lookup_for_part(
         self, request: PartRequest
     ) -> AsyncIterator[tuple[Upload, asyncio.Task[Upload], asyncio.Task[int]]]:
-        """Yield the upload, a task that checks that it is open, and a task for `_newest_clock`.
+        """Yield the upload, a task that checks that it is open, and one for `clock_to_exceed`.
 
         If the upload is cached, both tasks run concurrently with the caller's work. Raises
         NoSuchUpload.
         """
         bucket, key, upload_id = request.bucket.id, request.key, request.upload_id
-        above = asyncio.create_task(self._newest_clock(bucket, upload_id, request.number))
+        prefix = part_number_prefix(bucket, upload_id, request.number)
+        above = asyncio.create_task(self._tables.clock_to_exceed(prefix))
         open_check = asyncio.create_task(self.find(bucket, key, upload_id))
         try:
             known = self._cache.get(upload_row(bucket, key, upload_id))
@@ -215,19 +214,6 @@ class Uploads:
             open_check.cancel()
             above.cancel()
             await asyncio.gather(open_check, above, return_exceptions=True)
-
-    async def _newest_clock(self, bucket: BucketId, upload_id: VersionId, number: int) -> int:
-        """Return the clock value of the newest part with this number on a quorum, or 0 if there is
-        none.
-
-        The node that stored that part may have a clock that is ahead of this node's.
-        """
-        if not self._tables.single_node:
-            prefix = part_number_prefix(bucket, upload_id, number)
-            async for keys, _ in self._tables.scan(prefix, after_prefix(prefix)):
-                if keys:
-                    return timestamp_of(keys[0]).clock
-        return 0
 
     async def put_part(self, request: PartRequest) -> UploadPart:
         """Store a part, replacing any part with the same number. It is durable on return.

@@ -3,7 +3,6 @@
 service         put, head, read and delete
 requests        request bodies and conditional headers
 commit          finding the current version and committing a new one
-put_batch       batched fast path for small PUTs on a single node
 delete          batched deletion of keys and versions
 attributes      mutable attributes of a version, such as tags
 writer          writing a byte stream as blocks

@@ -1,10 +1,6 @@
 """Finds the current version of a key and commits new versions.
 
-Readers see only durable rows. On a single node, conditions and quotas are evaluated in the guard of
-the write, against the writers' view, so they hold at the moment the write is ordered.
-
-In a cluster no single replica knows the current version. Quotas are checked before the write, and a
-version is committed in one of three ways:
+Readers see only durable rows. A version is committed in one of three ways, on one node as on many:
 
 - A small write is blind. It gets a timestamp from this node's clock, is sent to all replicas, and
   succeeds once a quorum has received it on time. If it is late at too many replicas, a Paxos round
@@ -12,25 +8,30 @@ version is committed in one of three ways:
 - A long write reads the newest timestamp from a quorum while it runs, and uses a higher one. It is
   then ordered after every write that had ended before that read, so it succeeds on any quorum, late
   or not.
-- A conditional write is a Paxos compare-and-set. So is a write that other coordinators may be
-  making under the same id with different content, of which only one may succeed.
+- A conditional write is a compare-and-set. So is a write that other requests may be making under
+  the same id with different content, of which only one may succeed.
+
+Quotas are exact on a single node. In a cluster they are checked against counters that were read
+before the write.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.quorum_io import WrittenLate
+from garage_lite.core.cluster.table.version_changes import (
+    AddVersion,
+    CompanionRows,
+    companion_rows,
+    no_companions,
+)
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import (
     BucketClosing,
-    CallerError,
-    InvariantBroken,
     KeyIsDeleted,
     NoSuchKey,
     NoSuchVersion,
@@ -48,20 +49,21 @@ from garage_lite.core.model.rowkeys import (
     object_prefix,
     object_row,
     timestamp_from_text,
-    timestamp_of,
 )
 from garage_lite.core.paxos import Prepared, Rows
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage, WriteFunction
-from garage_lite.core.table.cas import CasFunction, conditional_write, resolve_late_write
-from garage_lite.core.table.preconditions import Precondition, bucket_exists, versioning_known
+from garage_lite.core.table.cas import CasFunction, resolve_late_write
+from garage_lite.core.table.preconditions import (
+    Checks,
+    Precondition,
+    bucket_exists,
+    versioning_known,
+)
 from garage_lite.core.table.schema import Change, Update, View
-from garage_lite.core.table.version_history import rows_that_decide
-
-CompanionRows = Callable[[VersionTimestamp], Sequence[Change]]
-"""Function from a version's timestamp to the rows that are written with the version."""
+from garage_lite.core.table.version_history import decode_versions, rows_that_decide
 
 
 class CommitFunction(Protocol):
@@ -92,135 +94,108 @@ class Outdated(VersioningChanged):
         self.sent = sent
 
 
-async def newest_clock(tables: TableCoordinator, prefix: bytes) -> int:
-    """Return the clock value of the key's newest version on a quorum, or 0 if there is none."""
-    rows = await tables.versions(prefix)
-    return timestamp_of(rows[0][0]).clock if rows else 0
-
-
-@contextlib.asynccontextmanager
-async def prefetch_newest_clock(
-    tables: TableCoordinator, prefix: bytes
-) -> AsyncIterator[Awaitable[int] | None]:
-    """Run `newest_clock` concurrently with a long write. Yield its task, or None on a single
-    node."""
-    if tables.single_node:
-        yield None
-        return
-    task = asyncio.create_task(newest_clock(tables, prefix))
-    try:
-        yield task
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
-
-
 class ExclusiveCommit(NamedTuple):
     """Marks a commit that may race with different versions under the same id. Only one may
     succeed."""
 
     prepared: Prepared | None
-    """Result of the Paxos prepare phase on the key's register, if it has already run."""
+    """Result of `TableCoordinator.prepare` for the key, if it has already run."""
     conditions: Sequence[Precondition]
     """Preconditions of the proposal. They also apply when another proposer finishes it."""
 
 
-class VersionCommit(NamedTuple):
-    """A version that is ready to be committed, with one method for each commit protocol.
+class VersionCommit:
+    """A version that is ready to be committed, with one method for each way to commit it.
 
     `version` already says which versions it supersedes, but has no timestamp yet. In addition to
     the errors they list, all methods raise `Outdated` if the bucket's versioning has changed.
     """
 
-    tables: TableCoordinator
-    prefix: bytes
-    version: ObjectVersion
-    companions: CompanionRows
-    checks: Sequence[Precondition]
-    commit: CommitFunction | None = None
-    """None if this write does not end an upload."""
-    once: ExclusiveCommit | None = None
+    __slots__ = ("_checks", "_commit", "_companions", "_prefix", "_tables", "_version")
 
-    @property
-    def needs_paxos(self) -> bool:
-        """Whether the commit needs Paxos even without a condition."""
-        return self.once is not None and self.tables.registers.linearizable
+    def __init__(
+        self,
+        tables: TableCoordinator,
+        prefix: bytes,
+        version: ObjectVersion,
+        companions: CompanionRows,
+        checks: Checks,
+        commit: CommitFunction | None,
+    ) -> None:
+        """`commit` is None if this write does not end an upload."""
+        self._tables = tables
+        self._prefix = prefix
+        self._version = version
+        self._companions = companions
+        self._checks = checks
+        self._commit = commit
 
-    def _with_timestamp(self, stamp: VersionTimestamp) -> tuple[ObjectVersion, list[Change]]:
-        placed = self.version._replace(timestamp=stamp)
-        row = Update(object_row(self.prefix, stamp), placed.encode())
-        return placed, [row, *self.companions(stamp)]
+    def _rows_at(self, clock: int, successor: int = 0) -> list[Update]:
+        """Give the version its timestamp, and return its row and its companions."""
+        stamp = VersionTimestamp(clock, successor, self._version.timestamp.id)
+        self._version = placed = ObjectVersion._make((stamp, *self._version[1:]))
+        return [Update(object_row(self._prefix, stamp), placed.encode()), *self._companions(stamp)]
+
+    def _outdated(self) -> Outdated:
+        sent = self._version.timestamp
+        return Outdated(None if self._tables.known_absent(object_row(self._prefix, sent)) else sent)
 
     async def write_blind(self) -> ObjectVersion:
         """Commit by a blind write. Raises QuorumNotReached and the errors of the preconditions."""
-        placed, changes = self._with_timestamp(
-            VersionTimestamp(self.tables.next_timestamp(), 0, self.version.id)
-        )
+        tables, checks = self._tables, self._checks
         try:
-            await (self.commit or self.tables.write)(changes, None, checks=self.checks)
+            if self._commit is None:
+                await tables.write_small(self._rows_at, checks)
+            else:
+                rows = self._rows_at(tables.next_timestamp())
+                await self._commit(rows, None, checks=checks)
         except WrittenLate as late:
-            companions = self._rows(placed)
+            companions = companion_rows(self._companions, self._version)
             return await finish_late_write(
-                self.tables, self.prefix, placed, companions, late.clock, self.checks
+                tables, self._prefix, self._version, companions, late.clock, checks
             )
         except VersioningChanged as changed:
-            raise Outdated(placed.timestamp) from changed
-        return placed
+            raise self._outdated() from changed
+        return self._version
 
-    async def write_above(self, clock: int, stamp: VersionTimestamp | None = None) -> ObjectVersion:
-        """Commit with a timestamp above `clock`, or with `stamp` if given.
+    async def write_at(self, clock: int, successor: int = 0) -> ObjectVersion:
+        """Commit with the given clock value. Raises the errors of `write_blind`.
 
-        `clock` must come from a `newest_clock` read that started after this write began, and
-        `stamp` must be above such a value. Raises the errors of `write_blind`.
+        `clock` must be above the result of a `clock_to_exceed` that started after this write began.
         """
-        stamp = stamp or VersionTimestamp(self.tables.next_timestamp(clock), 0, self.version.id)
-        placed, changes = self._with_timestamp(stamp)
+        write = self._commit or self._tables.write
         try:
-            await (self.commit or self.tables.write)(changes, None, checks=self.checks, new=False)
+            await write(self._rows_at(clock, successor), None, checks=self._checks, new=False)
         except VersioningChanged as changed:
-            raise Outdated(placed.timestamp) from changed
-        return placed
+            raise self._outdated() from changed
+        return self._version
 
-    async def compare_and_set(self, check_allowed: CasFunction) -> ObjectVersion:
-        """Commit by a Paxos compare-and-set, if `check_allowed` does not raise.
+    async def compare_and_set(
+        self, check: CasFunction, once: ExclusiveCommit | None
+    ) -> ObjectVersion:
+        """Commit by a compare-and-set, if `check` does not raise.
 
-        Raises the errors of `check_allowed` and of the register's `decide`. Also raises
-        OperationAborted if another coordinator created the version with this id, or if this version
-        cannot be committed.
+        Raises the errors of `TableCoordinator.compare_and_set`. Also raises OperationAborted if
+        another coordinator created the version with this id, or if it cannot be committed.
         """
-        prepared, conditions = self.once or (None, None)
-        cas_function = conditional_write(
-            self.prefix, self.version, check_allowed, self._rows, conditions
-        )
-        result: list[ObjectVersion] = []
+        prepared, conditions = once or (None, None)
+        function = AddVersion(self._version, check, self._companions, conditions)
 
         async def decide(
             changes: Sequence[Change], guard: Guard | None, /, *, checks: Sequence[Precondition]
         ) -> None:
-            decided = await self.tables.registers.decide(
-                self.prefix, cas_function, checks, prepared
+            self._version = await self._tables.compare_and_set(
+                self._prefix, function, checks, prepared
             )
-            if isinstance(decided, CallerError):
-                raise decided
-            result.append(decided)
 
         try:
-            if self.commit is None:
-                await decide((), None, checks=self.checks)
+            if self._commit is None:
+                await decide((), None, checks=self._checks)
             else:
-                await self.commit((), None, checks=self.checks, by=decide)
+                await self._commit((), None, checks=self._checks, by=decide)
         except VersioningChanged as changed:
             raise Outdated from changed
-        return result[0]
-
-    def _rows(self, placed: ObjectVersion) -> Rows:
-        return tuple(_row(change) for change in self.companions(placed.timestamp))
-
-
-def _row(change: Change) -> tuple[bytes, bytes]:
-    if not isinstance(change, Update):
-        raise InvariantBroken("only rows ride with a version")
-    return change.key, change.value
+        return self._version
 
 
 async def finish_late_write(
@@ -263,18 +238,9 @@ SUPERSEDES_BY_VERSIONING: Final[dict[int, Supersedes]] = {
 """The older versions that a new version supersedes, by the bucket's versioning state."""
 
 
-class WriteConflict(Exception):
-    """Another write came between a decision and its write. The caller must decide again."""
-
-
 def placeholder_timestamp(version: VersionId) -> VersionTimestamp:
     """Return the placeholder timestamp of a version that `commit_version` has not ordered yet."""
     return VersionTimestamp(0, 0, version)
-
-
-def decode_versions(rows: Iterable[tuple[bytes, bytes]]) -> list[ObjectVersion]:
-    """Decode the rows of one key into versions, newest first."""
-    return [ObjectVersion.decode(timestamp_of(key), value) for key, value in rows]
 
 
 def newest_live_version(rows: Sequence[tuple[bytes, bytes]]) -> ObjectVersion | None:
@@ -349,7 +315,10 @@ def has_quotas(bucket: Bucket) -> bool:
 
 async def read_counters(tables: TableCoordinator, bucket: BucketId) -> Counters:
     """Return the bucket's usage, as counted by its replicas."""
-    row = await tables.get(counter_row(bucket))
+    return _counters(await tables.get(counter_row(bucket)))
+
+
+def _counters(row: bytes | None) -> Counters:
     return Counters() if row is None else Counters.decode(row)
 
 
@@ -383,12 +352,11 @@ async def commit_version(
     bucket: Bucket,
     key: bytes,
     version: ObjectVersion,
-    companions: CompanionRows = lambda stamp: (),
+    companions: CompanionRows = no_companions,
     *,
     commit: CommitFunction | None = None,
     condition: WriteCondition | None = None,
     checks: Sequence[Precondition] = (),
-    guard: Guard | None = None,
     above: Awaitable[int] | None = None,
     stamp: VersionTimestamp | None = None,
     once: ExclusiveCommit | None = None,
@@ -400,51 +368,63 @@ async def commit_version(
     ordered after them.
 
     `companions` returns the rows to write with the version. `checks` are preconditions that every
-    replica evaluates before it applies the write. `guard` is an additional check for a single node.
-    A long write passes its own `commit` or `checks`. In a cluster it also passes either `above`, a
-    `newest_clock` read that started after the write began, or a `stamp` above such a clock value.
+    replica evaluates before it applies the write. A long write passes its own `commit` or `checks`.
+    It also passes either `above`, from a `prefetch_clock` that started after the write began, or a
+    `stamp` above such a result.
 
-    Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit`, `checks` and
-    `guard`; in these cases no quorum has the version. A long write raises NoSuchBucket if the
-    bucket was deleted in the meantime, or BucketClosing if it may be. Unavailable means that the
-    outcome is unknown. With `once`, OperationAborted means that the write did not take effect.
+    Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit` and `checks`; in
+    these cases no quorum has the version. Raises NoSuchBucket if the bucket was deleted in the
+    meantime, or BucketClosing if it may be. Unavailable means that the outcome is unknown. With
+    `once`, OperationAborted means that the write did not take effect.
     """
     tables, prefix = storage.tables, object_prefix(bucket.id, key)
-    if not tables.single_node or commit is not None or checks:
-        checks = [*checks, bucket_exists(bucket.id)]
-
-    async def take(version: ObjectVersion, stamp: VersionTimestamp | None) -> ObjectVersion:
-        versioned = _versioned(version, bucket)
-        required = [*checks, *versioning_preconditions(bucket)]
-        version_commit = VersionCommit(
-            tables, prefix, versioned, companions, required, commit, once
-        )
-        if tables.single_node:
-            return await _commit_single_node(version_commit, bucket, condition, guard, stamp)
-        return await _commit_in_cluster(version_commit, bucket, condition, above, stamp)
-
-    try:
+    is_retry = False
+    while True:
+        supersedes = SUPERSEDES_BY_VERSIONING[bucket.versioning.value]
+        if version.supersedes is not supersedes or version.null is not bool(supersedes):
+            version = version._replace(null=bool(supersedes), supersedes=supersedes)
+        required = (*checks, bucket_exists(bucket.id))
+        if supersedes:
+            required += (versioning_known(bucket),)
+        attempt = VersionCommit(tables, prefix, version, companions, required, commit)
         try:
-            return await take(version, stamp)
-        except Outdated as outdated:
-            bucket = await reload_versioning(tables, bucket)
-            if await was_stored(tables, prefix, outdated.sent):
-                bucket = as_if_suspended(bucket)
+            atomic = condition is not None or once is not None
+            if atomic or has_quotas(bucket):
+                rule = await _rule(tables, bucket, condition)
+                if atomic or not await tables.check_before_write(prefix, rule, version):
+                    return await attempt.compare_and_set(rule, once)
             if stamp is not None:
-                stamp = VersionTimestamp(tables.next_timestamp(stamp.clock), 0, version.id)
-            return await take(version._replace(replaces=outdated.sent), stamp)
-    except BucketClosing:
-        await resolve_abandoned_deletion(tables, storage.clock, bucket.id)
-        raise
+                return await attempt.write_at(stamp.clock, stamp.successor)
+            if above is not None:
+                return await attempt.write_at(tables.next_timestamp(await above))
+            return await attempt.write_blind()
+        except Outdated as outdated:
+            if is_retry:
+                raise
+            sent = outdated.sent
+        except BucketClosing:
+            await resolve_abandoned_deletion(tables, storage.clock, bucket.id)
+            raise
+        bucket = await reload_versioning(tables, bucket)
+        if await was_stored(tables, prefix, sent):
+            bucket = as_if_suspended(bucket)
+        if stamp is not None:
+            stamp = VersionTimestamp(tables.next_timestamp(stamp.clock), 0, version.id)
+        version, is_retry = version._replace(replaces=sent), True
 
 
-def _versioned(version: ObjectVersion, bucket: Bucket) -> ObjectVersion:
-    """Set the version's null flag and what it supersedes from the locally known versioning
-    state."""
-    versioning = bucket.versioning.value
-    return version._replace(
-        null=versioning != Versioning.ENABLED, supersedes=SUPERSEDES_BY_VERSIONING[versioning]
-    )
+async def _rule(
+    tables: TableCoordinator, bucket: Bucket, condition: WriteCondition | None
+) -> CasFunction:
+    """Return the check of a new version against the client's condition and the bucket's quota."""
+    usage = await tables.row_for_check(counter_row(bucket.id)) if has_quotas(bucket) else None
+
+    def check(alive: Sequence[ObjectVersion], new: ObjectVersion) -> None:
+        check_write(condition, alive[0] if alive else None)
+        if usage is not None:
+            check_quota(bucket, _counters(usage()), alive, new)
+
+    return check
 
 
 def versioning_preconditions(bucket: Bucket) -> list[Precondition]:
@@ -489,89 +469,3 @@ def as_if_suspended(bucket: Bucket) -> Bucket:
     """
     known = bucket.versioning
     return replace(bucket, versioning=replace(known, value=int(Versioning.SUSPENDED)))
-
-
-async def _commit_in_cluster(
-    version_commit: VersionCommit,
-    bucket: Bucket,
-    condition: WriteCondition | None,
-    above: Awaitable[int] | None,
-    stamp: VersionTimestamp | None,
-) -> ObjectVersion:
-    tables = version_commit.tables
-    limited = version_commit.version.has_data and has_quotas(bucket)
-    usage = await read_counters(tables, bucket.id) if limited else Counters()
-
-    def check_allowed(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
-        check_write(condition, alive[0] if alive else None)
-        if limited:
-            check_quota(bucket, usage, alive, placed)
-
-    if condition is not None or version_commit.needs_paxos:
-        return await version_commit.compare_and_set(check_allowed)
-    if limited:
-        check_allowed(
-            live_versions(decode_versions(await tables.versions(version_commit.prefix, ()))),
-            version_commit.version,
-        )
-    if stamp is not None:
-        return await version_commit.write_above(0, stamp)
-    return await (
-        version_commit.write_blind() if above is None else version_commit.write_above(await above)
-    )
-
-
-async def _commit_single_node(
-    version_commit: VersionCommit,
-    bucket: Bucket,
-    condition: WriteCondition | None,
-    guard: Guard | None,
-    stamp: VersionTimestamp | None,
-) -> ObjectVersion:
-    """Commit on a single node. If another write overtakes the decision, retry with a new
-    timestamp."""
-    tables, version = version_commit.tables, version_commit.version
-    needs_checks = condition is not None or (version.has_data and has_quotas(bucket))
-    while True:
-        placed = version._replace(
-            timestamp=stamp or VersionTimestamp(tables.next_timestamp(), 0, version.id)
-        )
-        stamp = None
-
-        def check(placed: ObjectVersion = placed) -> None:
-            if guard is not None:
-                guard()
-            if needs_checks:
-                _check_condition_and_quota(
-                    tables.latest(), version_commit.prefix, bucket, condition, placed
-                )
-
-        row = Update(object_row(version_commit.prefix, placed.timestamp), placed.encode())
-        changes = [row, *version_commit.companions(placed.timestamp)]
-        required = check if needs_checks or guard else None
-        try:
-            await (version_commit.commit or tables.write)(
-                changes, required, checks=version_commit.checks
-            )
-        except WriteConflict:
-            continue
-        except VersioningChanged as changed:
-            raise Outdated from changed
-        return placed
-
-
-def _check_condition_and_quota(
-    view: View,
-    prefix: bytes,
-    bucket: Bucket,
-    condition: WriteCondition | None,
-    placed: ObjectVersion,
-) -> None:
-    versions = decode_versions(rows_that_decide(view, prefix, ()))
-    if versions and versions[0].timestamp >= placed.timestamp:
-        raise WriteConflict
-    alive = live_versions(versions)
-    check_write(condition, alive[0] if alive else None)
-    stored = view.get(counter_row(bucket.id))
-    usage = Counters() if stored is None else Counters.decode(stored)
-    check_quota(bucket, usage, alive, placed)

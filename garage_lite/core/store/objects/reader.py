@@ -233,15 +233,10 @@ def _prefetch_pages(storage: Storage, bucket: BucketId, data: DataId) -> asyncio
     Without this, the connection would be idle for one round trip between any two parts.
     """
     prefix = pages_prefix(bucket, data)
-    if storage.tables.single_node or any(_local_rows(storage, prefix, prefix)):
-        return None
-
-    async def request_next() -> None:
-        keys, values = await anext(storage.tables.scan(prefix, after_prefix(prefix)), ([], []))
-        storage.tables.prefetched.add(zip(keys, values, strict=True))
-
-    task = asyncio.create_task(request_next())
-    task.add_done_callback(_retrieve_exception)
+    is_local = any(_local_rows(storage, prefix, prefix))
+    task = None if is_local else storage.tables.prefetch(prefix)
+    if task is not None:
+        task.add_done_callback(_retrieve_exception)
     return task
 
 

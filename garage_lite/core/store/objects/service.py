@@ -6,8 +6,7 @@ a `DataWriter` (`writer.py`) and becomes visible with its final write.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Sequence
 from typing import Any
 
 from garage_lite.core.errors import CallerError, NoSuchKey
@@ -28,15 +27,12 @@ from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
     check_quota,
     commit_version,
-    decode_versions,
     find,
     has_quotas,
     placeholder_timestamp,
-    prefetch_newest_clock,
     read_counters,
 )
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult, delete_many
-from garage_lite.core.store.objects.put_batch import PutBatcher
 from garage_lite.core.store.objects.reader import ByteStream, PartAtOffset, parts_of, read_version
 from garage_lite.core.store.objects.requests import Body, PutRequest, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_c import (
@@ -48,6 +44,7 @@ from garage_lite.core.store.objects.sse_c import (
 )
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.schema import Update
+from garage_lite.core.table.version_history import decode_versions
 
 
 class Objects:
@@ -55,7 +52,6 @@ class Objects:
         self._storage = storage
         self._tables = storage.tables
         self._inline_bytes = storage.options.inline_bytes
-        self._batcher = PutBatcher(storage)
 
     # --- put
 
@@ -67,8 +63,7 @@ class Objects:
         is left behind.
         """
         body = request.body
-        needs_checks = request.guard is not None or has_quotas(request.bucket)
-        if needs_checks:
+        if request.guard is not None or has_quotas(request.bucket):
             await self._check_early(request, body.size or 0)
         if request.content is None:
             chunks, ended = await self._first_chunks(body)
@@ -77,11 +72,8 @@ class Objects:
         if ended:
             content = b"".join(chunks)
             digests = digests_of(content, body.digests)
-            small = request, content, digests[MD5], body.finish(len(content), digests)
-            version = None
-            if not needs_checks and request.customer_key is None and self._tables.single_node:
-                version = await self._batcher.put(small)
-            return version or await self._put_inline(*small)
+            checksum = body.finish(len(content), digests)
+            return await self._put_inline(request, content, digests[MD5], checksum)
         return await self._put_in_blocks(request, chunks)
 
     async def _put_in_blocks(self, request: PutRequest, chunks: list[bytes]) -> ObjectVersion:
@@ -91,7 +83,7 @@ class Objects:
         data = DataId(version_id)
         prefix = object_prefix(request.bucket.id, request.key)
         async with (
-            prefetch_newest_clock(self._tables, prefix) as above,
+            self._tables.prefetch_clock(prefix) as above,
             self._storage.data_writer(request.bucket.id, data, body.digests, cipher) as writer,
         ):
             for chunk in chunks:
@@ -131,16 +123,16 @@ class Objects:
             SseCipher(encryption, request.customer_key, DataId(version_id)),
         )
 
-    async def _put_inline(
+    def _put_inline(
         self, request: PutRequest, content: bytes, md5: bytes, checksum: Checksum | None
-    ) -> ObjectVersion:
+    ) -> Awaitable[ObjectVersion]:
         version_id, encryption, cipher = self._begin(request)
         version = self._version(
             request, version_id, VersionKind.INLINE, len(content), md5, checksum, encryption
         )
         stored = content if cipher is None else cipher.encrypt(content, 0)
         inline = Update(inline_row(request.bucket.id, version_id), stored)
-        return await commit_version(
+        return commit_version(
             self._storage,
             request.bucket,
             request.key,
@@ -159,12 +151,16 @@ class Objects:
         checksum: Checksum | None,
         encryption: Encryption | None,
     ) -> ObjectVersion:
+        # `commit_version` would set these two fields, but at the cost of a copy.
+        supersedes = SUPERSEDES_BY_VERSIONING[request.bucket.versioning.value]
         return ObjectVersion(
-            timestamp=placeholder_timestamp(version_id),
-            kind=kind,
-            mtime_ms=self._storage.now_ms(),
-            size=size,
-            etag=etag_of(md5, request.customer_key),
+            placeholder_timestamp(version_id),
+            kind,
+            self._storage.now_ms(),
+            size,
+            etag_of(md5, request.customer_key),
+            null=bool(supersedes),
+            supersedes=supersedes,
             meta=ObjectMeta(request.headers, checksum, encryption),
             attributes=request.attributes,
         )
@@ -176,9 +172,14 @@ class Objects:
         """
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._inline_bytes
-        if not limited and short and not self._tables.single_node:
+        prefix = object_prefix(request.bucket.id, request.key)
+        if short and not limited:
+            # Sending a small body costs less than another round trip.
+            rows = await self._tables.versions_if_local(prefix)
+        else:
+            rows = await self._tables.versions(prefix, ())
+        if rows is None:
             return
-        rows = await self._tables.versions(object_prefix(request.bucket.id, request.key), ())
         alive = live_versions(decode_versions(rows))
         check_write(request.guard, alive[0] if alive else None)
         if not limited:
@@ -224,9 +225,7 @@ class Objects:
 
         In a cluster the lookups run concurrently.
         """
-        if self._tables.single_node:
-            return [await self._current(bucket, key) for key in keys]
-        return list(await asyncio.gather(*[self._current(bucket, key) for key in keys]))
+        return await self._tables.read_each(lambda key: self._current(bucket, key), keys)
 
     async def _current(self, bucket: BucketId, key: bytes) -> ObjectVersion | None:
         try:

@@ -316,11 +316,7 @@ class DataWriter:
             if self._begun is None:
                 return
             tables = self._storage.tables
-            if (
-                await _failed(self._begun)
-                and tables.single_node
-                and not tables.latest().get(self._row)
-            ):
+            if await _failed(self._begun) and tables.known_absent(self._row):
                 # Nothing was written. Tombstones of rejected writes must not use up the space that
                 # a full disk reserves for deletions.
                 return
@@ -331,12 +327,11 @@ class DataWriter:
                 row = await tables.get(self._row)
                 if row is not None and Pending.decode(row).state is PendingState.DONE:
                     return
-            if self._last_write is not None and not tables.single_node:
+            if self._last_write is not None:
                 # The commit may have reached some replicas. If too many have applied it, the fence
                 # fails and the data stays.
-                fence = Precondition(PreconditionKind.NOT_DONE, self._row)
-                fenced = self._pending(PendingState.FENCED)
-                await tables.write([fenced], checks=[fence], deletes_only=True)
+                not_done = Precondition(PreconditionKind.NOT_DONE, self._row)
+                await tables.fence(self._pending(PendingState.FENCED), not_done)
             await tables.write([self._pending(PendingState.REMOVED)], deletes_only=True)
         except GarageLiteError as error:
             # The pending row remains, so the worker for abandoned writes will find it.

@@ -10,9 +10,9 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.objects import Encryption, ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_id_of, upload_row
 from garage_lite.core.model.uploads import Upload, UploadState
-from garage_lite.core.store.objects.commit import decode_versions
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.store.objects.sse_c import OVERHEAD
+from garage_lite.core.table.version_history import decode_versions
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import StoreContext
 from garage_lite.web.admin.protocol.errors import bad_request

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import timestamp_of
 from garage_lite.core.store.listing.pages import ListEntry
@@ -39,7 +40,9 @@ class Replicated:
     among: tuple[int, ...] = (0, 1, 2)
     asked: int = 0
     sent: int = 0
-    single_node: bool = field(default=False, init=False)
+
+    def folded_reader(self) -> ReadFolded:
+        return self.folded
 
     async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         self.asked += 1

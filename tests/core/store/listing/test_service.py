@@ -22,7 +22,6 @@ from garage_lite.core.model.objects import (
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 
 BUCKET = BucketId(b"\xff" * 32)
 NEIGHBOURS = (BucketId(b"\xff" * 31 + b"\xfe"), BucketId(b"\x00" * 32))
@@ -36,7 +35,6 @@ class SortedRows:
     batch: int = 32
     scans: int = 0
     rows_read: int = 0
-    single_node: bool = field(default=True, init=False)
 
     def __post_init__(self) -> None:
         self.rows.sort()
@@ -56,8 +54,8 @@ class SortedRows:
                 yield [], []
             yield [key for key, _ in rows], [value for _, value in rows]
 
-    async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
-        raise AssertionError("there are no other replicas")
+    def folded_reader(self) -> None:
+        return None
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None

@@ -165,18 +165,17 @@ async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.M
     named any more."""
     upload_id = await create(w)
     first = await put_part(w, upload_id, 1, pattern(3 * BLOCK))
-    write, calls = w.tables.write, 0
+    compare_and_set, calls = w.tables.compare_and_set, 0
 
-    async def late(changes: object, *args: object, **more: object) -> None:
+    async def late(*arguments):
         nonlocal calls
-        if any(change.key[0] == Table.OBJECT for change in changes):  # type: ignore[attr-defined]
-            calls += 1
-            if calls == 1:
-                await put_part(w, upload_id, 1, pattern(3 * BLOCK, seed=9))
-                await w.cascade()
-        await write(changes, *args, **more)  # type: ignore[arg-type]
+        calls += 1
+        if calls == 1:
+            await put_part(w, upload_id, 1, pattern(3 * BLOCK, seed=9))
+            await w.cascade()
+        return await compare_and_set(*arguments)
 
-    monkeypatch.setattr(w.tables, "write", late)
+    monkeypatch.setattr(w.tables, "compare_and_set", late)
     with pytest.raises(InvalidPart):
         await complete(w, upload_id, [CompletedPart(1, first.etag_text)])
     with pytest.raises(NoSuchKey):

@@ -148,18 +148,19 @@ async def test_a_conditional_write_comes_after_what_it_was_decided_on(
     """A blind write of the same content slips in after the conditional one was stamped: the
     condition still holds, but with its old stamp the winner would be lost below the other."""
     old = await w.put(b"key", b"old")
-    write, calls = w.tables.write, 0
+    room, calls = w.metadata.room, 0
 
-    async def late(*args: object, **more: object) -> None:
+    async def late() -> None:
         nonlocal calls
         calls += 1
         if calls == 1:
             await w.put(b"key", b"old")
-        await write(*args, **more)  # type: ignore[arg-type]
+        await room()
 
-    monkeypatch.setattr(w.tables, "write", late)
+    monkeypatch.setattr(w.metadata, "room", late)
     await w.put(b"key", b"new", guard=WriteCondition(if_match=old.etag_text))
     assert await w.get(b"key") == b"new"
+    assert calls > 1
 
 
 async def test_a_refusal_comes_before_the_body_is_read(w: World) -> None:

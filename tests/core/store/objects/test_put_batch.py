@@ -8,26 +8,20 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
-from unittest.mock import PropertyMock, patch
+from unittest.mock import AsyncMock, PropertyMock, patch
 
 import pytest
 
+from garage_lite.core.cluster.table import single_node
+from garage_lite.core.cluster.table.quorum_tables import QuorumTables
+from garage_lite.core.cluster.table.single_node import BATCH_WRITES_MAX, BATCHES_MAX, FEW_WRITES
 from garage_lite.core.crdt import Lww
-from garage_lite.core.errors import BadDigest, DamagedRow, DiskFull, NoSuchKey
+from garage_lite.core.errors import BadDigest, DamagedRow, DiskFull, NoSuchBucket, NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import HEADER_BYTES_MAX, INLINE_BYTES_MAX, KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.objects import put_batch
-from garage_lite.core.store.objects.checksums import digests_of
-from garage_lite.core.store.objects.put_batch import (
-    FEW_PUTS,
-    GROUP_PUTS_MAX,
-    GROUPS_MAX,
-    PutBatcher,
-    SmallPut,
-)
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from tests.core.store.world import Bytes, World
 
@@ -36,7 +30,7 @@ KEYS = [b"key %d" % number for number in range(10)]
 
 @pytest.fixture(autouse=True)
 def from_the_second_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(put_batch, "FEW_PUTS", 1)
+    monkeypatch.setattr(single_node, "FEW_WRITES", 1)
 
 
 def begin(
@@ -72,11 +66,11 @@ def stalled(w: World) -> Iterator[None]:
 async def test_they_share_records_and_each_gets_its_own_version(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(put_batch, "FEW_PUTS", FEW_PUTS)
-    keys = [b"%d" % number for number in range(FEW_PUTS + 2 * GROUP_PUTS_MAX + 1)]
+    monkeypatch.setattr(single_node, "FEW_WRITES", FEW_WRITES)
+    keys = [b"%d" % number for number in range(FEW_WRITES + 2 * BATCH_WRITES_MAX + 1)]
     _, before = w.metadata.position
     versions = await asyncio.gather(*begin_all(w, keys))
-    assert w.metadata.position[1] - before == FEW_PUTS + 3
+    assert w.metadata.position[1] - before == FEW_WRITES + 3
     assert versions == [await w.objects.head(w.bucket.id, key) for key in keys]
     assert [await w.get(key) for key in keys] == keys
     assert (await w.counters())[:2] == (len(keys), len(b"".join(keys)))
@@ -106,6 +100,7 @@ async def test_of_one_key_the_last_wins(w: World, versioning: Versioning | None,
 
 async def test_each_goes_to_its_own_bucket(w: World) -> None:
     buckets = [w.bucket, Bucket(BucketId(b"o" * 32), created_ms=0)]
+    await w.keep_bucket(buckets[1])
     placed = [(buckets[number % 2], key) for number, key in enumerate(KEYS)]
     versions = await asyncio.gather(*[begin(w, key, bucket=bucket) for bucket, key in placed])
     assert versions == [await w.objects.head(bucket.id, key) for bucket, key in placed]
@@ -180,7 +175,7 @@ async def test_clients_that_give_up_on_a_stalled_disk_leave_a_bounded_number_of_
 ) -> None:
     with patch.object(w.metadata, "_crowded", lambda: True):
         patient = begin(w, b"patient")
-        for number in range(5 * GROUPS_MAX):
+        for number in range(5 * BATCHES_MAX):
             put = begin(w, b"%d" % number)
             await asyncio.sleep(0)
             put.cancel()
@@ -188,25 +183,32 @@ async def test_clients_that_give_up_on_a_stalled_disk_leave_a_bounded_number_of_
     await w.barrier()
     await patient
     await w.barrier()
-    assert (await w.counters()).objects == 1 + GROUPS_MAX
+    assert (await w.counters()).objects == 1 + BATCHES_MAX
 
 
-async def test_a_node_that_is_no_longer_alone_writes_none_plainly(w: World) -> None:
-    def small(key: bytes) -> SmallPut:
-        return PutRequest(w.bucket, key, Bytes(key)), key, digests_of(key, ())["MD5"], None
-
-    plain = PutBatcher(w.storage)
-    single, *waiting = [asyncio.create_task(plain.put(small(key))) for key in KEYS[:3]]
+async def test_a_node_that_is_no_longer_alone_sends_each_to_its_quorum(w: World) -> None:
+    single, *waiting = begin_all(w, KEYS[:3])
     await asyncio.sleep(0)
-    with patch.object(type(w.tables), "single_node", PropertyMock(return_value=False)):
-        assert await asyncio.gather(*waiting) == [None, None]
+    with (
+        patch.object(type(w.tables), "single_node", PropertyMock(return_value=False)),
+        patch.object(QuorumTables, "write", AsyncMock()) as quorum_write,
+    ):
+        await asyncio.gather(*waiting)
     await single
+    assert quorum_write.await_count == len(waiting)
     assert await w.count(Table.OBJECT) == 1
+
+
+async def test_none_is_stored_in_a_bucket_that_was_deleted_meanwhile(w: World) -> None:
+    await w.keep_bucket(replace(w.bucket, deleted=True))
+    outcomes = await asyncio.gather(*begin_all(w), return_exceptions=True)
+    assert [type(outcome) for outcome in outcomes] == [NoSuchBucket] * len(KEYS)
+    assert await w.count(Table.OBJECT) == 0
 
 
 async def test_the_biggest_group_fits_in_a_record(w: World) -> None:
     """Zeros are twice as long in a row's key, and each of them overwrites."""
-    keys = [b"%02d" % n + bytes(KEY_BYTES_MAX - 2) for n in range(1 + GROUP_PUTS_MAX)]
+    keys = [b"%02d" % n + bytes(KEY_BYTES_MAX - 2) for n in range(1 + BATCH_WRITES_MAX)]
     content, headers = bytes(INLINE_BYTES_MAX), (("content-type", "x" * HEADER_BYTES_MAX),)
     async with World(w.directory / "big", replace(w.options, inline_bytes=INLINE_BYTES_MAX)) as big:
         for _ in range(2):

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.errors import (
     BadDigest,
     BlockCorrupt,
@@ -26,6 +27,7 @@ from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.table.version_history import rows_that_decide
 from tests.core.store.world import BLOCK, Bytes, World, pattern
 
 SIZES = [0, 1, 100, 101, BLOCK - 1, BLOCK, BLOCK + 1, 5 * BLOCK, 7 * BLOCK + 13]
@@ -54,22 +56,18 @@ async def test_every_range(w: World, size: int) -> None:
     assert await w.get(b"key", size - 1, size) == content[-1:]
 
 
-class AmongOthers:
-    """Tables that say that they are not alone, and are."""
-
-    alone = False
-
-    def __init__(self, tables: TableCoordinator) -> None:
-        self.versions, self.current = tables.versions, tables.version_cache
-        self.known_version = tables.cached_version
-
-
 @pytest.mark.parametrize("alone", [True, False])
 async def test_several_keys_at_once(w: World, alone: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     await w.put(b"a", b"1")
     version = await w.put(b"c", b"22")
+
+    async def read_locally(_, prefix, named=None):
+        return rows_that_decide(w.tables.durable(), prefix, named)
+
     if not alone:
-        monkeypatch.setattr(w.objects, "_tables", AmongOthers(w.tables))
+        # The cluster path runs, but its quorum reads are served by this node alone.
+        monkeypatch.setattr(TableCoordinator, "single_node", False)
+        monkeypatch.setattr(QuorumTables, "versions", read_locally)
     first, second, third = await w.objects.heads(w.bucket.id, [b"a", b"b", b"c"])
     assert first is not None and first.size == 1
     assert second is None

@@ -46,6 +46,9 @@ class FanOut:
         `request(node, layout version)` queries one node. Raises QuorumNotReached, and any error
         that the other nodes' responses cannot make up for.
         """
+        if self._tables.single_node:
+            here = self._cluster.node
+            return {here: await request(here, self._layout.history.current.number)}
         for again in (True, False):
             lookup = self._layout.lookup
             quorum_round = await self._round(
