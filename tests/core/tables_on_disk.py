@@ -86,7 +86,7 @@ class TablesOnDisk:
     @classmethod
     async def open(cls, path: Path, clock: TurnedClock | None = None) -> TablesOnDisk:
         clock = clock or TurnedClock()
-        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES)
+        options = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=1 << 20)
         files, entropy = LocalFiles(), SystemEntropy()
         store = await MetadataStore.open(files, str(path), clock, entropy, options)
         return cls(store, clock)
