@@ -7,6 +7,7 @@ on, the status that asks to be started again. packaging/checks/updatetest.py tak
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import hashlib
 import http.client
@@ -18,6 +19,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from importlib.util import cache_from_source
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -80,7 +82,10 @@ def make_program(file: Path, version: str, changes: Changes = QUICK, script: str
     """A program of this version; `changes`: (old, new) texts by file of the package."""
     source = file.with_name(f"{file.name}-source")
     package = source / "garage_lite"
-    shutil.copytree(ROOT / "garage_lite", package, ignore=shutil.ignore_patterns("__pycache__"))
+    # The copy includes the bytecode, so that only the changed files are compiled again.
+    # Files named *.pyc.* are temporary files of other processes that are writing bytecode.
+    compileall.compile_dir(ROOT / "garage_lite", quiet=2)
+    shutil.copytree(ROOT / "garage_lite", package, ignore=shutil.ignore_patterns("*.pyc.*"))
     own = {
         "__init__.py": [('__version__ = "0.1.0"', f'__version__ = "{version}"')],
         "updates/key.py": [('Final = ""', f'Final = "{bytes(KEY.verify_key).hex()}"')],
@@ -91,6 +96,7 @@ def make_program(file: Path, version: str, changes: Changes = QUICK, script: str
             assert old in text, (name, old)
             text = text.replace(old, new)
         (package / name).write_text(text)
+        Path(cache_from_source(str(package / name))).unlink(missing_ok=True)
     file.write_text(script.format(python=sys.executable, source=str(source)))
     file.chmod(0o755)
     return file
