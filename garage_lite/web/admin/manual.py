@@ -20,6 +20,8 @@ DIRECTORY: Final = Path(__file__).parent.parent / "manual"
 PATH: Final = "/manual/"
 FIRST_PAGE: Final = "index"
 _SUFFIX: Final = ".md"
+_RENAMED: Final = {"tour": "architecture"}
+"""Pages that a release served under another name."""
 
 STYLE: Final = """
 :root{color-scheme:light dark;--ink:#1c1c1e;--soft:#5b5b62;--line:#d9d9de;--page:#fbfbfc;
@@ -63,6 +65,7 @@ def manual_page(path: str) -> str | None:
     """Render the page at a path below `PATH`, or return None if there is none. Blocks on disk
     I/O."""
     name = path.removeprefix(PATH) or FIRST_PAGE
+    name = _RENAMED.get(name, name)
     file = pages().get(name)
     if file is None:
         return None

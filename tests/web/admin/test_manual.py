@@ -38,6 +38,11 @@ def test_only_pages_are_served(name: str) -> None:
     assert manual_page(PATH + name) is None
 
 
+def test_the_released_address_of_a_renamed_page_still_works():
+    assert "<h1" in manual_page(PATH + "tour")
+    assert manual_page(PATH + "tour") == manual_page(PATH + "architecture")
+
+
 def test_where_links_lead() -> None:
     assert resolve_link("applications/restic", "../limits.md#memory") == "/manual/limits#memory"
     assert resolve_link("limits", "index.md") == "/manual/"
