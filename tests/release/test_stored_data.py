@@ -66,12 +66,6 @@ def late_object(node, manifest):
     return send(node, manifest["credentials"], AFTER_SNAPSHOT)
 
 
-def real_damage(node):
-    """Return what `doctor` finds, without its known false report about SSE-C objects."""
-    false_report = r"plain/\w+/sse-c-(block|parts): pages between its bytes 0 and \d+ are missing"
-    return [line for line in damage_found(node) if not re.fullmatch(false_report, line)]
-
-
 def check_login(node, manifest):
     assert "set-cookie" not in post_form(node, "/login", password="not the password").headers
     reply = post_form(node, "/login", password=manifest["password"])
@@ -116,23 +110,13 @@ def restore_kit(node, metadata_dir, manifest, monkeypatch):
 
 def test_single_node_reads_everything_back(single):
     node, manifest = single
-    assert real_damage(node) == []
+    assert damage_found(node) == []
     node.start()
     assert changed_answers(node, manifest) == []
     assert late_object(node, manifest).body == b"later"
     check_login(node, manifest)
     finish_uploads(node, manifest)
     node.stop()
-    assert real_damage(node) == []
-
-
-@pytest.mark.xfail(
-    raises=AssertionError,
-    reason="doctor compares an SSE-C object's plaintext offsets with its encrypted block sizes",
-)
-def test_doctor_accepts_encrypted_objects(single):
-    """When this passes, remove the marker and replace `real_damage` by `damage_found`."""
-    node, _ = single
     assert damage_found(node) == []
 
 
@@ -156,7 +140,7 @@ def test_cluster_reads_everything_back_through_every_node(three_nodes):
     cluster, manifest = three_nodes
     # A quorum read hides damage on one replica, so check each replica's files first.
     for node in cluster.nodes:
-        assert real_damage(node) == []
+        assert damage_found(node) == []
     start(cluster)
     for node in cluster.nodes:
         assert changed_answers(node, manifest) == []
@@ -165,7 +149,7 @@ def test_cluster_reads_everything_back_through_every_node(three_nodes):
     for node in cluster.nodes:
         node.stop()
     for node in cluster.nodes:
-        assert real_damage(node) == []
+        assert damage_found(node) == []
 
 
 @pytest.mark.parametrize("source", ["snapshot", "kit"])

@@ -31,6 +31,8 @@ from garage_lite.core.model.objects import Checksum
 TAG = 1
 PAGE_BLOCKS: Final = 128
 LIST_PARTS: Final = 256
+ENCRYPTION_OVERHEAD: Final = 16
+"""Bytes that SSE-C adds to each block."""
 
 
 class BlockEntry(NamedTuple):

@@ -16,6 +16,7 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model.block_lists import (
+    ENCRYPTION_OVERHEAD,
     BlockRef,
     decode_page,
     decode_part_list,
@@ -213,7 +214,7 @@ class _RowChecker:
             if self._rows.get(inline_row(bucket, version.id)) is None:
                 self._report_damage(key, "its content is missing")
         elif version.kind is VersionKind.BLOCKS:
-            self._check_pages(key, bucket, DataId(version.id), version.size)
+            self._check_pages(key, bucket, version, DataId(version.id), version.size)
         elif version.kind is VersionKind.MULTIPART:
             self._check_parts(key, bucket, version)
 
@@ -223,19 +224,21 @@ class _RowChecker:
         for _, value in self._rows.with_prefix(prefix):
             for part in decode_part_list(value) if value else []:
                 parts += 1
-                self._check_pages(key, bucket, part.data, part.size)
+                self._check_pages(key, bucket, version, part.data, part.size)
         if parts < version.parts:
             self._report_damage(
                 key, f"{version.parts - parts} of its {version.parts} parts are missing"
             )
 
-    def _check_pages(self, key: bytes, bucket: BucketId, data: DataId, size: int) -> None:
-        """Check the block-list pages of data with plaintext size `size`. Encrypted data is
-        longer."""
+    def _check_pages(
+        self, key: bytes, bucket: BucketId, version: ObjectVersion, data: DataId, size: int
+    ) -> None:
+        """Check the block-list pages of `data`. Its `size` and all offsets count plaintext."""
+        overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
         end = 0
         for row, value in self._rows.with_prefix(pages_prefix(bucket, data)):
             blocks = decode_page(value) if value else []
-            if end_of_page(row) - end != sum(block.size for block in blocks):
+            if end_of_page(row) - end != sum(block.size - overhead for block in blocks):
                 self._report_damage(
                     key, f"pages between its bytes {end} and {end_of_page(row)} are missing"
                 )

@@ -21,7 +21,13 @@ from typing import Final, NamedTuple, Protocol
 from garage_lite.core.cluster.table.prefetch import Row
 from garage_lite.core.errors import BlockMissing, DamagedRow, StorageFailed, Unavailable
 from garage_lite.core.ids import BucketId, DataId
-from garage_lite.core.model.block_lists import BlockEntry, PartEntry, decode_page, decode_part_list
+from garage_lite.core.model.block_lists import (
+    ENCRYPTION_OVERHEAD,
+    BlockEntry,
+    PartEntry,
+    decode_page,
+    decode_part_list,
+)
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     after_prefix,
@@ -32,7 +38,7 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
-from garage_lite.core.store.objects.sse_c import OVERHEAD, CustomerKey, SseCipher, cipher_for
+from garage_lite.core.store.objects.sse_c import CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
@@ -188,7 +194,7 @@ async def spans_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
 ) -> AsyncGenerator[BlockSpan, None]:
     """Yield the spans that make up the plaintext bytes [start, end) of a version."""
-    overhead = OVERHEAD if version.meta.encryption else 0
+    overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
     if version.kind is VersionKind.BLOCKS:
         data = DataId(version.id)
         async for span in data_spans(storage, bucket, data, overhead, start, end):

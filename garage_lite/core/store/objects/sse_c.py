@@ -39,8 +39,6 @@ from garage_lite.core.ports import Entropy
 
 KEY_BYTES: Final = 32
 SALT_BYTES: Final = 32
-OVERHEAD: Final = 16
-"""Bytes that encryption adds to each block."""
 
 _DATA_LABEL: Final = b"garage-lite sse-c data key 1"
 _VERIFIER_LABEL: Final = b"garage-lite sse-c verifier 1"

@@ -7,11 +7,11 @@ from typing import Any, Final
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
 from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD
 from garage_lite.core.model.objects import Encryption, ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_id_of, upload_row
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.objects.reader import pages_of, parts_of
-from garage_lite.core.store.objects.sse_c import OVERHEAD
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import StoreContext
@@ -108,7 +108,7 @@ def _with_lists(
 async def _blocks_json(
     context: StoreContext, bucket: BucketId, version: ObjectVersion, limit: int
 ) -> list[dict[str, Any]]:
-    overhead = OVERHEAD if version.meta.encryption else 0
+    overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
     found: list[dict[str, Any]] = []
     if version.kind is VersionKind.BLOCKS:
         await _add_blocks(context, bucket, DataId(version.id), ONLY_PART, overhead, found, limit)

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from garage_lite.core.errors import BlockCorrupt, InvalidArgument, NotAllowedHere
 from garage_lite.core.ids import DataId
+from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD
 from garage_lite.core.store.objects.sse_c import (
-    OVERHEAD,
     CustomerKey,
     SseCipher,
     check_key,
@@ -39,7 +39,7 @@ DATA = DataId(bytes(16))
 def test_round_trip(plain: bytes, offset: int) -> None:
     cipher = SseCipher(ENCRYPTION, KEY, DATA)
     sealed = cipher.encrypt(plain, offset)
-    assert len(sealed) == len(plain) + OVERHEAD
+    assert len(sealed) == len(plain) + ENCRYPTION_OVERHEAD
     assert cipher.decrypt(sealed, offset) == plain
 
 
