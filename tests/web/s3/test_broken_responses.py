@@ -32,9 +32,12 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
 
 
 def damage(w: S3World, number: int, replacement: bytes | None) -> None:
-    plain = CONTENT[number * BLOCK : (number + 1) * BLOCK]
+    # A writer may end a block early, so find the file by the first byte of the nominal block.
+    blocks = {path: path.read_bytes() for path in (w.directory / "data").glob("??/??/*")}
     (file,) = [
-        path for path in (w.directory / "data").glob("??/??/*") if path.read_bytes() == plain
+        path
+        for path, data in blocks.items()
+        if 0 <= number * BLOCK - CONTENT.index(data) < len(data)
     ]
     if replacement is None:
         file.unlink()
