@@ -92,7 +92,7 @@ class FeatureGate:
 
         A crash before the save leaves this node as if it had been down when the peer connected.
         """
-        if level == self.level_of(node):
+        if level == self._known.get(node):
             return
         self._known[node] = level
         if len(self._known) > PEERS_MAX:
@@ -109,7 +109,10 @@ class FeatureGate:
         if self.level > before:
             log.info("The cluster's feature level rose to %d.", self.level)
         elif self.level < before:
-            log.warning(
+            # A new cluster's layout often arrives before every node has connected.
+            below = nodes_below(before, self._layout.history.nodes(), self._known)
+            log.log(
+                logging.WARNING if any(node in self._known for node in below) else logging.INFO,
                 "The cluster's feature level fell from %d to %d. These nodes run an older version"
                 " or have not connected yet: %s.",
                 before,

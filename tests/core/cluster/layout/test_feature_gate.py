@@ -146,6 +146,12 @@ async def test_a_node_that_is_down_counts_with_its_last_level_across_a_restart(
     assert w.gate.supports(FEATURE) is not rolled_back
 
 
+async def test_a_node_that_has_not_connected_yet_causes_no_warning(w, caplog):
+    caplog.set_level(logging.INFO)
+    await w.apply({w.a: STORAGE, w.b: STORAGE})
+    assert [r.levelname for r in caplog.records if "fell from" in r.message] == ["INFO"]
+
+
 async def test_an_older_node_counts_while_it_is_in_an_active_layout_version(
     w: World, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -158,6 +164,7 @@ async def test_an_older_node_counts_while_it_is_in_an_active_layout_version(
     await w.apply({})
     assert not w.gate.supports(FEATURE)
     assert f"fell from {FEATURE_LEVEL} to 0" in caplog.text
+    assert [r.levelname for r in caplog.records if "fell from" in r.message] == ["WARNING"]
     assert f"have not connected yet: {short(w.b)}." in caplog.text
     await w.apply({w.b: None})
     assert not w.gate.supports(FEATURE), "the node is still draining"
