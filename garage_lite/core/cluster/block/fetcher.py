@@ -322,12 +322,13 @@ class BlockCosts:
         missing: dict[NodeId, list[BlockHash]] = {}
         for block in blocks:
             await asyncio.sleep(0)  # Each lookup may need a disk seek.
+            is_owned = self._store.owns(block)
             try:
-                size = self._store.files.stored_size(block)
                 is_here = self._store.files.has(block)
+                size = self._store.files.stored_size(block) if is_here and not is_owned else None
             except StorageFailed:
                 continue  # The resync of this block will hit the same error and report it.
-            if is_here == self._store.owns(block):
+            if is_here == is_owned:
                 costs[block] = TransferCost()
             elif is_here:
                 costs[block] = TransferCost(size or 0, self._farthest_us(self._sources(block)))
