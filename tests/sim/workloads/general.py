@@ -25,6 +25,8 @@ from tests.sim.workloads.k2v import Items
 PHASES_MAX: Final = 8
 """Of a late write that is outbid once: write, ask, prepare, a pause of two, prepare, accept; and
 the lease of the settings before it."""
+PHASES_PER_OUTBID: Final = 4
+"""Added each further time that a write is outbid: a pause of two, prepare and accept."""
 PATIENCE_SECONDS: Final = 0.5
 """For the silent node, in all of those phases together, where the links take no time."""
 K2V_ITEMS: Final = Items()
@@ -315,8 +317,12 @@ def prompt(run: Run) -> Sequence[str]:
     nobody waited for a deadline."""
     weather = run.weather
     round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body waits for those before it, too
-    most = PATIENCE_SECONDS + PHASES_MAX * round_trip
-    slow = [op for op in run.journal.operations if op.end - op.begin > most]
+    most = {}
+    for node in run.cluster.nodes:
+        outbids = node.running.tables.registers.steps[("pause",)] if node.running else 0
+        phases = PHASES_MAX + PHASES_PER_OUTBID * max(0, outbids - 1)
+        most[f"client {node.number}"] = PATIENCE_SECONDS + phases * round_trip
+    slow = [op for op in run.journal.operations if op.end - op.begin > most[op.client]]
     return [*unhurt(run), *(f"took too long: {op}" for op in slow)]
 
 
