@@ -1,1 +1,1 @@
-"""Mirrors the tree of garage_lite; see README, "Test it"."""
+"""The test suite. Its tree mirrors that of garage_lite; see "Test it" in the README."""

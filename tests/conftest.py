@@ -23,7 +23,7 @@ settings.register_profile(
     deadline=None,
     max_examples=60,
     database=None,
-    # Timings of a busy two-core machine say nothing about the test.
+    # Timings on a busy two-core machine say nothing about the test.
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.register_profile(

@@ -1,7 +1,7 @@
-"""What must always hold of a node and of a cluster, and the tests that would fail if it did not.
+"""The invariants of a node and of a cluster, and the tests that would fail if one were violated.
 
-One row each. `tests` are pytest node ids of this tree, `workloads` names of the simulator's
-(tests/sim/workloads/; `python -m tests.sim.replay NAME SEED` runs one).
+Each invariant has one entry. `tests` are pytest node ids in this tree. `workloads` are names of
+simulator workloads (see tests/sim/workloads/; `python -m tests.sim.replay NAME SEED` runs one).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 @dataclass(frozen=True)
 class Promise:
-    """`name`: of an invariant its number."""
+    """A guarantee and the tests that check it. For an invariant, `name` is its number."""
 
     name: str
     says: str

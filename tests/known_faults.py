@@ -1,6 +1,6 @@
-"""Faults that Garage is known for and this program is built not to have, each with its tests.
+"""Known faults of Garage that this program is designed to avoid, each with its tests.
 
-The same rows as in tests/invariants.py.
+The entries have the same form as those in tests/invariants.py.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""A real node in a process of its own, made ready by its command line as an administrator does.
+"""Runs a real node in its own process, set up through the CLI as an administrator would.
 
-For the tests that need the whole program: real clients, kill -9. Knows the program only from
-outside: its command, its configuration file, its ports.
+It is for tests that need the whole program, such as those with real clients or kill -9. It uses
+only the program's external interfaces: its command line, its configuration file and its ports.
 """
 
 from __future__ import annotations
@@ -26,11 +26,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
-"""Another one is tested where the variable names it: a frozen file, or one on a small board, as
-"python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64"."""
+"""The command under test.
+
+Set TESTED_PROGRAM to test a frozen build, or to run with the limits of a small board:
+
+    python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64
+"""
 REGION = "garage"
 CLIENT_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-"""Where clients are looked for: those of this environment first."""
+"""Search path for client programs, with those of this environment first."""
 
 PORT_BLOCKS = [range(first, first + 1000) for first in range(12_000, 32_000, 1000)]
 """Each test process reserves one. They lie below the ephemeral ports, because a program needs a
@@ -65,7 +69,7 @@ class Key:
 
 
 class NodeProcess:
-    """One node over one directory; it may be started, stopped and killed many times."""
+    """A node process and its directory. It can be started, stopped and killed repeatedly."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -90,7 +94,7 @@ class NodeProcess:
         return f"http://127.0.0.1:{self.s3_port}"
 
     def start(self) -> None:
-        """Start it and wait until its S3 door answers."""
+        """Start the node and wait until its S3 listener responds."""
         assert self.process is None, "already running"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
@@ -105,7 +109,7 @@ class NodeProcess:
             time.sleep(0.02)
 
     def stop(self) -> None:
-        """Stop it by SIGTERM, cleanly and in time."""
+        """Stop the node with SIGTERM, and assert that it exits cleanly and in time."""
         process, self.process = self.process, None
         assert process is not None, "not running"
         process.send_signal(signal.SIGTERM)
@@ -118,8 +122,7 @@ class NodeProcess:
         assert status == 0, f"ended with status {status}:\n{self.log_tail()}"
 
     def kill(self) -> None:
-        """End it by SIGKILL, in the middle of whatever it does. A one-file program's child ends a
-        moment later."""
+        """Kill the node with SIGKILL, and wait for the child process of a single-file build too."""
         process, self.process = self.process, None
         if process is None or process.poll() is not None:
             return
@@ -132,7 +135,7 @@ class NodeProcess:
             os.close(child)
 
     def cli(self, *words: str) -> str:
-        """What a command of the CLI prints; AssertionError when it fails."""
+        """Run a CLI command and return its output. Raises AssertionError if it fails."""
         done = subprocess.run(
             [*self._command(), *words], capture_output=True, text=True, timeout=30
         )
@@ -146,7 +149,7 @@ class NodeProcess:
         self.cli("layout", "apply", "--version", "1")
 
     def create_key(self, name: str) -> Key:
-        """A new access key that may create buckets, read from the lines that scripts parse."""
+        """Create an access key that may create buckets. Parses the same output as scripts do."""
         text = self.cli("key", "create", name)
         key = Key(_field("Key ID", text), _field("Secret key", text))
         self.cli("key", "allow", "--create-bucket", name)
@@ -169,7 +172,7 @@ class NodeProcess:
 
 
 def without_secret(node: NodeProcess) -> None:
-    """Take the cluster out of its configuration: it is yet to join one."""
+    """Remove the RPC secret from the node's configuration, as if it had yet to join a cluster."""
     lines = node.config.read_text().splitlines()
     node.config.write_text("\n".join(each for each in lines if "rpc_secret" not in each) + "\n")
     node.config.chmod(0o600)
@@ -182,7 +185,7 @@ def _field(name: str, text: str) -> str:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports that nobody has now, nor will take before the program that is told them."""
+    """Return free ports that no other process will take before the caller's program binds them."""
     return list(itertools.islice(filter(_is_free, _own_ports()), count))
 
 
@@ -216,7 +219,7 @@ def _is_free(port: int) -> bool:
 
 
 def client_environment(home: Path, endpoint: str, key: Key) -> dict[str, str]:
-    """What an AWS client reads from its environment, and nothing of ours that could mislead it."""
+    """Return a minimal environment for an AWS client, without variables that could mislead it."""
     return {
         "PATH": CLIENT_PATH,
         "HOME": str(home),

@@ -1,7 +1,7 @@
-"""Requests signed with AWS Signature Version 4, by the standard library alone.
+"""A client for AWS Signature Version 4 that uses only the standard library.
 
-A second implementation, written from AWS's description and not from the server's code, for the
-tests and benchmarks that need a client whose own cost is small.
+It is an independent implementation, written from AWS's description and not from the server's code,
+for tests and benchmarks that need a client with low overhead.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ UNSIGNED = "UNSIGNED-PAYLOAD"
 class Reply(NamedTuple):
     status: int
     headers: Mapping[str, str]
-    """Names in lower case."""
+    """Keyed by lower-case name."""
     body: bytes
 
 
@@ -40,7 +40,7 @@ class Signer:
         payload: str = UNSIGNED,
         extra: Mapping[str, str] | None = None,
     ) -> dict[str, str]:
-        """All headers of a request. Path and query as they will be sent: escaped, sorted."""
+        """Return all headers of a signed request. Path and query must be escaped and sorted."""
         now = datetime.datetime.now(datetime.UTC)
         day, moment = now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ")
         headers = {
@@ -73,8 +73,10 @@ class Signer:
 
 
 class Client:
-    """One kept-alive connection to one endpoint. Raises OSError or HTTPException when it breaks;
-    the next call opens a new one."""
+    """One keep-alive connection to an endpoint.
+
+    A call raises OSError or HTTPException if the connection breaks. The next call reconnects.
+    """
 
     def __init__(self, endpoint: str, signer: Signer, timeout: float = 60) -> None:
         self.signer = signer

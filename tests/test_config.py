@@ -1,4 +1,4 @@
-"""garage.toml and the environment: what is read, what is refused and in which words."""
+"""Tests for reading garage.toml and the environment, and for the messages about invalid values."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ skip_crd = true
 
 
 class Fixed:
-    """An Entropy that isn't."""
+    """An `Entropy` that returns constant bytes."""
 
     def token(self, length: int) -> bytes:
         return b"\x5a" * length
@@ -178,7 +178,7 @@ def test_every_key_is_read(tmp_path: Path) -> None:
 
 
 def test_keys_that_nobody_knows_are_ignored_aloud(tmp_path: Path) -> None:
-    """`index` is in Garage's own first example, the others were in old versions."""
+    """`index` appears in Garage's own first example. The other keys are from old versions."""
     config = read(
         tmp_path,
         "sled_cache_capacity = 134217728\nkubernetes_namespace = 'garage'\n"
@@ -200,7 +200,7 @@ def test_copies_may_follow_the_nodes(tmp_path: Path) -> None:
 
 
 def test_the_example_above_names_every_key() -> None:
-    """So that a key added to the schema is added to the test of all of them."""
+    """This ensures that a key added to the schema is also added to the test of all keys."""
     keys = [*ROOT_KEYS, *(key for section in SECTIONS.values() for key in section)]
     missing = [key for key in keys if f"{key} =" not in EVERYTHING and not key.endswith("_file")]
     assert not missing
@@ -437,7 +437,7 @@ def test_which_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert find_config_file(GlobalFlags()) == str(tmp_path / "default.toml")
 
 
-# --- a node that was given nothing
+# --- a node without any configuration
 
 
 def test_the_embedded_default(tmp_path: Path) -> None:

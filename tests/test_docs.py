@@ -1,4 +1,4 @@
-"""README and manual are true, both ways: what the code has is in them, what they name is there."""
+"""Tests that the README and manual cover everything in the code, and name only what exists."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ EVERYTHING = {"README.md": README, **PAGES}
 
 
 def section(text: str, title: str) -> str:
-    """What stands below a heading of the second level, up to the next one."""
+    """Return the text under a second-level heading, up to the next one."""
     match = re.search(rf"^## {re.escape(title)}\n(.*?)(?=^## |\Z)", text, re.M | re.S)
     assert match is not None, f"there is no section {title!r}"
     return match[1]
 
 
 def fenced(text: str) -> list[list[str]]:
-    """The lines of each fenced block."""
+    """Return the lines of each fenced block."""
     blocks = re.findall(r"^```\w*\n(.*?)^```$", text, re.M | re.S)
     return [block.splitlines() for block in blocks]
 
@@ -43,7 +43,7 @@ def ticked(text: str) -> list[str]:
 
 
 def rows(text: str) -> list[list[str]]:
-    """The cells of all tables, without their heads."""
+    """Return the cells of all table rows, excluding header rows."""
     lines = re.findall(r"^\|(.+)\|$", text, re.M)
     ruled = [number for number, line in enumerate(lines) if set(line) <= set("-|")]
     heads = {*ruled, *(number - 1 for number in ruled)}
@@ -55,7 +55,7 @@ def rows(text: str) -> list[list[str]]:
 
 
 def first_column(text: str) -> list[str]:
-    """What is ticked there."""
+    """Return the code spans in the first column of all tables."""
     return [tick for cells in rows(text) for tick in ticked(cells[0])]
 
 
@@ -87,7 +87,7 @@ def test_configuration_keys(name: str) -> None:
 
 
 def test_every_key_has_an_effect() -> None:
-    """Nobody should believe that a setting works which nothing reads."""
+    """The code must read every setting, so that users do not rely on one that has no effect."""
     code = "\n".join(
         path.read_text()
         for path in sorted((ROOT / "garage_lite").rglob("*.py"))
@@ -105,7 +105,7 @@ def test_every_key_has_an_effect() -> None:
 
 
 def test_environment() -> None:
-    """Names the code composes from a prefix are found by their parts, in capitals."""
+    """Names that the code builds from a prefix are matched by their upper-case remainder."""
     text = section(PAGES["configuration.md"], "Environment")
     documented = {name for name in first_column(text) if name.startswith("GARAGE_")}
     capitals = CODE.upper()
@@ -115,7 +115,7 @@ def test_environment() -> None:
 
 
 def test_series() -> None:
-    """Names that the code composes are found by what follows the prefix."""
+    """Metric names that the code builds are matched by the part after the prefix."""
     code = (ROOT / "garage_lite/web/admin/metrics.py").read_text()
     own = code[code.index("def _garage_lite_metrics(") :]
     literal = set(re.findall(r'"garage_lite_(\w+)"', own))
@@ -136,7 +136,7 @@ def test_commands() -> None:
 
 
 def named_commands(text: str) -> list[tuple[str, ...]]:
-    """The first words of every command in examples and running text, options left out."""
+    """Return the first words of every command in examples and prose, without options."""
     groups = {path[0] for path in COMMANDS if len(path) > 1}
     found = []
     running = re.sub(r"^```.*?^```$", "", text, flags=re.M | re.S)
@@ -176,7 +176,7 @@ def test_k2v_operations() -> None:
 
 
 def test_limits() -> None:
-    """Every limit of S3 and K2V that core/limits.py has, with its value."""
+    """The manual lists every S3 and K2V limit in core/limits.py, with its value."""
     assert dict(rows(section(PAGES["limits.md"], "Objects and requests"))) == {
         "an object's key": f"{limits.KEY_BYTES_MAX:,} bytes",
         "user metadata": f"{limits.METADATA_BYTES_MAX // KIB} KiB",
@@ -221,7 +221,7 @@ def test_files_that_are_named_exist() -> None:
 
 
 def test_links_between_files_lead_somewhere() -> None:
-    """As the tree shows them; tests/web/admin/test_manual.py follows them as a node serves them."""
+    """Checks links in the source tree. tests/web/admin/test_manual.py checks them as served."""
     for name, text in EVERYTHING.items():
         directory = ROOT if name == "README.md" else (MANUAL / name).parent
         for target in re.findall(r"\]\(([^)#]+)", text):

@@ -1,4 +1,4 @@
-"""Log lines: one event, one line, in each of the forms; nobody can forge one."""
+"""Tests that each log event is one line in every format, and that lines cannot be forged."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def test_set_up(environ: dict[str, str], form: type, monkeypatch: pytest.MonkeyP
 
 @pytest.mark.parametrize("environ", [{}, {"GARAGE_LOG_FORMAT": "json"}])
 def test_an_event_reads_like_a_record(environ: dict[str, str]) -> None:
-    """The cheap way for a line per request and the ordinary one must not differ."""
+    """The fast path for per-request lines must produce the same output as the ordinary path."""
     stream = io.StringIO()
     handler = handler_for(environ, stream)
     assert isinstance(handler, BatchingHandler)
@@ -136,7 +136,7 @@ def test_an_event_reads_like_a_record(environ: dict[str, str]) -> None:
 
 
 def test_syslog(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A line without its daemon goes to stderr, and the next one to the daemon that is back."""
+    """Lines go to stderr while the syslog daemon is down, and to the daemon once it is back."""
     monkeypatch.setattr(logs, "SYSLOG", str(tmp_path / "log"))
     stream = io.StringIO()
     handler = handler_for({"GARAGE_LOG_TO_SYSLOG": "true"}, stream)

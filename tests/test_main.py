@@ -1,4 +1,4 @@
-"""The command as a process, where the shell is the other side."""
+"""Tests the command as a process, as a shell would run it."""
 
 from __future__ import annotations
 

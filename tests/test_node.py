@@ -1,4 +1,4 @@
-"""That what garage.toml says reaches the part that it is about."""
+"""Tests that each setting in garage.toml reaches the component that it configures."""
 
 from __future__ import annotations
 

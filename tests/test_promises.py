@@ -1,4 +1,4 @@
-"""Every invariant and every known fault names its tests, and the tests are there."""
+"""Tests that every invariant and every known fault names its tests, and that those tests exist."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FAULTS = 17
 
 @cache
 def names_in(path: str) -> frozenset[str]:
-    """The tests of a file: functions at its top, however they are made."""
+    """Return the names of a file's top-level test functions, whether sync or async."""
     return frozenset(
         node.name
         for node in ast.parse((ROOT / path).read_text()).body
@@ -56,7 +56,7 @@ def _keys_of(tree: ast.Module, name: str) -> Iterator[str]:
 
 
 def faults_of(promise: Promise) -> list[str]:
-    """What is wrong with one row."""
+    """Return a message for each problem with one entry."""
     wrong = []
     for test in promise.tests:
         path, _, name = test.partition("::")

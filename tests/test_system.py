@@ -1,4 +1,4 @@
-"""What is asked of the machine: that freed memory is given back."""
+"""Tests for the process's use of system resources, such as returning freed memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the service manager hears, on a real datagram socket."""
+"""Tests the notifications that the service manager receives, on a real datagram socket."""
 
 from __future__ import annotations
 

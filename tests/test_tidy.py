@@ -19,7 +19,7 @@ from typing import NamedTuple
 import pytest
 
 pytestmark = pytest.mark.timeout(600)
-"""The first test reads all files, which takes a busy machine long."""
+"""The first test parses all files, which is slow on a busy machine."""
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = "garage_lite"
@@ -124,7 +124,7 @@ FUNCTION_LINES_MAX = 70
 
 class Module(NamedTuple):
     name: str
-    """Dotted, below the package; "" is the package itself."""
+    """Dotted name relative to the package; "" is the package itself."""
     path: Path
     tree: ast.Module
 
@@ -165,7 +165,7 @@ def modules() -> Iterator[Module]:
 
 @functools.cache
 def imported(tree: ast.Module) -> tuple[str, ...]:
-    """Full names of what is imported, anywhere in the module (also inside functions)."""
+    """Yield the full name of every imported module, including imports inside functions."""
     names: list[str] = []
     for node in nodes(tree):
         if isinstance(node, ast.Import):
@@ -217,7 +217,7 @@ def test_imports_point_down() -> None:
         for target in own_imports(module):
             there = place(target)
             if here is None or there is None:
-                continue  # the package itself: its version
+                continue  # the top-level package, imported for its version
             up = there[0] > here[0]
             sideways = there[0] == here[0] and there[1] != here[1]
             if up or sideways:

@@ -1,4 +1,4 @@
-"""Sizes and durations as people write them."""
+"""Tests for parsing and formatting human-readable sizes and durations."""
 
 from __future__ import annotations
 

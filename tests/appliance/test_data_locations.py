@@ -1,4 +1,4 @@
-"""Which folders of a machine are proposed for data, and which are refused, and why."""
+"""Tests for which folders the appliance proposes for data, which it rejects, and why."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MOUNTS = """\
 
 @pytest.fixture
 def files() -> SimFiles:
-    """A Raspberry Pi with two USB disks."""
+    """Simulate the file system of a Raspberry Pi with two USB disks."""
     found = SimFiles()
     for directory, name, text in (
         ("/proc/self", "mountinfo", MOUNTS),
@@ -65,7 +65,7 @@ def test_a_folder_is_tried_and_left_empty(files: SimFiles) -> None:
 
 @pytest.mark.parametrize(("step_us", "mb", "speed"), [(40_000, 64, 104), (1_000_000, 16, 4)])
 def test_how_fast_a_disk_writes(files: SimFiles, step_us: int, mb: int, speed: int) -> None:
-    """64 MiB of them at most; a slow one keeps nobody waiting for long."""
+    """The speed probe writes at most 64 MiB, and stops early on a slow disk."""
 
     class Passing(SystemClock):
         looks = -1

@@ -1,4 +1,4 @@
-"""Nodes that all got other addresses find each other by what they say on their network."""
+"""Tests that nodes find each other by mDNS after all of their addresses have changed."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ async def test_all_nodes_of_a_network_get_other_addresses_at_once() -> None:
             await each.running.admission.admit(a.id)
             await a.running.connect_to(each.peer)
         await full_mesh(members)
-        await asyncio.sleep(0.5)  # until it is on disk
+        await asyncio.sleep(0.5)  # wait until the state is on disk
         for each in members:
             await each.stop()
         for each in members:
-            await each.start()  # on another port, which nobody was told
+            await each.start()  # on a new port that no peer knows
         heard = [around(each, port) for each in members]
         for one in heard:
             await one.start()

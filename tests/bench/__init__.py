@@ -1,1 +1,1 @@
-"""Measured by hand, never in CI: what the node costs its machine, against what it should."""
+"""Benchmarks that compare a node's resource use with its targets. Run manually, never in CI."""

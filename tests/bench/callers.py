@@ -1,7 +1,7 @@
-"""Clients at a steady pace, in processes of their own, and what the machine alone takes.
+"""Fixed-rate clients in separate processes, with a baseline for the machine's own latency.
 
-A machine that runs the cluster and its clients makes both wait. So each process of callers also
-asks an echo, a process that does nothing else: what that takes is no server's doing.
+A machine that runs both the cluster and its clients delays both. Each client process therefore also
+pings an echo process that does nothing else. The echo latency cannot be caused by a server.
 """
 
 from __future__ import annotations
@@ -18,37 +18,37 @@ from tests.sigv4 import Client
 PROCESSES = 4
 ECHO = "echo"
 ECHO_SECONDS = 0.05
-"""Between two questions to the echo."""
+"""Interval between requests to the echo process."""
 BODY = b"x" * 1000
 
 
 @dataclass(frozen=True)
 class Request:
     method: str
-    """ECHO: a question to the echo."""
+    """HTTP method, or ECHO for a request to the echo process."""
     began: float
-    """When it was due."""
+    """Time at which the request was scheduled."""
     seconds: float
-    """Until its answer; without what this machine was late to let it be sent."""
+    """Latency until the response, excluding any delay by this machine in sending the request."""
     status: int
 
 
 Act = Callable[[int], tuple[str, int]]
-"""Makes the request of that number; its method and its status."""
+"""Sends the request with the given number, and returns its method and status."""
 
 
 class Callers:
-    """They put and get small objects until `stop`, each at its own pace, however long one takes."""
+    """Clients that put and get small objects until `stop`, at a rate independent of latency."""
 
     def __init__(self, clients: Sequence[Client], bucket: str, pause: float) -> None:
-        """One caller for each client; `pause`: seconds between the requests of each."""
+        """Start one caller per client. `pause` is each caller's request interval in seconds."""
         self._pipes: list[Connection] = []
         self._processes: list[multiprocessing.Process] = []
         for number in range(PROCESSES):
             ask, answer = multiprocessing.Pipe()
             ours, theirs = multiprocessing.Pipe()
             paced = [
-                # Every other one begins a turn later: half of them put while the others get.
+                # Every second caller starts one turn later, so half put while the others get.
                 _Paced(
                     _on_objects(clients[n], bucket, n), (n % 2 + n / len(clients)) * pause, pause
                 )
@@ -64,7 +64,7 @@ class Callers:
         self._processes.append(process)
 
     def stop(self) -> list[Request]:
-        """All that was asked, by the clock of `time.perf_counter`."""
+        """Stop the callers and return all requests, timed by `time.perf_counter`."""
         for pipe in self._pipes:
             pipe.send(None)
         requests = [request for pipe in self._pipes for request in pipe.recv()]
@@ -75,7 +75,7 @@ class Callers:
 
 
 class _Paced:
-    """One who asks again and again."""
+    """A caller that repeats a request on a fixed schedule."""
 
     def __init__(self, act: Act, first: float, pause: float) -> None:
         self._act, self._first, self._pause = act, first, pause
@@ -88,7 +88,7 @@ class _Paced:
             due = began + turn * self._pause
             early = due - time.perf_counter()
             time.sleep(max(0.0, early))
-            # Late by a request before it: its wait belongs to this one. Late by the machine: not.
+            # A delay caused by the previous request counts as latency. Oversleeping does not.
             late = time.perf_counter() - due if early > 0 else 0.0
             method, status = self._act(turn)
             took = time.perf_counter() - due - late

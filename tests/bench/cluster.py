@@ -1,14 +1,15 @@
-"""What three nodes cost, and how long their clients wait.
+"""Measure the resource use and client latency of a three-node cluster.
 
     python -m tests.bench.cluster latency     round trips of each operation over slow links
     python -m tests.bench.cluster frozen      p99 while one of three nodes is stopped, cut or killed
     python -m tests.bench.cluster rebalance   memory of each node while a fourth takes its share
-    python -m tests.bench.cluster healing     until a lost disk or a replaced node is made up for
+    python -m tests.bench.cluster healing     time to recover from a lost disk or a replaced node
     python -m tests.bench.cluster cost        CPU-s/GB and memory of big PUTs, rf 3, no slow links
 
-Links are simulated by a proxy before each node's RPC port: --delay-ms one way, --mbps each way; a
-delay of 0 leaves it out. Where network namespaces can be made, each node runs in one of its own.
-What the line itself allows is measured through the same proxy in the same run.
+A proxy in front of each node's RPC port simulates the links. --delay-ms is the one-way delay, and
+--mbps is the rate in each direction. A delay of 0 disables the proxy. If network namespaces can be
+created, each node runs in its own. The raw link throughput is measured through the same proxy in
+the same run.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ def latency(asked: argparse.Namespace, directory: Path) -> None:
 
 
 def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Reply]]]]:
-    """Each makes what it needs, and gives what is to be timed."""
+    """Return the operations by name. Each does its setup and returns the function to time."""
     small, medium = b"x" * 1000, random.Random(1).randbytes(100_000)
     large = random.Random(5).randbytes(1_000_000)
 
@@ -139,7 +140,7 @@ def fill(client: Client, keys: list[str], body: bytes) -> None:
 
 
 def pictures(client: Client, count: int = 320, size: int = 30_000) -> None:
-    """Objects of one small block each, from 32 connections."""
+    """Measure PUTs of objects with one small block each, over 32 connections."""
     requests = []
     for number in range(count):
         path, body = f"/{BUCKET}/pictures/{number}", random.Random(number).randbytes(size)
@@ -151,7 +152,7 @@ def pictures(client: Client, count: int = 320, size: int = 30_000) -> None:
 
 
 def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> None:
-    """Big objects, beside what the line carries by itself."""
+    """Measure the throughput of large objects, relative to the raw link throughput."""
     line = asyncio.run(line_bytes_per_second(asked.delay_ms, asked.mbps))
     body = random.Random(2).randbytes(BIG_BYTES)
     began = time.perf_counter()
@@ -175,7 +176,7 @@ def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> 
 
 
 async def line_bytes_per_second(delay_ms: float, mbps: float) -> float:
-    """What one TCP connection gets through the proxy."""
+    """Return the throughput of one TCP connection through the proxy."""
     done = asyncio.Event()
 
     async def sink(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -199,7 +200,7 @@ async def line_bytes_per_second(delay_ms: float, mbps: float) -> float:
     return LINE_BYTES / taken
 
 
-# --- what it costs
+# --- resource use
 
 
 def cost(asked: argparse.Namespace, directory: Path) -> None:
@@ -209,7 +210,7 @@ def cost(asked: argparse.Namespace, directory: Path) -> None:
         report = Report(Processes(pids))
         body = random.Random(3).randbytes(BIG_BYTES)
         client = client_of(cluster.nodes[0], cluster.key)
-        # The first one pays for what a node makes once: log files, threads, its buffers.
+        # Warm up. The first PUT pays for one-time setup: log files, threads and buffers.
         client.call("PUT", BUCKET, "first", body=random.Random(4).randbytes(BIG_BYTES))
         for name, method in (("big PUT, rf 3", "PUT"), ("big GET, rf 3", "GET")):
             with report.phase(name) as result:

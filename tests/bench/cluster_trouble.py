@@ -1,4 +1,4 @@
-"""How long clients wait while a node is silent, and what nodes hold while data moves."""
+"""Measures client latency while a node is unresponsive, and memory use during a rebalance."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CALLERS = 40
 CALM_SECONDS = 10.0
 TROUBLE_SECONDS = 12.0
 HEALING_SECONDS = 12.0
-"""Until a node that was silent is linked and in step again."""
+"""Time allowed for a node that was unresponsive to reconnect and catch up."""
 COPIES = 3
 DATA_BYTES = 512 * MIB
 SMALL_OBJECTS = 4000
@@ -34,7 +34,7 @@ LOAD_BYTES = 3 * MIB
 MOVED_SECONDS = 600.0
 
 
-# --- a node is silent
+# --- unresponsive node
 
 
 def frozen(asked: argparse.Namespace, directory: Path) -> None:
@@ -63,8 +63,10 @@ def frozen(asked: argparse.Namespace, directory: Path) -> None:
 
 
 def caught(request: Request, harmed: Sequence[float]) -> Request:
-    """One that was under way when the harm came belongs to its first second. Counted as normal it
-    would make all later ones look fast."""
+    """Assign a request that was in flight when a fault began to that fault's first second.
+
+    If it counted as normal, it would inflate the baseline and make all later requests look fast.
+    """
     met = [at for at in harmed if request.began < at < request.began + request.seconds]
     return replace(request, began=met[0]) if met else request
 
@@ -96,11 +98,11 @@ def tell(spans: Sequence[tuple[str, float, float]], requests: Sequence[Request])
     print("not answered with 200:", sum(request.status != 200 for request in requests))
 
 
-# --- data moves
+# --- rebalance
 
 
 class Loader(threading.Thread):
-    """Puts and gets objects of some blocks without a pause."""
+    """A thread that continuously puts and gets objects of a few blocks."""
 
     def __init__(self, cluster: ProcessCluster, number: int) -> None:
         super().__init__(daemon=True)
@@ -171,7 +173,7 @@ def fill(cluster: ProcessCluster) -> None:
             reply = client.call("PUT", BUCKET, f"small/{number}", body=b"x" * 1000)
             assert reply.status == 200, reply
 
-    with ThreadPoolExecutor(CALLERS) as threads:  # each takes a round trip
+    with ThreadPoolExecutor(CALLERS) as threads:  # each PUT takes a round trip
         list(threads.map(put_small, range(CALLERS)))
 
 
@@ -181,7 +183,7 @@ def memory_of(node: ClusterNode) -> Processes:
 
 
 def is_moved(cluster: ProcessCluster, wanted: set[str]) -> bool:
-    """Whether three nodes have each of these blocks, and the fourth has given it away."""
+    """Return whether each of the `wanted` blocks is on exactly three nodes after the move."""
     time.sleep(1)
     if not is_settled(cluster.nodes[0]):
         return False
@@ -192,7 +194,7 @@ def is_moved(cluster: ProcessCluster, wanted: set[str]) -> bool:
 
 
 def blocks_of(node: ClusterNode) -> dict[str, int]:
-    """Sizes of its blocks, by the beginning of their names, which is the hash."""
+    """Return the sizes of the node's block files, keyed by the hash that starts each name."""
     found = {}
     for path in (node.directory / "data").rglob("*"):
         if len(path.name) >= 64:

@@ -1,12 +1,12 @@
-"""How long a command takes, from the shell's call to its exit.
+"""Measure how long CLI commands take, from process start to exit.
 
     python -m tests.bench.commands [--times 9]
     TESTED_PROGRAM=dist/garage-lite-0.1.0-amd64 python -m tests.bench.commands
 
-CPU and wall time of the command's process, the median of several, against a node with a few
-buckets. The goals are 100 ms for --help, 700 ms where the program is one file that unpacks itself,
-and 300 ms for whatever asks a node. On a busy machine start it by `chrt -f 10`. The first line is
-what Python itself takes to start.
+Reports the median CPU and wall time of several runs, against a node with a few buckets. The targets
+are 100 ms for --help (700 ms for the self-extracting single-file build) and 300 ms for any command
+that contacts a node. On a busy machine, run it under `chrt -f 10`. The first line of output is the
+startup time of Python itself.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ LINES = (
 
 
 def measured(command: list[str], times: int) -> tuple[float, float]:
-    """Median CPU and wall seconds."""
+    """Return the median CPU time and wall time of `command`, in seconds."""
     cpu, wall = [], []
     for _ in range(times):
         before, start = os.times(), time.perf_counter()

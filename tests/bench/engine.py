@@ -1,10 +1,10 @@
-"""How fast and how small the metadata engine is, on the real disk.
+"""Measure the speed and memory use of the metadata engine on a real disk.
 
     python -m tests.bench.engine --rows 1000000 [--directory DIR]
 
-Prints microseconds an operation, also as a ratio to a loop of this interpreter timed in the same
-run (a machine twice as slow gives the same ratio), anonymous memory, and the time to open after
-kill -9.
+Prints microseconds per operation, anonymous memory, and the time to reopen after kill -9. Times per
+operation are also given as a ratio to a Python loop timed in the same run, so a machine that is
+twice as slow gives the same ratio.
 """
 
 from __future__ import annotations
@@ -48,14 +48,14 @@ OPTIONS = MetadataOptions(suffix_bytes={TABLE: SUFFIX}, pause=time.sleep)
 
 
 def key_of(number: int) -> bytes:
-    """100 bytes in random order: a bucket, a name, a stamp."""
+    """Return a 100-byte key (bucket, name, timestamp). Consecutive numbers sort randomly."""
     mixed = number * 0x9E3779B97F4A7C15 & (1 << 64) - 1
     name = b"photos/%016x/%08d.jpg" % (mixed, number)
     return bytes((TABLE, 7)) + b"b" * 32 + name.ljust(38, b"_") + b"\x00\x01" + b"s" * SUFFIX
 
 
 def value_of(number: int) -> bytes:
-    """250 bytes, half of them random, as rows of objects are."""
+    """Return a value of about 250 bytes, half of them random, like an object row."""
     return random.Random(number).randbytes(125) + b"content-type: image/jpeg" * 6
 
 
@@ -67,7 +67,7 @@ def anonymous_kib() -> int:
 
 
 def calibration_us() -> float:
-    """One turn of a plain loop over a dict: what this machine is worth today."""
+    """Time one iteration of a simple loop over a dict, as a measure of the machine's speed."""
     best = 1e9
     table = {b"%d" % i: i for i in range(1000)}
     keys = list(table)
@@ -85,8 +85,11 @@ def show(what: str, us: float, unit: float, more: str = "") -> None:
 
 
 async def lateness(store: MetadataStore, seconds: float, rows: int, count: int) -> None:
-    """How late the loop comes back to a task that slept a millisecond, while another writes
-    `rows` rows every 5 ms: with enough of them, flushes and merges go on all the time."""
+    """Measure event loop lag while another task writes `rows` rows every 5 ms.
+
+    The lag is how late a task wakes from a 1 ms sleep. With enough rows, flushes and compactions
+    run continuously.
+    """
     late: list[float] = []
     end = time.perf_counter() + seconds
 

@@ -1,6 +1,6 @@
-"""Nodes with much in them, filled below HTTP: objects as the rows that the store would write.
+"""Fills nodes with many objects by writing their rows directly to the metadata store.
 
-That is twenty times as fast as to put them. Buckets' counters know nothing of these objects.
+This is twenty times as fast as PUT requests. The bucket counters do not include these objects.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ INLINE_BYTES = 100
 COMMIT_ROWS = 500
 
 
-# --- objects, below HTTP
+# --- writing objects directly
 
 
 def scattered(number: int) -> bytes:
-    """The key of an object; neighbours by number are far apart."""
+    """Return an object key such that consecutive numbers sort far apart."""
     return b"photos/%016x.jpg" % (number * 0x9E3779B97F4A7C15 & (1 << 64) - 1)
 
 
@@ -59,7 +59,7 @@ def inline_content(number: int) -> bytes:
 
 
 def rows_of(bucket: BucketId, key: bytes, number: int) -> list[tuple[bytes, bytes | None]]:
-    """The two rows of an object whose content is in the metadata."""
+    """Return the two rows of an inline object."""
     stamp = VersionTimestamp(EPOCH_US + number, 0, version_id(number))
     version = ObjectVersion(
         stamp,
@@ -83,7 +83,7 @@ async def opened(metalog: str) -> MetadataStore:
 
 
 async def fill(metalog: str, bucket: BucketId, count: int, name: Callable[[int], bytes]) -> str:
-    """Put `count` objects and let compaction come to rest; says how that went."""
+    """Write `count` objects, wait for compaction to finish, and return a summary line."""
     store = await opened(metalog)
     began, cpu = time.perf_counter(), time.process_time()
     rows: list[tuple[bytes, bytes | None]] = []
@@ -110,7 +110,7 @@ async def fill(metalog: str, bucket: BucketId, count: int, name: Callable[[int],
 
 @dataclass
 class EngineFigures:
-    """Microseconds of CPU each, as lists; memory in MiB."""
+    """Engine measurements. `gets` and `misses` are in CPU microseconds; memory is in MiB."""
 
     opened_ms: float
     imported_mib: float
@@ -118,13 +118,13 @@ class EngineFigures:
     gets: list[float]
     misses: list[float]
     commits_ms: list[float]
-    """Wall: of one row, alone, durable."""
+    """Wall time of each durable single-row commit, with no concurrent writers."""
 
 
 async def read_at_rest(
     metalog: str, bucket: BucketId, count: int, name: Callable[[int], bytes]
 ) -> EngineFigures:
-    """In a process that has just begun: random objects, absent ones, pages, everything, commits."""
+    """Run lookups, misses, page scans, a full scan and commits. Call in a fresh process."""
     imported = anonymous_kib() / 1024
     began = time.perf_counter()
     store = await opened(metalog)
@@ -156,14 +156,14 @@ async def read_at_rest(
 
 
 def spent_us(store: MetadataStore, prefix: bytes) -> float:
-    """CPU of looking an object's versions up."""
+    """Return the CPU time needed to look up the versions of an object."""
     began = time.thread_time_ns()
     store.with_prefix(prefix)
     return (time.thread_time_ns() - began) / 1000
 
 
 def apart(function: Callable[..., Any], *arguments: Any) -> Any:
-    """What an async function gives, run in a process of its own."""
+    """Run an async function in a separate process and return its result."""
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(1, mp_context=context) as pool:
         return pool.submit(_run, function, *arguments).result()
@@ -173,11 +173,11 @@ def _run(function: Callable[..., Any], *arguments: Any) -> Any:
     return asyncio.run(function(*arguments))
 
 
-# --- a node over them
+# --- a node that serves these objects
 
 
 class ScaleNode:
-    """A node with one bucket, which can be stopped to be filled below HTTP."""
+    """A node with one bucket, which can be stopped and filled directly."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir()
@@ -203,7 +203,7 @@ class ScaleNode:
         print(apart(fill, self.metalog, self.bucket, count, name), flush=True)
 
     def bench(self) -> Bench:
-        """A client of the running node, with a report of its own."""
+        """Return a client for the running node, with its own report."""
         assert self.process.process is not None
         report = Report(Processes([self.process.process.pid]))
         return Bench(self.process.endpoint, self.signer, BUCKET, report)

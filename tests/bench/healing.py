@@ -1,7 +1,7 @@
-"""How long a cluster has fewer copies than it should, with all settings as they come.
+"""Measures how long a cluster stays under-replicated with the default settings.
 
-A node loses its disk and gets everything back; then a fourth takes its place. Meanwhile a few
-clients go on at the other two.
+A node loses its disk and recovers all of its data. Then a fourth node replaces it. Meanwhile a few
+clients keep sending requests to the other two nodes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.cluster.processes import ClusterNode, is_settled
 from tests.sigv4 import Client
 
 OBJECTS = ((10_000, 1000), (1000, 30_000), (4, 8 * MIB))
-"""How many, of what size: in rows, of one small block, of big blocks."""
+"""(count, size) of inline objects, objects of one small block, and objects of large blocks."""
 POLL_SECONDS = 2.0
 SECONDS_MAX = 1800.0
 
@@ -75,7 +75,7 @@ def _is_healthy(node: ClusterNode) -> bool:
 
 
 def _timed(name: str, goals: Mapping[str, Callable[[], bool]]) -> tuple[str, float, float]:
-    """Print when each is reached; the span of them all."""
+    """Print when each goal is reached, and return the name, start and end of the whole span."""
     began, left = time.perf_counter(), dict(goals)
     while left:
         time.sleep(POLL_SECONDS)

@@ -1,9 +1,9 @@
-"""What a node costs that nobody asks for anything.
+"""Measure the CPU use of an idle node.
 
     python -m tests.bench.idle [--seconds 60] [--nodes 3]
 
-CPU of each process over a quiet minute, with S3, websites and the admin port open, as a share of
-one core. The goal is 0.5 % at most, alone and in a cluster.
+Reports the CPU time of each process over an idle minute as a share of one core, with the S3,
+website and admin ports open. The target is at most 0.5 %, both for a single node and in a cluster.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from tests.process import NodeProcess
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 SETTLE_SECONDS = 20
-"""Until what a start leaves to do is done."""
+"""Time allowed for startup work to finish."""
 
 
 def cpu_seconds(pid: int) -> float:
-    """proc(5): fields 14 and 15, user and system."""
+    """Return user plus system CPU time (fields 14 and 15 in proc(5))."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
 
 
 def switches(pid: int) -> int:
-    """How often the main thread went to sleep: each is a wake-up of the event loop."""
+    """Return how often the main thread has slept, which is the number of event loop wake-ups."""
     text = Path(f"/proc/{pid}/status").read_text()
     return int(text.partition("voluntary_ctxt_switches:")[2].split()[0])
 

@@ -1,9 +1,9 @@
-"""How long the assignment of a big layout takes.
+"""Measure how long the partition assignment of a large layout takes.
 
     python -m tests.bench.layout
 
-Forty nodes of unequal sizes in five zones, three copies; then one node more. The goal is 3 s. The
-least of several runs is told: others only wait.
+Assigns three replicas to forty nodes of unequal capacity in five zones, then adds one node. The
+target is 3 s. Reports the fastest of several runs, because slower runs only add waiting time.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A slow link before a TCP port: delay and rate each way, as a home's line has them.
+"""A TCP proxy that simulates a home internet link, with a delay and a rate limit each way.
 
     python -m tests.bench.link_proxy 127.0.0.1:4001 127.0.0.1:3901 --delay-ms 100 --mbps 50
 
-For machines whose kernel has no netem. The rate is of the link, shared by its connections. To cut
-the link, stop the process (SIGSTOP: packets vanish) or kill it (connections break).
+It is meant for machines whose kernel has no netem. All connections share the rate of the link. To
+cut the link, stop the process (SIGSTOP: packets vanish) or kill it (connections break).
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ class Way:
     """One direction of the link."""
 
     delay: float
-    """Seconds."""
+    """One-way delay in seconds."""
     bytes_per_second: float
     free_at: float = 0.0
-    """When the line has sent what was given to it."""
+    """Time at which the link will have sent all queued bytes."""
 
     def arrival(self, size: int, now: float) -> float:
-        """When `size` bytes that are sent now arrive."""
+        """Queue `size` bytes at time `now` and return their arrival time."""
         self.free_at = max(now, self.free_at) + size / self.bytes_per_second
         return self.free_at + self.delay
 
     @property
     def in_flight_max(self) -> int:
-        """As TCP's window on such a line: twice what fits into it, at least 256 KiB."""
+        """Simulated TCP window: twice the bandwidth-delay product, and at least 256 KiB."""
         return max(256 * 1024, int(2 * 2 * self.delay * self.bytes_per_second))
 
 
@@ -87,10 +87,10 @@ class Pipe:
 
 
 class LinkProxy:
-    """Accepts on one address and passes on to another."""
+    """Accepts connections on one address and forwards them to another."""
 
     def __init__(self, target: tuple[str, int], delay_ms: float, mbps: float) -> None:
-        """`delay_ms`: one way."""
+        """`delay_ms` is the one-way delay."""
         self._target = target
         self._ways = [Way(delay_ms / 1000, mbps * 1e6 / 8) for _ in range(2)]
 
@@ -106,7 +106,7 @@ class LinkProxy:
                 group.create_task(Pipe(self._ways[0], reader, far_writer).run())
                 group.create_task(Pipe(self._ways[1], far_reader, writer).run())
         except* OSError:
-            pass  # one side broke: so does the other
+            pass  # if one side fails, both are closed
         finally:
             for each in writers:
                 each.close()

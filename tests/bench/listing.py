@@ -1,11 +1,11 @@
-"""How fast listings are, on the real engine: no web server, no XML.
+"""Measure listing speed on the real engine, without the web server or XML.
 
     python -m tests.bench.listing --objects 1000000 [--directory DIR]
 
-Fills a bucket (a third of the keys under one prefix), then lists it page by page, folds it,
-deletes 100,000 keys of one prefix and lists over them. Prints microseconds a key and milliseconds
-a page, also as a ratio to a loop of this interpreter timed in the same run. Times are CPU of the
-loop's thread, which other work on the machine spoils little, except where they say wall.
+Fills a bucket (a third of the keys under one prefix), lists it page by page and with a delimiter,
+then deletes 100,000 keys of one prefix and lists across them. Prints milliseconds per page and
+microseconds per key, the latter also as a ratio to a Python loop timed in the same run. Unless
+marked as wall time, times are CPU time of the event loop thread, which other load barely affects.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ COMMIT_ROWS = 500
 
 
 def names(count: int) -> Iterator[bytes]:
-    """A third under `big/`, a third in folders of 10, a third in folders of 1,000."""
+    """Yield keys: a third under `big/`, a third in folders of 10, a third in folders of 1,000."""
     for number in range(count):
         which, own = number % 3, number // 3
         if which == 0:
@@ -70,7 +70,7 @@ async def put(store: MetadataStore, keys: Iterator[bytes], clock: int, marker: b
 async def pages(
     listing: Listing, prefix: bytes, delimiter: bytes, pages_max: int = 10**9
 ) -> tuple[int, int, list[float]]:
-    """Keys, common prefixes, milliseconds of each page."""
+    """Return the number of keys, the number of common prefixes, and each page's milliseconds."""
     after, keys, groups, taken = b"", 0, 0, []
     for _ in range(pages_max):
         begun = time.thread_time()
@@ -118,7 +118,7 @@ async def main() -> None:
         await measure(listing, unit, "a big prefix folded, then two more", b"", b"/")
         await measure(listing, unit, "folders of 10", b"small/", b"/")
         await measure(listing, unit, "folders of 1,000", b"year/", b"/")
-        deleted = min(DELETED, (arguments.objects - 1) // 3)  # one key of `big/` stays
+        deleted = min(DELETED, (arguments.objects - 1) // 3)  # keep one key in `big/`
         gone = (b"big/IMG_%08d.jpg" % number for number in range(deleted))
         await put(store, gone, clock.now_us(), marker=True)
         begun, cpu = time.perf_counter(), time.thread_time()

@@ -1,10 +1,10 @@
-"""What one answer of /metrics costs a node that holds many objects.
+"""Measure the cost of one /metrics response on a node that holds many objects.
 
     python -m tests.bench.metrics [--objects 1000000]
 
-The rows are put straight into the metadata store, as objects of a block each would leave them;
-then a process serves them. The goal is 20 ms at a million objects. The first answer looks into
-each segment once. CPU is the server's, over several answers.
+Writes the rows of single-block objects directly to the metadata store, then starts a server process
+on it. The target is 20 ms with a million objects. The first request reads from each SSTable once.
+CPU time is that of the server, averaged over several requests.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ async def fill(node: NodeProcess, objects: int) -> None:
 
 
 def scrape(node: NodeProcess) -> int:
-    """Bytes of an answer."""
+    """Fetch /metrics and return the size of the response in bytes."""
     with urllib.request.urlopen(f"http://127.0.0.1:{node.admin_port}/metrics") as answer:
         return len(answer.read())
 

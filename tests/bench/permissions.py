@@ -1,9 +1,10 @@
-"""How long a node needs to tell whether a key may do what it asks for.
+"""Measure how long a node takes to authorize a request.
 
     python -m tests.bench.permissions
 
-The bucket is found by its name and the key's right on it is looked up, in one process and without
-any request around it. The goal is 10 us. The least of several runs is told: others only wait.
+Times the lookup of a bucket by name and of the access key's permissions on it, in one process and
+without HTTP handling. The target is 10 us. Reports the fastest of several runs, because slower runs
+only add waiting time.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from garage_lite.web.s3.protocol.signature import VerifiedSignature
 from tests.web.world import S3World
 
 KEYS = (1, 1000)
-"""On the bucket."""
+"""Numbers of access keys that have permissions on the bucket."""
 CHECKS, RUNS = 20_000, 9
 
 

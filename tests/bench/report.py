@@ -1,7 +1,8 @@
-"""What a benchmark says: figures of a server process, each beside this machine's own speed.
+"""Benchmark reporting: measurements of a server process, relative to the machine's speed.
 
-CPU time is read from /proc around a fixed amount of work, so that a slow client or a busy machine
-spoils it little; the calibration, taken in the same run, tells how fast this machine was then.
+CPU time is read from /proc before and after a fixed amount of work, so a slow client or a busy
+machine barely affects it. A calibration in the same run records how fast the machine was at the
+time.
 """
 
 from __future__ import annotations
@@ -24,27 +25,29 @@ GB = 1e9
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
-# --- the machine
+# --- calibration
 
 
 @dataclass(frozen=True)
 class Calibration:
-    """How fast this machine is now; the divisors of every ratio."""
+    """The current speed of this machine. Every reported ratio is relative to these values."""
 
     hash_seconds_per_gb: float
-    """CPU, for MD5 and SHA-256 of the same bytes: what a signed upload can't do without."""
+    """CPU time for MD5 and SHA-256 of the same bytes, the minimum work for a signed upload."""
     python_microseconds: float
-    """CPU, for one turn of a fixed loop of interpreted work, about a hundred steps of it."""
+    """CPU time for one iteration of a fixed Python loop of about a hundred steps."""
     disk_seconds_per_gb: float
-    """CPU, to write files of 1 MiB and sync them. Where the host takes back memory that a virtual
-    machine does not use, fresh pages for a file cost five times what used ones do, and a big
-    upload follows."""
+    """CPU time to write and sync files of 1 MiB.
+
+    If the host reclaims a virtual machine's unused memory, fresh pages for a file cost five times
+    as much as reused ones. The cost of a large upload varies accordingly.
+    """
     python_mib: float
-    """Peak memory of an interpreter that does nothing."""
+    """Peak memory of an idle interpreter."""
 
 
 def calibrate() -> Calibration:
-    """About one second of work."""
+    """Measure the speed of this machine. Takes about one second."""
     block = bytes(range(256)) * 4096
     before = time.process_time()
     for _ in range(128):
@@ -82,11 +85,11 @@ def _interpreted_work(turn: int) -> int:
     return len(joined.encode().split(b"\n"))
 
 
-# --- the server's process
+# --- the server process
 
 
 class Processes:
-    """A server, by the ids of its processes; their descendants are counted in."""
+    """A server's processes, given by their ids. Their descendants are included."""
 
     def __init__(self, pids: Sequence[int]) -> None:
         self.roots = list(pids)
@@ -104,7 +107,7 @@ class Processes:
         return found
 
     def cpu_seconds(self) -> float:
-        """User and system time so far."""
+        """Return the total user and system CPU time so far."""
         ticks = 0
         for pid in self.all():
             with contextlib.suppress(OSError):
@@ -113,7 +116,7 @@ class Processes:
         return ticks / TICKS_PER_SECOND
 
     def memory_mib(self, name: str, pids: Sequence[int] | None = None) -> float:
-        """A field of /proc/PID/status in MiB, summed: VmHWM, VmRSS, RssAnon."""
+        """Return the sum of a /proc/PID/status field (VmHWM, VmRSS, RssAnon), in MiB."""
         total = 0.0
         for pid in pids or self.all():
             with contextlib.suppress(OSError):
@@ -121,25 +124,25 @@ class Processes:
         return total
 
     def forget_peak(self) -> None:
-        """Begin VmHWM anew (needs the same user or root)."""
+        """Reset VmHWM. Requires the same user or root."""
         for pid in self.all():
             with contextlib.suppress(OSError):
                 Path(f"/proc/{pid}/clear_refs").write_text("5")
 
 
 def _mib(name: str, status: str) -> float:
-    """A field of what /proc/PID/status says; 0 if it is not there."""
+    """Return a field from the text of /proc/PID/status in MiB, or 0 if it is missing."""
     found = re.search(rf"{name}:\s+(\d+) kB", status)
     return int(found[1]) / 1024 if found else 0.0
 
 
 def _stat(pid: int) -> list[str]:
-    """The fields of /proc/PID/stat from the state on."""
+    """Return the fields of /proc/PID/stat, starting with the state."""
     return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
 
 
 class AnonymousPeak(threading.Thread):
-    """Samples the memory that can't be evicted, 20 times a second."""
+    """A thread that samples anonymous (non-evictable) memory 20 times per second."""
 
     def __init__(self, server: Processes) -> None:
         super().__init__(daemon=True)
@@ -153,29 +156,29 @@ class AnonymousPeak(threading.Thread):
                 return
 
 
-# --- a phase
+# --- phases
 
 
 @dataclass
 class Result:
-    """One phase of one run. Zero: not measured in this phase."""
+    """The result of one phase of one run. Zero means that the phase does not measure a value."""
 
     name: str
     wall_seconds: float = 0.0
     cpu_seconds: float = 0.0
     requests: int = 0
-    """Or keys, for a listing."""
+    """Number of requests, or of keys for a listing."""
     payload_bytes: int = 0
     latencies: list[float] = field(default_factory=list)
-    """Seconds each."""
+    """Latency of each request, in seconds."""
     machine: Calibration | None = None
-    """As it was then."""
+    """The calibration in effect during the phase."""
     rss_peak_mib: float = 0.0
     anonymous_peak_mib: float = 0.0
 
     @property
     def cost(self) -> float:
-        """CPU seconds for a byte, or for a request where bytes don't count."""
+        """CPU seconds per byte, or per request if the phase does not count bytes."""
         return self.cpu_seconds / (self.payload_bytes or self.requests or 1)
 
     def percentile_ms(self, share: float) -> float:
@@ -184,7 +187,7 @@ class Result:
 
 
 def line(result: Result, machine: Calibration) -> str:
-    """Throughput, CPU cost, latencies, memory; then the same as ratios to the calibration."""
+    """Format throughput, CPU cost, latencies and memory, then their ratios to the calibration."""
     words = [f"{result.name:<22}{result.wall_seconds:8.2f} s"]
     if result.payload_bytes:
         gb = result.payload_bytes / GB
@@ -201,8 +204,12 @@ def line(result: Result, machine: Calibration) -> str:
 
 
 def _ratios(result: Result, machine: Calibration) -> str:
-    """Time counts in what this machine takes to hash the same bytes or, where bytes don't count, in
-    turns of the loop; so do latencies. Memory counts in idle interpreters."""
+    """Format the measurements relative to the speed of this machine.
+
+    The unit of time is the time to hash the same bytes, or one calibration loop iteration if the
+    phase does not count bytes. Latencies are in loop iterations. Memory is in multiples of an idle
+    interpreter.
+    """
     turn = machine.python_microseconds / 1e6
     unit = machine.hash_seconds_per_gb / GB if result.payload_bytes else turn
     work = unit * (result.payload_bytes or result.requests)
@@ -216,7 +223,7 @@ def _ratios(result: Result, machine: Calibration) -> str:
 
 
 class Report:
-    """Runs phases, prints each as it ends, and can keep them as JSON."""
+    """Runs phases, prints each result when its phase ends, and can save the results as JSON."""
 
     def __init__(self, server: Processes) -> None:
         self.server = server
@@ -224,7 +231,7 @@ class Report:
         self.calibrate()
 
     def calibrate(self) -> None:
-        """Once more, for the phases from now on."""
+        """Calibrate again, for the phases that follow."""
         self.machine = calibrate()
         print(
             f"this machine: {self.machine.hash_seconds_per_gb:.2f} CPU-s/GB hashing, "
@@ -234,7 +241,7 @@ class Report:
 
     @contextlib.contextmanager
     def phase(self, name: str) -> Iterator[Result]:
-        """Measure what happens inside; the caller fills in requests, bytes, latencies."""
+        """Measure the enclosed block. The caller fills in requests, bytes and latencies."""
         result = Result(name, machine=self.machine)
         self.server.forget_peak()
         peak = AnonymousPeak(self.server)
@@ -251,7 +258,7 @@ class Report:
         print(line(result, self.machine), flush=True)
 
     def tell_least(self) -> None:
-        """Of phases that were run more than once, the run that cost least."""
+        """Print the cheapest run of each phase that ran more than once."""
         runs: dict[str, list[Result]] = {}
         for result in self.results:
             runs.setdefault(result.name, []).append(result)

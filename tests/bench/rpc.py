@@ -2,7 +2,8 @@
 
     python -m tests.bench.rpc
 
-Two processes, as two nodes would be; CPU is that of each, beside this machine's calibration.
+Uses two processes, like two real nodes. Reports the CPU time of each, relative to this machine's
+calibration.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from tests.bench.report import GB, calibrate
 
 SECRET = b"s" * 32
 SWITCH_SECONDS = 0.0005
-"""As the server sets it; so is how memory is allocated."""
+"""The server's thread switch interval. The benchmark also copies its allocator settings."""
 KEY = key_from_seed(b"1" * 32)
 PAYLOAD = [b"object", b"bucket/some/key/name-00001.jpg", b"x" * 250]
 CALLS = 60_000

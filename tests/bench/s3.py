@@ -1,12 +1,12 @@
-"""Drive one S3 endpoint and say what it costs its server.
+"""Send load to one S3 endpoint and report the server's resource use.
 
-    python -m tests.bench.s3                                a node of this tree, made for the run
+    python -m tests.bench.s3                                a temporary node from this source tree
     python -m tests.bench.s3 --endpoint http://127.0.0.1:3900 --pid PID [--bucket bench]
                                                             any server on this machine; its key is
-                                                            taken from AWS_ACCESS_KEY_ID and so on
+                                                            read from AWS_ACCESS_KEY_ID and so on
 
-Phases run in the order given. On a machine that others use too, the least of several runs
-(`--repeat 3`) is the figure to keep. Every loop is bounded in count; only loopback is driven.
+Phases run in the order given. On a shared machine, use the best of several runs (`--repeat 3`).
+Every loop has a bounded number of iterations, and only loopback endpoints are accepted.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from tests.sigv4 import UNSIGNED, Client, Signer
 
 MIB = 2**20
 SMALL_REQUESTS = {1: 2_000, 16: 8_000, 64: 16_000}
-"""Connections: requests."""
+"""Number of requests to send for each number of connections."""
 PART_BYTES = 8 * MIB
 UPLOADS, UPLOAD_BYTES = 100, 12 * MIB
 
@@ -50,7 +50,7 @@ CHECKSUMS: dict[str, Callable[[bytes], bytes]] = {
 
 
 class Bench:
-    """One endpoint, one bucket, one report."""
+    """A benchmark client for one endpoint and bucket, with its report."""
 
     def __init__(self, endpoint: str, signer: Signer, bucket: str, report: Report) -> None:
         parts = urlsplit(endpoint)
@@ -60,10 +60,10 @@ class Bench:
         self.client = Client(endpoint, signer)
         self.random = random.Random(1)
         self.round = 0
-        """How often the phase was run before: what it stores is new each time."""
+        """Number of earlier runs of the phase, so that each run can store new objects."""
 
     def content(self, size: int) -> bytes:
-        """New bytes that don't compress; nothing is stored twice."""
+        """Return fresh incompressible bytes, so that nothing is deduplicated."""
         pieces = (self.random.randbytes(min(MIB, size - at)) for at in range(0, size, MIB))
         return b"".join(pieces)
 
@@ -76,14 +76,14 @@ class Bench:
         payload: str = UNSIGNED,
         extra: dict[str, str] | None = None,
     ) -> Request:
-        """A request signed now (good for 15 minutes)."""
+        """Return a request signed with the current time (valid for 15 minutes)."""
         path = f"/{self.bucket}/{key}"
         headers = self.signer.sign(method, path, query, payload, extra)
         target = f"{path}?{query}" if query else path
         return Request(request(method, target, headers, body), body, key)
 
     def drive(self, name: str, connections: int, requests: list[Request]) -> list[Answer]:
-        """Send them all as one phase; bytes are counted when they are many."""
+        """Send the requests as one phase. Payload bytes are counted only for large bodies."""
         with self.report.phase(name) as result:
             answers = drive(self.address, connections, requests)
             result.requests = len(answers)
@@ -109,7 +109,7 @@ def put1k(bench: Bench, options: argparse.Namespace) -> None:
 
 
 def get1k(bench: Bench, options: argparse.Namespace) -> None:
-    """Of what put1k has stored at one connection."""
+    """Get the objects that `put1k` stored over one connection."""
     stored = SMALL_REQUESTS[1]
     for connections, count in SMALL_REQUESTS.items():
         keys = (f"small/0/1/{number % stored:06}" for number in range(count))
@@ -127,13 +127,13 @@ def put_big(bench: Bench, options: argparse.Namespace) -> None:
 
 
 def get_big(bench: Bench, options: argparse.Namespace) -> None:
-    """Of what put_big has stored."""
+    """Get the object that `put_big` stored."""
     for _ in range(options.turns):
         bench.drive(f"get {options.big_mib} MiB", 1, [bench.make("GET", "big/signed")])
 
 
 def multipart(bench: Bench, options: argparse.Namespace) -> None:
-    bench.client.close()  # The phases before may have left it idle for too long.
+    bench.client.close()  # Earlier phases may have left the connection idle for too long.
     begun = bench.client.call("POST", bench.bucket, "multipart", "uploads=")
     found = re.search(rb"<UploadId>([^<]+)<", begun.body)
     assert found is not None, begun
@@ -161,7 +161,7 @@ def listing(bench: Bench, options: argparse.Namespace) -> None:
     empty = hashlib.sha256(b"").hexdigest()
     while batch := [bench.make("PUT", key, payload=empty) for key in islice(keys, 20_000)]:
         bench.drive(f"fill {len(batch)} keys x64", 64, batch)
-    bench.client.close()  # On a slow machine it was idle for longer than a server keeps it.
+    bench.client.close()  # On a slow machine, the server's idle timeout may have passed.
     for _ in range(options.turns):
         list_pages(bench, "list 1,000 a page", options.keys)
     with bench.report.phase("list by delimiter") as result:
@@ -188,7 +188,7 @@ def list_pages(bench: Bench, name: str, expected: int) -> None:
 
 
 def uploads(bench: Bench, options: argparse.Namespace) -> None:
-    """100 at once: what counts is the memory."""
+    """Run 100 concurrent uploads to measure memory use."""
     requests = []
     for number in range(UPLOADS):
         body = bench.content(UPLOAD_BYTES)
@@ -198,7 +198,7 @@ def uploads(bench: Bench, options: argparse.Namespace) -> None:
 
 
 def checksums(bench: Bench, options: argparse.Namespace) -> None:
-    """The cost of each is its line less that of "none"."""
+    """Upload with each checksum algorithm. Its cost is its result minus that of "none"."""
     for name, compute in CHECKSUMS.items():
         requests = []
         for number in range(options.big_mib * MIB // PART_BYTES):
@@ -223,7 +223,7 @@ PHASES: dict[str, Callable[[Bench, argparse.Namespace], None]] = {
 
 @contextlib.contextmanager
 def own_node(directory: Path) -> Iterator[tuple[str, int, Signer]]:
-    """A node of this tree: its endpoint, its process, a key that may create buckets."""
+    """Start a node; yield its endpoint, its pid, and a signer whose key may create buckets."""
     node = NodeProcess(directory)
     node.start()
     try:

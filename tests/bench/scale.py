@@ -1,13 +1,13 @@
-"""What a node costs when much is in it: memory, latency, listings, big uploads, a restart.
+"""Measure memory, latency, listings, large uploads and restarts on a node with much data.
 
-    python -m tests.bench.scale rows          10 M rows at rest: memory, latency beside 10 k rows
+    python -m tests.bench.scale rows          10 M rows at rest: memory, latency versus 10 k rows
     python -m tests.bench.scale listing       1 M objects: pages over HTTP, deletions, kill -9
-    python -m tests.bench.scale multipart     20 GB in parts of 8 MiB: metadata a part, completion
+    python -m tests.bench.scale multipart     20 GB in parts of 8 MiB: metadata per part, completion
 
-Each makes its own node in a directory of its own (`--directory` says on which disk: rows takes
-3 GB). Objects are put below HTTP (`filling.py`). Every figure of a server is CPU time of its
-process, beside a calibration of this machine taken in the same run; latencies are wall time and
-mean little on a busy machine.
+Each phase creates its own node in its own directory. `--directory` selects the disk; `rows` needs 3
+GB. Objects are written directly to the metadata store (`filling.py`). Server figures are CPU time
+of the server process, shown with a calibration of this machine from the same run. Latencies are
+wall time and mean little on a busy machine.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ MIB = 2**20
 DELETED = 100_000
 BATCH_KEYS = 1000
 AFTER_BIG = 1000
-"""Objects that stand after the big prefix."""
+"""Number of objects that sort after the large prefix."""
 PART_BYTES, PART_CONTENTS = 8 * MIB, 16
 
 
@@ -48,7 +48,7 @@ PART_BYTES, PART_CONTENTS = 8 * MIB, 16
 
 
 def rows(directory: Path, options: argparse.Namespace) -> None:
-    """The engine alone in a fresh process, then GET and PUT of a node; each beside 10 k rows."""
+    """Measure the engine in a fresh process, then a node's GET and PUT, each versus 10 k rows."""
     counts = {"10 k rows": 5_000, f"{options.rows} rows": options.rows // 2}
     nodes = {what: ScaleNode(directory / str(count)) for what, count in counts.items()}
     for what, node in nodes.items():
@@ -93,7 +93,7 @@ def spread(figures: list[float], unit: str) -> str:
 
 
 def listing(directory: Path, options: argparse.Namespace) -> None:
-    """Pages over HTTP, by prefix and delimiter, over deletions; then kill -9 and start again."""
+    """List over HTTP by prefix, by delimiter and across deletions; then kill -9 and restart."""
     node = ScaleNode(directory / "node")
     node.fill(options.objects, in_a_row)
     node.process.start()
@@ -116,7 +116,7 @@ def listing(directory: Path, options: argparse.Namespace) -> None:
 
 
 def list_page(bench: Bench, query: str) -> tuple[int, str | None]:
-    """How many keys and prefixes a page has; where the next begins."""
+    """Return the number of keys and prefixes in a page, and the key to continue after."""
     reply = bench.client.call("GET", BUCKET, query=query)
     assert reply.status == 200, reply.body[:300]
     count = reply.body.count(b"<Contents>") + reply.body.count(b"<CommonPrefixes>")
@@ -148,7 +148,7 @@ def scattered_pages(bench: Bench, objects: int, pages: int) -> None:
 
 
 def folded(bench: Bench) -> None:
-    """Every page holds two prefixes, one of them with a million keys: it must be skipped."""
+    """List pages of two common prefixes. One holds a million keys, which must be skipped."""
     with bench.report.phase("pages that skip big/") as result:
         for _ in range(50):
             began = time.perf_counter()
@@ -179,7 +179,7 @@ def md5_of(body: bytes) -> dict[str, str]:
 
 
 def restart(node: ScaleNode, bench: Bench, turns: int) -> None:
-    """Kill it with a log full of what no segment holds, and wait for its S3 door."""
+    """Kill the node with a WAL full of unflushed rows, and time its restart until S3 responds."""
     for turn in range(turns):
         puts = [_small_put(bench, f"late/{turn}/{number}") for number in range(8000)]
         bench.drive("put before the kill", 64, puts)
@@ -200,9 +200,12 @@ def restart(node: ScaleNode, bench: Bench, turns: int) -> None:
 
 
 def multipart(directory: Path, options: argparse.Namespace) -> None:
-    """Parts of 8 MiB, sixteen contents over and over: blocks are stored once, to spare the disk,
-    while the metadata is that of 20 GB. What a part writes beside blocks is counted by the
-    kernel (wchar), as the median, for flushes of the memtable come in between."""
+    """Upload parts of 8 MiB and measure the metadata written per part.
+
+    Sixteen contents are repeated, so their blocks are stored only once to save disk space, while
+    the metadata is that of 20 GB. The kernel's wchar counter gives the bytes that a part writes
+    apart from blocks. The median is reported because memtable flushes distort single samples.
+    """
     node = ScaleNode(directory / "node")
     bench = node.bench()
     contents = [bench.content(PART_BYTES) for _ in range(PART_CONTENTS)]
@@ -227,7 +230,7 @@ def multipart(directory: Path, options: argparse.Namespace) -> None:
             f"written a part, {what} hundred: median {sorted(some)[len(some) // 2]} bytes,"
             f" least {min(some)}, most {max(some)}"
         )
-    bench.client.close()  # It was idle for longer than a server keeps it.
+    bench.client.close()  # The server's idle timeout has passed for this connection.
     complete_upload(bench, upload, etags)
     size = options.parts * PART_BYTES
     chance = random.Random(3)
@@ -271,7 +274,7 @@ def complete_upload(bench: Bench, upload: str, etags: list[str]) -> None:
 
 
 def bytes_written(pid: int) -> int:
-    """By write calls of the process so far, to files; sockets are sent to, not written."""
+    """Return the bytes that the process has written to files. Socket sends are not counted."""
     found = re.search(r"^wchar: (\d+)$", Path(f"/proc/{pid}/io").read_text(), re.M)
     assert found is not None
     return int(found[1])

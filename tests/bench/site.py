@@ -1,10 +1,10 @@
-"""What a page of a website costs its server.
+"""Measure the server's cost of serving a website page.
 
     python -m tests.bench.site [--repeat 3]
 
-A node of this tree, made for the run, shows pages of 10 KB; the least of several runs is the
-figure to keep. The goal is 4,000 pages a second at 64 connections, so 250 us of CPU a page on a
-core like the one of the calibration.
+A temporary node from this source tree serves pages of 10 KB. Use the best of several runs. The
+target is 4,000 pages per second at 64 connections, which is 250 us of CPU per page on a core like
+that of the calibration.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tests.sigv4 import Client, Signer
 PAGES = 50
 PAGE_BYTES = 10_000
 REQUESTS = {1: 2_000, 64: 16_000}
-"""Connections: requests."""
+"""Number of requests to send for each number of connections."""
 HOST = "bench.web.localhost"
 BROWSER = {"Accept-Encoding": "gzip, deflate, br, zstd", "Accept": "text/html", "Cookie": "a=b"}
 RULES = 1000
@@ -52,7 +52,7 @@ def pages(count: int, extra: dict[str, str]) -> list[Request]:
 
 
 def set_rules(client: Client) -> None:
-    """As many rules as there may be, none of which fits."""
+    """Set the maximum number of routing rules, none of which matches."""
     one = (
         "<RoutingRule><Condition><KeyPrefixEquals>old/{}</KeyPrefixEquals></Condition>"
         "<Redirect><ReplaceKeyWith>new</ReplaceKeyWith></Redirect></RoutingRule>"

@@ -1,4 +1,4 @@
-"""Several nodes on one machine with slow lines between them: what benchmarks of a cluster share."""
+"""Shared setup for cluster benchmarks: several nodes on one machine, joined by slow links."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ BUCKET = "bench"
 def slow_cluster(
     directory: Path, delay_ms: float, mbps: float, count: int = 3
 ) -> Iterator[ProcessCluster]:
-    """Nodes that know each other, each behind a slow link (none for a delay of 0); the first
-    three have a role."""
+    """Start connected nodes, each behind a slow link unless `delay_ms` is 0.
+
+    The first three nodes have a role in the layout.
+    """
     secret = hashlib.sha256(str(directory).encode()).hexdigest()
     with contextlib.ExitStack() as undo:
         nodes: list[ClusterNode] = []

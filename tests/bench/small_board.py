@@ -1,10 +1,10 @@
-"""Heavy work on a small board: a big upload by rclone, its download, a scrub and a rebalance.
+"""Run heavy work on a small board: a large rclone upload, its download, a scrub and a rebalance.
 
-    TESTED_PROGRAM="python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64" \\
+    TESTED_PROGRAM="python3 packaging/check.py smallboard dist/garage-lite-0.1.0-amd64" \
         python -m tests.bench.small_board [--gigabytes 5]
 
-The program gets 160 MiB of memory and a quarter of one core. For each step: how long it took, and
-the most memory that the node has had until then.
+The program is limited to 160 MiB of memory and a quarter of one core. For each step, this prints
+the duration and the node's peak memory so far.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def told(what: str, node: NodeProcess) -> Iterator[None]:
 
 
 def random_file(path: Path, gigabytes: float) -> str:
-    """Write it; returns its SHA-256."""
+    """Write a file of random bytes and return its SHA-256."""
     digest = hashlib.sha256()
     with path.open("wb") as file:
         for _ in range(int(gigabytes * GB / PIECE_BYTES)):
@@ -51,7 +51,7 @@ def random_file(path: Path, gigabytes: float) -> str:
 
 
 def await_log(node: NodeProcess, pattern: str) -> str:
-    """What the node's log says once it has ended that work."""
+    """Wait until `pattern` appears in the node's log, and return the matching text."""
     until = time.monotonic() + WORK_SECONDS_MAX
     while time.monotonic() < until:
         found = re.search(pattern, node.log.read_text())

@@ -1,7 +1,7 @@
-"""A cheap HTTP client: many connections in one thread, requests made in advance, answers counted.
+"""A lightweight HTTP load generator that sends prebuilt requests on many connections in one thread.
 
-It costs little, so that on a machine with two cores the server is what gets measured. It knows
-just enough HTTP for answers with a Content-Length.
+It uses little CPU, so that on a two-core machine the server is what gets measured. It only
+understands responses with a Content-Length, and counts their bytes.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ class Request(NamedTuple):
 class Answer(NamedTuple):
     label: str
     seconds: float
-    """From the first byte sent to the last one received."""
+    """Time from the first byte sent to the last byte received."""
     etag: str
     body_bytes: int
 
 
 class BadAnswer(Exception):
-    """The server did not grant a request of the benchmark."""
+    """The server did not complete a benchmark request successfully."""
 
 
 def request(method: str, target: str, headers: dict[str, str], body: bytes = b"") -> bytes:
-    """The head of a request, ready to send."""
+    """Return the encoded request line and headers."""
     lines = [f"{method} {target} HTTP/1.1", *(f"{k}: {v}" for k, v in headers.items())]
     if body or method in ("PUT", "POST"):
         lines.append(f"content-length: {len(body)}")
@@ -47,7 +47,7 @@ def request(method: str, target: str, headers: dict[str, str], body: bytes = b""
 
 
 class _Connection:
-    """One request after another on one socket."""
+    """A socket that sends requests one at a time."""
 
     def __init__(self, address: tuple[str, int]) -> None:
         self.socket = socket.create_connection(address)
@@ -57,7 +57,7 @@ class _Connection:
         self.unsent: list[memoryview] = []
         self.head = b""
         self.missing: int | None = None
-        """Bytes of the answer's body still to come; None before its head is whole."""
+        """Bytes of the response body still to come, or None until the headers are complete."""
         self.began = 0.0
         self.length = 0
 
@@ -70,7 +70,7 @@ class _Connection:
         self.send()
 
     def send(self) -> bool:
-        """Send what the socket takes; whether all is sent."""
+        """Send as much as the socket accepts. Return whether the whole request has been sent."""
         while self.unsent:
             try:
                 sent = self.socket.send(self.unsent[0][:SEND_BYTES])
@@ -81,7 +81,7 @@ class _Connection:
         return True
 
     def receive(self, buffer: memoryview) -> Answer | None:
-        """Take what has come; the answer once it is whole."""
+        """Read the available bytes. Return the response once it is complete."""
         count = self.socket.recv_into(buffer)
         if count == 0:
             raise BadAnswer(f"connection closed: {self.current and self.current.head[:80]!r}")
@@ -111,7 +111,7 @@ class _Connection:
 
 
 def drive(address: tuple[str, int], connections: int, requests: Iterable[Request]) -> list[Answer]:
-    """Send all requests over this many kept-alive connections. Raises BadAnswer, OSError."""
+    """Send all requests over `connections` keep-alive connections. Raises BadAnswer, OSError."""
     waiting: Iterator[Request] = iter(requests)
     buffer = memoryview(bytearray(RECEIVE_BYTES))
     answers: list[Answer] = []

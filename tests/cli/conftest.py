@@ -1,4 +1,4 @@
-"""A node that answers recorded JSON over real RPC, for whole command lines to be run against."""
+"""Fixtures that run whole command lines against a fake node, which serves canned JSON over RPC."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ KEY = key_from_seed(b"1" * 32)
 
 
 class FakeNode:
-    """Answers each operation with what `answers` holds for it: JSON, or a function of the
-    parameters. Remembers what it was asked."""
+    """A node that serves canned responses and records the requests it receives.
+
+    `answers` maps each operation to its JSON response, or to a function of the request parameters.
+    """
 
     def __init__(self) -> None:
         self.answers: dict[str, Any] = {}
@@ -56,7 +58,7 @@ class FakeNode:
         await server.stop()
 
     def last(self, operation: str) -> Any:
-        """The parameters of the last request for it."""
+        """Return the parameters of the last request for `operation`."""
         return [parameters for name, parameters in self.asked if name == operation][-1]
 
     async def _answer(self, name: str, parameters: Any) -> Any:
@@ -68,7 +70,7 @@ class FakeNode:
 
 
 class _Everything(dict[str, Any]):
-    """A table of operations that has them all."""
+    """An operation table that contains every name."""
 
     def __init__(self, answer: Callable[[str, Any], Any]) -> None:
         super().__init__()
@@ -91,7 +93,7 @@ def running_fake() -> Iterator[FakeNode]:
 
 @pytest.fixture
 def node(running_fake: FakeNode, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
-    """The fake node with nothing recorded, in a zone one hour east of Greenwich."""
+    """Provide the fake node with no responses or recorded requests, in a time zone of UTC+1."""
     running_fake.answers.clear()
     running_fake.asked.clear()
     monkeypatch.setenv("TZ", "UTC-1")
@@ -106,7 +108,7 @@ Cli = Callable[..., tuple[int, str, str]]
 
 @pytest.fixture
 def cli(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> Cli:
-    """Run a command line against the node: exit code, stdout, stderr."""
+    """Provide a function that runs a command line and returns the exit code, stdout and stderr."""
 
     def run(*words: str) -> tuple[int, str, str]:
         code = main(["-h", str(node.peer), "-s", SECRET, *words])

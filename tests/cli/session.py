@@ -1,12 +1,17 @@
-"""A session of commands with what they print, checked against a real node.
+"""Checks a transcript of commands and their expected output against a real node.
 
-The text is a shell session: `$ words` runs a command line, what follows is its output until an
-empty line and the next `$`. `[1]` at the end of a `$` line is the exit code, if it is not 0;
-lines on stderr begin with `! `. In what is expected, `<name>` is a word that is read at first and
-must be the same from then on, also in later command lines (`<name:16>`: its first 16
-characters); `<date>`, `<day>`, `<size>`, `<n>` and `<...>` are of a kind and never the same. A
-run of blanks is one: columns are aligned by what can't be foreseen. A line `...` stands for any
-number of lines.
+The transcript looks like a shell session. `$ words` runs a command line. The lines that follow are
+its output, up to an empty line and the next `$`. A suffix such as `[1]` on a `$` line is the exit
+code, if it is not 0. Lines on stderr begin with `! `.
+
+The expected output can contain placeholders:
+
+- `<name>` captures a word at its first use and must match the same word afterwards. It can also be
+  used in later command lines. `<name:16>` stands for the first 16 characters of the word.
+- `<date>`, `<day>`, `<size>`, `<n>` and `<...>` match any value of their kind and capture nothing.
+- A line `...` matches any number of lines.
+
+All runs of two or more spaces are equivalent, because column widths depend on unpredictable values.
 """
 
 from __future__ import annotations
@@ -18,7 +23,7 @@ from dataclasses import dataclass
 from typing import Final
 
 Run = Callable[[list[str]], tuple[int, str, str]]
-"""Exit code, stdout and stderr of a command line."""
+"""Runs a command line and returns its exit code, stdout and stderr."""
 
 _KINDS: Final = {
     "date": r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{3})? (?:[+-]\d\d:\d\d|UTC)",
@@ -38,7 +43,7 @@ class Step:
 
 
 def steps(text: str) -> Iterator[Step]:
-    """The commands of a session, in order; what stands before the first is a comment."""
+    """Yield the commands of a transcript in order. Text before the first command is a comment."""
     for chunk in re.split(r"^\$ ", text, flags=re.M)[1:]:
         line, _, expected = chunk.partition("\n")
         line, code = re.fullmatch(r"(.*?)(?: \[(\d+)\])?", line).groups()  # type: ignore[union-attr]
@@ -46,14 +51,14 @@ def steps(text: str) -> Iterator[Step]:
 
 
 class Session:
-    """Runs steps, and remembers the words that were read."""
+    """Runs steps and remembers the words that placeholders have captured."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
         self.words: dict[str, str] = {}
 
     def do(self, step: Step) -> None:
-        """AssertionError where it differs."""
+        """Run one step. Raises AssertionError if the output or exit code differs."""
         words = [self._filled(word) for word in shlex.split(step.line)]
         code, out, err = self._run(words)
         told = out + "".join(f"! {line}\n" for line in err.splitlines())

@@ -1,4 +1,4 @@
-"""The commands for whoever has to get into a console without its password."""
+"""Tests for the commands that give access to the console without its password."""
 
 from __future__ import annotations
 

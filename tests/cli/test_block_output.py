@@ -1,4 +1,4 @@
-"""What the commands on blocks print, letter by letter."""
+"""Tests for the exact output of the block commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What status, layout, health, stats and maintenance print, letter by letter."""
+"""Tests for the exact output of the status, layout, health, stats and maintenance commands."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def layout(**more: Any) -> dict[str, Any]:
 
 @pytest.fixture
 def quiet(node: FakeNode) -> FakeNode:
-    """A node with a role, and nothing staged."""
+    """Provide a node that has a role and no staged layout changes."""
     space = {"available": 1_319_413_953_331, "total": 1_759_218_604_441}
     node.answers["GetClusterLayout"] = layout()
     node.answers["GetClusterStatus"] = {

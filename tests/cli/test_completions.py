@@ -1,4 +1,4 @@
-"""What shells offer: by the grammar, by what a node knows, and as the shells themselves show it."""
+"""Tests for shell completion: words from the grammar, words from a node, and real shells."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ PROBES = {
 
 @pytest.mark.parametrize("shell", sorted(PROBES))
 def test_shells(cli: Cli, shell: str, tmp_path: Path) -> None:
-    """With the script sourced as the manual says, and the program found on the path."""
+    """Completion works when the script is sourced as the manual says and the program is on PATH."""
     if shutil.which(shell) is None:
         reason = f"{shell} is not installed; README's test command installs it"
         pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)

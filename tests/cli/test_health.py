@@ -1,4 +1,4 @@
-"""What the commands about trouble and recovery print."""
+"""Tests for the output of the health and recovery commands."""
 
 from __future__ import annotations
 

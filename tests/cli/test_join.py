@@ -1,4 +1,4 @@
-"""Two real nodes, the second with nothing but a join string: from invitation to cluster."""
+"""Tests that a real node with only a join string joins the cluster of the node that invited it."""
 
 from __future__ import annotations
 

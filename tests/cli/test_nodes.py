@@ -1,4 +1,4 @@
-"""What the commands about nodes print, and what they ask."""
+"""Tests for the output of the node commands and the requests that they send."""
 
 from __future__ import annotations
 

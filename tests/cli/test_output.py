@@ -1,4 +1,4 @@
-"""What the commands print, letter by letter: scripts written for Garage parse it."""
+"""Tests for the exact output of commands, which scripts written for Garage parse."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CREATED = "2026-11-30T23:46:50.354Z"
 
 
 def text(block: str) -> str:
-    """A golden text as written here: dedented, `|` marks the end of lines that end in blanks."""
+    """Dedent a golden text and remove the `|` that marks the end of lines with trailing spaces."""
     return textwrap.dedent(block).lstrip("\n").replace("|\n", "\n")
 
 

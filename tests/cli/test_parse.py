@@ -1,4 +1,4 @@
-"""Garage's grammar: options anywhere, short flags joined, errors that help."""
+"""Tests for parsing Garage's grammar: options in any position, joined flags, helpful errors."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ block retry-now --all
 block purge --yes
 meta snapshot --all
 """
-"""Of Garage 2.5, where a command has any."""
+"""The options of each Garage 2.5 command that has any."""
 
 
 def parsed(line: str) -> tuple[str, dict[str, Any]]:

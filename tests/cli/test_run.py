@@ -1,4 +1,4 @@
-"""Finding the node: by configuration, by flags, or not at all and in plain words."""
+"""Tests for locating the node by configuration or flags, and for the errors when that fails."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def error(capsys: pytest.CaptureFixture[str], *words: str) -> str:
 def test_by_configuration(
     node: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """As on the machine of the node: its key and its address are found by the file."""
+    """On the node's own machine, the configuration file leads to its key and address."""
     node.answers["GetClusterHealth"] = {"status": "unavailable"}
     assert isinstance(node.peer.address, TcpAddress)
     file = config_file(tmp_path, TcpAddress("0.0.0.0", node.peer.address.port))
@@ -117,7 +117,7 @@ def test_node_id(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.fixture
 def started(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Config, dict[str, Any]]]:
-    """What run_server was called with, instead of a node that runs."""
+    """Replace `run_server` with a stub, and provide the list of its recorded calls."""
     calls: list[tuple[Config, dict[str, Any]]] = []
 
     def run(config: Config, **options: Any) -> int:

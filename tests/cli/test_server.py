@@ -1,4 +1,4 @@
-"""`garage-lite server`: what it refuses to run on."""
+"""Tests for the conditions under which `garage-lite server` refuses to start."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_no_node_without_assertions(tmp_path: Path) -> None:
 
 
 def test_no_node_on_the_metadata_of_another(tmp_path: Path) -> None:
-    """As where the disks of two boxes were swapped, or a node_key was copied."""
+    """A node rejects another node's metadata, e.g. after swapped disks or a copied node_key."""
     nodes = []
     for name in ("one", "other"):
         (tmp_path / name).mkdir()

@@ -1,4 +1,4 @@
-"""Every command, run against a real node: what it prints, and its exit code."""
+"""Runs every command against a real node and checks its output and exit code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a terminal gets, what a pipe gets, and how a command ends that is stopped."""
+"""Tests for output to a terminal and to a pipe, and for how an interrupted command exits."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class _Terminal(io.StringIO):
 
 
 def terminal(monkeypatch: pytest.MonkeyPatch) -> _Terminal:
-    """In the place of both outputs, until the test ends."""
+    """Replace stdout and stderr with a fake terminal until the test ends."""
     made = _Terminal()
     monkeypatch.setattr(sys, "stdout", made)
     monkeypatch.setattr(sys, "stderr", made)
@@ -73,7 +73,7 @@ def test_an_error_on_a_real_terminal() -> None:
 
 
 def test_a_reader_that_leaves_in_the_middle(node: FakeNode) -> None:
-    """More than fits into the pipe and any buffer."""
+    """The reader closes the pipe early, with more output left than the pipe and buffers hold."""
     row = {"name": "n" * 1000, "created": None, "expiration": None, "expired": False}
     node.answers["ListKeys"] = [{"id": KEY_ID, **row}] * 1000
     command = [sys.executable, "-m", "garage_lite", "-h", str(node.peer), "-s", SECRET]
@@ -89,7 +89,7 @@ def test_a_reader_that_leaves_in_the_middle(node: FakeNode) -> None:
 
 @pytest.fixture
 def interruptible() -> Iterator[None]:
-    """Ctrl-C counts, also where these tests run in a shell's background, which ignores it."""
+    """Enable Ctrl-C even if the tests run as a shell's background job, which ignores SIGINT."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
@@ -106,7 +106,7 @@ def test_ctrl_c(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 Told = tuple[int, list[str], str]
-"""Exit code, lines after the first, stderr."""
+"""Exit code, stdout lines after the first, and stderr."""
 
 
 def worker(number: int, name: str, **more: object) -> dict[str, object]:
@@ -115,7 +115,7 @@ def worker(number: int, name: str, **more: object) -> dict[str, object]:
 
 
 def follow(node: FakeNode, cli: Cli, line: str, *polls: list[dict[str, object]]) -> Told:
-    """Follow a repair whose node answers ListWorkers with these, one after the other."""
+    """Follow a repair while the node responds to ListWorkers with each of `polls` in turn."""
     answers = iter(polls)
     node.answers["ListWorkers"] = lambda _: {"success": {node.id: next(answers)}, "error": {}}
     node.answers["LaunchRepairOperation"] = {"success": {node.id: None}, "error": {}}

@@ -1,4 +1,4 @@
-"""What `admin-token` prints, letter by letter."""
+"""Tests for the exact output of `admin-token`."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Real S3 clients, as people use them, against a real node. What goes in is what comes out."""
+"""Round-trip tests that run real S3 clients against a real node, in their typical use."""

@@ -1,7 +1,7 @@
-"""A page in a real Chromium, served by a node's own website and talking to its other doors.
+"""Runs a page in a real Chromium. A node serves the page, which calls the node's other APIs.
 
-The page does its work as soon as it is loaded and stores what it found in its bucket, by a
-presigned URL: so the browser needs no driver. Names under `localhost` are loopback to Chromium.
+The page runs as soon as it loads and uploads its results to its bucket with a presigned URL, so the
+browser needs no driver. Chromium resolves names under `localhost` to loopback.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ root_domain = ".web.localhost"
 
 ARGUMENTS = (
     "--headless=new",
-    "--no-sandbox",  # tests may run as root, which the sandbox refuses
+    "--no-sandbox",  # tests may run as root, which the sandbox does not allow
     "--disable-gpu",
     "--disable-dev-shm-usage",
     "--disable-background-networking",
     "--disable-component-update",
     "--no-first-run",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE *.localhost, EXCLUDE 127.0.0.1",
-    "--remote-debugging-port=0",  # stays open
+    "--remote-debugging-port=0",  # keeps the browser running
 )
 
 
 class WebNode(NodeProcess):
-    """A node that shows websites."""
+    """A node that serves websites."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -70,7 +70,7 @@ def web_site(directory: Path) -> Iterator[tuple[WebNode, Site]]:
 def in_chromium(
     node: WebNode, s3: Any, bucket: str, page: Path, given: Mapping[str, Any], home: Path
 ) -> dict[str, Any]:
-    """What the page reported of its run; `given` is put where it says GIVEN."""
+    """Load `page` in Chromium and return its report. `given` replaces GIVEN in the page."""
     need("chromium")
     report = {"Bucket": bucket, "Key": REPORT}
     told = {**given, "report": s3.generate_presigned_url("put_object", report)}

@@ -1,4 +1,4 @@
-"""One node for all the clients of a test process, and a fresh bucket for each test."""
+"""Fixtures for client tests: one node per test process, and a fresh bucket per test."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.process import CLIENT_PATH, REGION, Key, NodeProcess, client_environm
 
 @dataclass(frozen=True)
 class Site:
-    """Where a client finds the node, and what it signs with."""
+    """The endpoint and credentials that a client needs to use the node."""
 
     endpoint: str
     key: Key
@@ -48,7 +48,7 @@ def boto_client(site: Site, **options: Any) -> Any:
     settings: dict[str, Any] = {
         "s3": {"addressing_style": "path"},
         "retries": {"total_max_attempts": 1},
-        "signature_version": "s3v4",  # of presigned URLs too, which else may get the old one
+        "signature_version": "s3v4",  # presigned URLs may otherwise use SigV2
         **options,
     }
     return boto3.session.Session().client(
@@ -63,7 +63,7 @@ def boto_client(site: Site, **options: Any) -> Any:
 
 @pytest.fixture(scope="session")
 def s3(site: Site) -> Iterator[Any]:
-    """boto3 as it comes: checksums whenever it can."""
+    """Provide a boto3 client with its default of using checksums wherever it can."""
     client = boto_client(site)
     yield client
     client.close()
@@ -84,7 +84,7 @@ Run = Callable[..., str]
 
 @pytest.fixture
 def run(site: Site, tmp_path: Path) -> Run:
-    """Run a client program to its end; returns what it printed, fails when it fails."""
+    """Provide a function that runs a client program, asserts success and returns its output."""
     home = tmp_path / "home"
     home.mkdir()
     environment = client_environment(home, site.endpoint, site.key)
@@ -107,7 +107,7 @@ def run(site: Site, tmp_path: Path) -> Run:
 
 
 def need(*commands: str) -> None:
-    """The client must be there: where CI runs its absence is a failure, never a silent gap."""
+    """Require client programs. If one is missing, fail in CI and skip the test elsewhere."""
     missing = [command for command in commands if shutil.which(command, path=CLIENT_PATH) is None]
     if not missing:
         return
@@ -118,7 +118,7 @@ def need(*commands: str) -> None:
 
 
 def content(size: int, seed: int = 0) -> bytes:
-    """Bytes that compress badly and differ by seed."""
+    """Return incompressible bytes that depend on `seed`."""
     return random.Random(seed).randbytes(size)
 
 
@@ -129,7 +129,7 @@ NAMES: Sequence[tuple[str, int]] = (
     ("deep/er/and/deeper/file", 70_000),
     ("deep/big.bin", 5 * 2**20 + 17),
 )
-"""(name, size) of a small tree that has what trips clients and servers up."""
+"""(name, size) of the files of a small tree that covers edge cases for clients and servers."""
 
 
 @pytest.fixture
@@ -143,7 +143,7 @@ def tree(tmp_path: Path) -> Path:
 
 
 def files_of(root: Path) -> dict[str, bytes]:
-    """Every file below a directory: name and content."""
+    """Return the content of every file under `root`, keyed by its relative path."""
     return {
         str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()
     }

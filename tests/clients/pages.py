@@ -1,7 +1,7 @@
-"""The manual's pages on applications, as the tests take them: what is shown there is what is run.
+"""Extracts the examples from the manual's application pages, so that tests run what is documented.
 
-A page shows an address, a key and names of buckets; a test puts its own in their places. Knows
-nothing of the node or of any application.
+A page shows an example address, key and bucket names, which a test replaces with its own. This
+module knows nothing about the node or any application.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ _FENCE = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def shown(page: str, language: str, number: int = 0) -> str:
-    """The page's fenced block of a language, the first or that `number`, as it is written."""
+    """Return the page's fenced block in `language` at index `number`, unchanged."""
     text = (PAGES / f"{page}.md").read_text()
     blocks: list[tuple[str, str]] = _FENCE.findall(text)
     return [body for tongue, body in blocks if tongue == language][number]
 
 
 def ours(text: str, site: Site, places: Mapping[str, str]) -> str:
-    """What a page shows, with this node's address and key, and with `places` put in.
+    """Substitute this node's address and key, and the replacements in `places`, into an example.
 
-    Each place must be in the text: else the page and its test have grown apart.
+    Every key of `places` must occur in the text. Otherwise the page and its test have diverged.
     """
     for stand_in, real in places.items():
         assert stand_in in text, f"{stand_in!r} is not shown any more"

@@ -1,4 +1,4 @@
-"""Where the applications are that are installed for the tests alone, beside our environment."""
+"""Locates the applications that are installed only for the tests, in separate environments."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ GENERATORS = ROOT / ".venv-generators" / "bin"
 
 
 def application(name: str) -> str:
-    """The path of a program of packaging/applications.txt. Where CI runs it must be there."""
+    """Return the path of a program from packaging/applications.txt. In CI it must be installed."""
     return _installed(APPLICATIONS / name)
 
 
 def generator(name: str) -> str:
-    """As `application`, of packaging/generators.txt."""
+    """Like `application`, for a program from packaging/generators.txt."""
     return _installed(GENERATORS / name)
 
 

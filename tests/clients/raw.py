@@ -1,4 +1,4 @@
-"""Signed requests written by hand, for clients that can't be installed here: what they send."""
+"""Sends low-level signed requests, to imitate clients that cannot be installed here."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ class Got(NamedTuple):
     headers: Mapping[str, str]
     body: bytes
     continued: bool
-    """Whether it was told to go on before it sent the body."""
+    """Whether the server sent 100 Continue before the client sent the body."""
 
 
 class Raw:
-    """A client of one node, in the words of HTTP; one connection a request."""
+    """A plain HTTP client for one node. It opens a new connection for each request."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
@@ -39,8 +39,8 @@ class Raw:
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
     ) -> Got:
-        """`path` as it is meant, not yet encoded; a body waits if `headers` has Expect."""
-        target = quote(path, safe="/~")  # a colon too, as the SDK for PHP does
+        """Send a request. `path` is unencoded. With an Expect header, wait for 100 Continue."""
+        target = quote(path, safe="/~")  # also encodes colons, as the PHP SDK does
         if query is not None:
             target += "?" + urlencode(query, quote_via=quote)
         given = {"Content-Length": str(len(body)), **(headers or {})}

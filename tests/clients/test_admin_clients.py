@@ -1,4 +1,4 @@
-"""Clients generated from the node's OpenAPI document administer it, and a fuzzer gets no 5xx."""
+"""Tests that clients generated from the OpenAPI document work, and that a fuzzer causes no 5xx."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TOKEN = "admin-token-of-a-test"
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    """A node whose layout and peers may be played with."""
+    """Provide a dedicated node whose layout and peers the tests may change."""
     node = NodeProcess(tmp_path_factory.mktemp("administered"))
     node.start()
     try:
@@ -40,7 +40,7 @@ def url(node: NodeProcess) -> str:
 
 @pytest.fixture
 def document(url: str, tmp_path: Path) -> Path:
-    """The document as a generator gets it."""
+    """Download the OpenAPI document to a file, as input for a generator."""
     path = tmp_path / "openapi.json"
     with urllib.request.urlopen(f"{url}/v2/openapi.json") as response:
         path.write_bytes(response.read())
@@ -79,13 +79,13 @@ def test_the_types_that_openapi_typescript_makes(
 
 
 def test_what_a_fuzzer_sends_gets_no_5xx(run: Run, node: NodeProcess, url: str) -> None:
-    """Also: every answer is as the document says."""
+    """Every response must also conform to the OpenAPI document."""
     checks = ("not_a_server_error", "response_schema_conformance", "status_code_conformance")
     run(
         *(generator("schemathesis"), "run", f"{url}/v2/openapi.json"),
         *("-H", f"Authorization: Bearer {TOKEN}", "--seed", "7", "--max-examples", "5"),
         *("--phases", "examples,coverage,fuzzing", "--checks", ",".join(checks)),
         *("--exclude-path", "/health", "--no-color"),
-        *("--exclude-path", "/v2/SetRouterPort"),  # it speaks to the network's real router
+        *("--exclude-path", "/v2/SetRouterPort"),  # it would contact the network's real router
     )
     assert "Traceback" not in node.log.read_text()

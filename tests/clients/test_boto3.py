@@ -1,4 +1,4 @@
-"""boto3: every verb of the data plane, in both of its checksum modes."""
+"""Tests every data plane operation with boto3, in both of its checksum modes."""
 
 from __future__ import annotations
 
@@ -165,7 +165,7 @@ def test_a_checksum_given_is_verified_and_returned(s3: Any, bucket: str, algorit
 
 
 def test_checksums_of_known_content(s3: Any, bucket: str) -> None:
-    """Against the published check values of both algorithms, for "123456789"."""
+    """CRC32C and CRC64NVME match their published check values for "123456789"."""
     for field, check in {
         "ChecksumCRC32C": 0xE3069283.to_bytes(4, "big"),
         "ChecksumCRC64NVME": 0xAE8B14860A799888.to_bytes(8, "big"),
@@ -283,7 +283,7 @@ def test_buckets(s3: Any, site: Site, bucket: str) -> None:
 
 
 def test_virtual_host_style(site: Site, bucket: str) -> None:
-    """The bucket in the Host header; no resolver knows the name, so the connection is told."""
+    """The Host header names the bucket. No resolver knows that name, so the test connects by IP."""
     port = site.endpoint.rsplit(":", 1)[1]
     named = Site(f"http://s3.localhost:{port}", site.key)
     client = boto_client(named, s3={"addressing_style": "virtual"})

@@ -1,4 +1,4 @@
-"""Web applications: PeerTube's calls by its SDK, and a page in Chromium across origins."""
+"""Tests for web applications: PeerTube's SDK calls, and cross-origin requests from Chromium."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def s3(site: Site) -> Iterator[Any]:
 
 @pytest.fixture
 def page_bucket(s3: Any, node: WebNode) -> str:
-    """One with a website of its own, which the page comes from."""
+    """Create the website bucket that serves the page."""
     s3.create_bucket(Bucket="page")
     node.show("page")
     return "page"
@@ -74,7 +74,7 @@ def need_sdk() -> None:
 def video(
     run: Run, site: Site, node: WebNode, bucket: str, page_bucket: str, tmp_path: Path
 ) -> bytes:
-    """What PeerTube has stored in the bucket, set up as its page of the manual says."""
+    """Configure PeerTube's storage as the manual says, upload a video, and return its content."""
     need_sdk()
     need("aws")
     names = {"peertube-videos": bucket}
@@ -91,7 +91,7 @@ def video(
 
 @pytest.fixture
 def uploads(run: Run, s3: Any, site: Site, node: WebNode, page_bucket: str) -> str:
-    """Where the page may upload to, and its own bucket too, where it leaves its report."""
+    """Create an upload bucket. Set CORS rules on it and on the page's bucket (for the report)."""
     origin = {"https://app.example.org": node.origin(page_bucket)}
     s3.create_bucket(Bucket="uploads")
     for target in ("uploads", page_bucket):
@@ -102,7 +102,7 @@ def uploads(run: Run, s3: Any, site: Site, node: WebNode, page_bucket: str) -> s
 
 @pytest.fixture
 def closed(s3: Any, node: WebNode) -> str:
-    """Without CORS rules."""
+    """Create a website bucket without CORS rules."""
     s3.create_bucket(Bucket="closed")
     s3.put_object(Bucket="closed", Key="v", Body=b"x")
     node.show("closed")
@@ -156,7 +156,7 @@ def asked_of_the_page(
     page_bucket: str,
     closed: str,
 ) -> dict[str, Any]:
-    """The signed URLs and forms that the page's own server would make for it."""
+    """Return the presigned URLs and forms that the application's own server would give the page."""
     sign, sign_form = s3.generate_presigned_url, s3.generate_presigned_post
     back = f"{node.origin(page_bucket)}/done.html"
     s3.put_object(Bucket=page_bucket, Key="done.html", Body=b"done", ContentType="text/html")

@@ -1,4 +1,4 @@
-"""git-annex, which signs no port and so needs port 80: the node's door stands there too."""
+"""Tests git-annex. It omits the port from its signature, so the node is also exposed on port 80."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DOOR = "127.0.0.80"
 
 @pytest.fixture
 def door(site: Site) -> Iterator[str]:
-    """A loopback address whose port 80 leads to the node's S3 port."""
+    """Provide a loopback address whose port 80 is forwarded to the node's S3 port."""
     host, port = site.host.split(":")
 
     class Lead(socketserver.BaseRequestHandler):

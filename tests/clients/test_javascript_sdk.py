@@ -1,4 +1,4 @@
-"""The AWS SDK for JavaScript v3 with lib-storage, as web applications use it."""
+"""Tests the AWS SDK for JavaScript v3 with lib-storage, as web applications use it."""
 
 from __future__ import annotations
 

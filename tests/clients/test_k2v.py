@@ -1,4 +1,4 @@
-"""K2V through the whole program, by requests that botocore signs."""
+"""End-to-end tests of K2V, with requests signed by botocore."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TOKEN = "X-Garage-Causality-Token"
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[tuple[NodeProcess, str, Key]]:
-    """The node, the address of its K2V, and a key with all rights on the bucket `mail`."""
+    """Provide a node, its K2V address, and a key that can read and write the bucket `mail`."""
     process = NodeProcess(tmp_path)
     address = f"127.0.0.1:{free_ports(1)[0]}"
     text = process.config.read_text()

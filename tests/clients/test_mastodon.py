@@ -1,4 +1,4 @@
-"""Mastodon's calls by the AWS SDK for Ruby."""
+"""Tests the requests that Mastodon makes with the AWS SDK for Ruby."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Programs set up as their pages of the manual say: each stores, reads back, lists and deletes."""
+"""Tests that programs configured as the manual describes can store, read, list and delete."""
 
 from __future__ import annotations
 
@@ -80,8 +80,8 @@ def test_duplicity(run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_p
     run("sh", "-ec", script)
     (tree / "added").write_bytes(content(3 * MIB, 4))
     settings = script[: script.index("duplicity ")]
-    run("sh", "-ec", f"{settings}duplicity $S3 {tree} $TARGET")  # an increment
-    # What restores has not the archive's cache, as on a new machine.
+    run("sh", "-ec", f"{settings}duplicity $S3 {tree} $TARGET")  # an incremental backup
+    # Restore without the archive cache, as on a new machine.
     restore = f"{settings}duplicity $S3 restore $TARGET {tmp_path}/back"
     run("sh", "-ec", restore, HOME=str(tmp_path / "other"))
     assert files_of(tmp_path / "back") == files_of(tree)
@@ -138,7 +138,7 @@ def test_pyarrow(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> 
     assert keys_of(s3, bucket) == []
 
 
-# --- a registry of container images
+# --- container image registry
 
 
 @pytest.fixture
@@ -181,7 +181,7 @@ def digest_of(body: bytes) -> str:
 
 
 def push(registry: str, body: bytes) -> str:
-    """A layer, in pieces as docker sends it."""
+    """Upload a layer in several requests, as docker does, and return its digest."""
     place = ask("POST", f"{registry}a/image/blobs/uploads/", b"")[0]["Location"]
     place = ask("PATCH", place, body, "application/octet-stream")[0]["Location"]
     ask("PUT", f"{place}&digest={digest_of(body)}", b"")

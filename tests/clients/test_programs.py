@@ -1,4 +1,4 @@
-"""The programs people already have: AWS CLI, rclone, restic, s3cmd."""
+"""Tests common command-line clients: AWS CLI, rclone, restic and s3cmd."""
 
 from __future__ import annotations
 
@@ -93,7 +93,8 @@ def test_rclone_syncs_and_checks(
 
     stamp = 1_500_000_000
     os.utime(tree / "small.txt", (stamp, stamp))
-    rclone("copy", "--metadata", tree, f"GL:{bucket}/t")  # a copy onto itself, new mtime
+    # copies the object onto itself with a new mtime
+    rclone("copy", "--metadata", tree, f"GL:{bucket}/t")
     moment = rclone("lsf", "--format", "t", f"GL:{bucket}/t/small.txt", "--s3-no-head=false")
     assert moment.startswith("2017-07-14")
 
@@ -108,7 +109,7 @@ def test_rclone_sends_a_big_file_in_parts(rclone: Run, bucket: str, tmp_path: Pa
     big = tmp_path / "big"
     big.write_bytes(content(23 * MIB, 3))
     rclone("copyto", "--s3-upload-cutoff", "5M", "--s3-chunk-size", "5M", big, f"GL:{bucket}/big")
-    rclone("moveto", f"GL:{bucket}/big", f"GL:{bucket}/moved")  # copied on the server
+    rclone("moveto", f"GL:{bucket}/big", f"GL:{bucket}/moved")  # a server-side copy
     rclone("copyto", f"GL:{bucket}/moved", tmp_path / "back")
     assert (tmp_path / "back").read_bytes() == big.read_bytes()
     rclone("purge", f"GL:{bucket}")

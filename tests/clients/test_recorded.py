@@ -1,4 +1,4 @@
-"""Nextcloud's and Cyberduck's requests, in the order and with the headers that they send."""
+"""Replays the requests of Nextcloud and Cyberduck, with their original order and headers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def raw(site: Site) -> Raw:
 
 @pytest.fixture
 def nextcloud(site: Site, bucket: str) -> Raw:
-    """A client with the values of the manual's page."""
+    """Provide a client configured from the manual's Nextcloud page."""
     host, port = site.host.split(":")
     places = {"=> 'nextcloud'": f"=> '{bucket}'", "3900": port}
     text = ours(shown("nextcloud", "php"), site, places)
@@ -41,7 +41,7 @@ def nextcloud(site: Site, bucket: str) -> Raw:
 
 @pytest.fixture
 def cyberduck(site: Site) -> Raw:
-    """A client with the values of the manual's page."""
+    """Provide a client configured from the manual's Cyberduck page."""
     host, port = site.host.split(":")
     text = ours((PAGES / "cyberduck.md").read_text(), site, {"`3900`": f"`{port}`"})
     values = dict(re.findall(r"^\| ([\w ]+) \| `(.+)` \|$", text, re.MULTILINE))

@@ -1,4 +1,4 @@
-"""s3fs: a bucket as a mounted file system."""
+"""Tests a bucket mounted as a file system with s3fs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MIB = 2**20
 
 
 def need_fuse() -> None:
-    """A mount needs the kernel's device: a sandbox without it can't run this at all."""
+    """Require s3fs, and skip the test if /dev/fuse is unavailable, as in some sandboxes."""
     need("s3fs", "fusermount3")
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
@@ -69,7 +69,7 @@ def test_s3fs_reads_writes_renames_and_lists(mount: Path, tree: Path) -> None:
         file.write(b" and more")
     assert (mount / "small.txt").read_bytes() == (tree / "small.txt").read_bytes() + b" and more"
 
-    big = content(23 * MIB, 4)  # in parts; renamed by copying parts on the server
+    big = content(23 * MIB, 4)  # a multipart upload, renamed by server-side part copies
     (mount / "big").write_bytes(big)
     (mount / "big").rename(mount / "renamed")
     assert (mount / "renamed").read_bytes() == big

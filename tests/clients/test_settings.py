@@ -1,4 +1,4 @@
-"""boto3 sets up buckets: CORS and lifecycle rules, forms for browsers, what clients probe."""
+"""Tests bucket configuration with boto3: CORS, lifecycle rules, POST forms and client probes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class _NoRedirect(urllib.request.HTTPRedirectHandler):
 
 
 def send(method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Got:
-    """A request as a browser makes it."""
+    """Send a request as a browser would, without following redirects."""
     request = urllib.request.Request(url, body, dict(headers), method=method)
     try:
         with urllib.request.build_opener(_NoRedirect).open(request, timeout=30) as answer:
@@ -129,7 +129,7 @@ def test_lifecycle_rules(client: Any, bucket: str) -> None:
 
 @pytest.mark.parametrize("old", [False, True])
 def test_a_form_made_by_boto3(client: Any, site: Site, bucket: str, old: bool) -> None:
-    """Also with a signature of the old version, which boto3 makes when it is not told."""
+    """POST forms work with SigV4 and with SigV2, which boto3 uses by default."""
     signer = boto_client(site, signature_version="s3" if old else "s3v4")
     made = signer.generate_presigned_post(
         bucket,
@@ -175,7 +175,7 @@ def test_a_form_with_a_checksum_and_a_customers_key(client: Any, bucket: str) ->
 
 
 def test_what_clients_probe_before_they_begin(client: Any, bucket: str) -> None:
-    """As Cyberduck, Nextcloud and Terraform do: a code that says it was never set, or a default."""
+    """Probes by Cyberduck, Nextcloud and Terraform get a "not configured" error or a default."""
     absent = {
         "get_bucket_policy": "NoSuchBucketPolicy",
         "get_bucket_tagging": "NoSuchTagSet",

@@ -1,4 +1,4 @@
-"""Matrix Synapse with synapse-s3-storage-provider: media of a real homeserver in a bucket."""
+"""Tests that a real Matrix Synapse stores media in a bucket with synapse-s3-storage-provider."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Homeserver:
         self.token = ""
 
     def register(self) -> None:
-        """Wait until it answers, then become a user of it."""
+        """Wait until the homeserver responds, then register a user."""
         deadline = time.monotonic() + READY_SECONDS_MAX
         while not self._answers():
             assert self.process.poll() is None, self.log.read_text()
@@ -118,7 +118,7 @@ def homeserver(site: Site, bucket: str, tmp_path: Path) -> Iterator[Homeserver]:
 def test_media_go_into_the_bucket_and_come_back(
     homeserver: Homeserver, run: Run, site: Site, s3: Any, bucket: str
 ) -> None:
-    """Also what the script removes from the homeserver's own disk, and what it brings up."""
+    """This includes media that the upload script uploads or removes from the local disk."""
     bodies = [content(size, size) for size in (1, 40_000, 9 * 2**20)]
     media = {homeserver.upload(body): body for body in bodies}
     stored = {
@@ -141,7 +141,7 @@ def test_media_go_into_the_bucket_and_come_back(
             "s3_media_upload": application("s3_media_upload"),
         },
     )
-    time.sleep(0.1)  # older than nought seconds
+    time.sleep(0.1)  # make the media older than 0 seconds
     run("sh", "-ec", script)
     assert [path for path in homeserver.media.rglob("*") if path.is_file()] == []
 
@@ -152,7 +152,7 @@ def test_media_go_into_the_bucket_and_come_back(
     assert caught.value.code == 404
     caught.value.close()
 
-    lost = content(70_000)  # stored before there was a bucket, as it were
+    lost = content(70_000)  # simulates media stored before the bucket existed
     name = homeserver.upload(lost)
     (entry,) = [
         entry

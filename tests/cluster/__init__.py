@@ -1,1 +1,1 @@
-"""Clusters of real processes: real sockets, real disks, real kills."""
+"""Tests of clusters of real processes, with real sockets, disks and kill signals."""

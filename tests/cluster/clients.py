@@ -1,6 +1,6 @@
-"""Real clients at work on a cluster: boto3, one object after another, and rclone, a tree at a time.
+"""Real clients that put load on a cluster: boto3 for single objects, and rclone for whole trees.
 
-Each keeps what it was told has been done, so that all of it can be asked for again afterwards.
+Each client records which of its writes were acknowledged, so that they can be verified afterwards.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ RCLONE_SECONDS: Final = 60
 
 
 def boto_client(node: ClusterNode, key: Key) -> Any:
-    """It tries everything once."""
+    """Return a boto3 client that does not retry."""
     return boto3.session.Session().client(
         "s3",
         endpoint_url=node.endpoint,
@@ -48,7 +48,7 @@ def boto_client(node: ClusterNode, key: Key) -> Any:
 
 
 class Client(threading.Thread):
-    """Works until `end`, which raises what went wrong."""
+    """A thread that repeats `step` until `end` is called. `end` re-raises any error."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name=name, daemon=True)
@@ -59,7 +59,7 @@ class Client(threading.Thread):
         try:
             while not self._ending.is_set():
                 self.step()
-        except BaseException as error:  # told by the test's own thread
+        except BaseException as error:  # re-raised in the test's thread
             self._broken = error
 
     def step(self) -> None:
@@ -73,8 +73,10 @@ class Client(threading.Thread):
 
 
 class BotoClient(Client):
-    """Puts objects, big ones in parts, reads them back, deletes some. Each key is written once, so
-    its content is one thing or nothing."""
+    """A client that puts objects (large ones in parts), reads them back and deletes some.
+
+    Each key is written only once, so it either has that content or does not exist.
+    """
 
     def __init__(self, name: str, nodes: Sequence[ClusterNode], key: Key, bucket: str) -> None:
         super().__init__(name)
@@ -83,10 +85,10 @@ class BotoClient(Client):
         self._random = random.Random(name)
         self._number = 0
         self.there: dict[str, str] = {}
-        """SHA-256 by key, of what was acknowledged."""
+        """SHA-256 of each acknowledged object, by key."""
         self.gone: set[str] = set()
         self.open: dict[str, str] = {}
-        """SHA-256 by key, of requests that failed: either is right, the content or nothing."""
+        """SHA-256 by key for failed requests. The object may have this content or may not exist."""
         self.failures: list[str] = []
 
     def step(self) -> None:
@@ -126,7 +128,7 @@ class BotoClient(Client):
         assert read(client, self._bucket, name) == self.there[name], name
 
     def check(self, node: ClusterNode, key: Key) -> None:
-        """All that was done is so at this node, by a listing and by the content of each object."""
+        """Verify all acknowledged writes through `node`, by listing and reading every object."""
         client = boto_client(node, key)
         pages = client.get_paginator("list_objects_v2").paginate(
             Bucket=self._bucket, Prefix=f"{self.name}/"
@@ -140,12 +142,12 @@ class BotoClient(Client):
 
 
 def read(client: Any, bucket: str, name: str) -> str:
-    """SHA-256 of an object."""
+    """Read an object and return its SHA-256."""
     return hashlib.sha256(client.get_object(Bucket=bucket, Key=name)["Body"].read()).hexdigest()
 
 
 class RcloneClient(Client):
-    """Syncs a tree that changes all the time."""
+    """A client that repeatedly changes a tree of files and syncs it."""
 
     def __init__(self, name: str, node: ClusterNode, key: Key, bucket: str, tree: Path) -> None:
         super().__init__(name)
@@ -162,7 +164,7 @@ class RcloneClient(Client):
         self.rounds += 1
 
     def check(self, node: ClusterNode) -> None:
-        """The tree is there, byte by byte, as that node tells it."""
+        """Verify that `node` serves the tree byte for byte."""
         self._rclone(node, "check", "--download", self._tree)
 
     def _change(self, number: int) -> None:

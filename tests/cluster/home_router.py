@@ -1,7 +1,7 @@
-"""Two homes as the Internet joins them: a box behind a router, and a friend's outside.
+"""Simulates two homes on the internet: an appliance behind a router, and a friend's outside it.
 
-The router is a real one as far as its software goes: Linux' NAT, and miniupnpd to open ports. Each
-machine has a second cable to the test, which asks the nodes by it and which leads nowhere else.
+The router runs real router software: Linux NAT, and miniupnpd to open ports. Each machine has a
+second link that leads only to the test, which uses it to query the nodes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.cluster.machines import Machine
 
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
 OUTSIDE, FRIEND = "8.8.4.1", "8.8.4.9"
-"""Addresses that only these namespaces know; the router opens no port on a private one."""
+"""Public addresses, known only in these namespaces. The router maps no ports on private ones."""
 
 RULES = """
 table inet filter {
@@ -61,13 +61,13 @@ deny 0-65535 0.0.0.0/0 0-65535
 
 class Homes(NamedTuple):
     box: Machine
-    """Nobody outside reaches it, unless its router lets them in."""
+    """Unreachable from outside unless the router forwards a port to it."""
     friend: Machine
 
 
 @contextmanager
 def homes(directory: Path) -> Iterator[Homes]:
-    """Takes root, nft and miniupnpd."""
+    """Create both homes and the router. Requires root, nft and miniupnpd."""
     names = [f"glh{os.getpid()}{kind}" for kind in ("b", "r", "f")]
     box, router, friend = names
     with ExitStack() as undo:
@@ -98,7 +98,7 @@ def homes(directory: Path) -> Iterator[Homes]:
 
 
 def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:
-    """A cable between two namespaces: their names, and those and the addresses of its ends."""
+    """Connect two namespaces with a veth pair. Each end is (namespace, interface, address)."""
     peer = ("peer", "name", other[1], "netns", other[0])
     _run("ip", "link", "add", one[1], "netns", one[0], "type", "veth", *peer)
     for name, end, address in (one, other):
@@ -107,7 +107,7 @@ def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:
 
 
 def _cabled(name: str, number: int) -> Machine:
-    """With a cable of its own to the test; it goes with the namespace."""
+    """Return a machine with its own link to the test. The link is deleted with the namespace."""
     network = f"10.{100 + os.getpid() % 100}.{os.getpid() // 100 % 256}.{4 * number}"
     here, there = (f"{network.rpartition('.')[0]}.{4 * number + end}" for end in (1, 2))
     cable = f"glh{os.getpid()}c{number}"

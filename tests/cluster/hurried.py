@@ -1,9 +1,8 @@
-"""`garage-lite` as a program in which what is rare comes every second.
+"""Runs `garage-lite` with settings that make rare events happen every second.
 
-Threads take turns a hundred times as often, the newest rows are written out and merged all the
-time, what is looked at twice a minute is looked at many times a second, and frames are sealed by
-threads however few cores there are. The simulator has no threads: it can't show what goes wrong
-between them.
+Threads switch a hundred times as often. Memtables are flushed and compacted constantly. Checks that
+normally run twice a minute run many times per second. Frames are encrypted in threads regardless of
+the number of cores. The simulator has no threads, so it cannot find races between them.
 """
 
 import sys
@@ -12,7 +11,7 @@ from garage_lite.core import limits
 
 
 def override(module, **values) -> None:
-    """Replace names of a module. A name that the module does not have is an error."""
+    """Replace attributes of a module. Each attribute must already exist."""
     assert values.keys() <= vars(module).keys(), values.keys() - vars(module).keys()
     vars(module).update(values)
 

@@ -1,4 +1,4 @@
-"""Clients of a real cluster: they write down what they did and saw, as the simulated ones do."""
+"""Clients for a real cluster that record a history of operations, as the simulated clients do."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def content_of(value: int) -> bytes:
 
 
 def value_of(content: bytes) -> int:
-    """Which value's content this is, to the last byte; raises AssertionError if none's."""
+    """Return the value whose content is exactly `content`, or raise AssertionError."""
     text = content[:20].split(b" ")[0]
     assert text.isdigit(), f"no content of ours: {content[:40]!r}"
     wanted = content_of(int(text))
@@ -38,7 +38,7 @@ def value_of(content: bytes) -> int:
 
 
 class Values:
-    """Numbers that are given once, to any thread."""
+    """A thread-safe source of unique numbers."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -55,7 +55,7 @@ def client_of(node: ClusterNode, key: Key, seconds: float = ANSWER_SECONDS) -> C
 
 
 def ask(node: ClusterNode, key: Key, method: str, name: str = "", query: str = "") -> Reply:
-    """One request about the bucket, or an object of it, on a connection of its own."""
+    """Send one request for the bucket or one of its objects, on a new connection."""
     client = client_of(node, key)
     try:
         return client.call(method, BUCKET, name, query)
@@ -64,7 +64,7 @@ def ask(node: ClusterNode, key: Key, method: str, name: str = "", query: str = "
 
 
 class Worker(threading.Thread):
-    """Works until told to stop, at nodes that it is told may answer."""
+    """A thread that sends random operations to the given nodes until it is stopped."""
 
     def __init__(
         self, name: str, nodes: Sequence[ClusterNode], key: Key, values: Values, keys: Sequence[str]
@@ -83,7 +83,7 @@ class Worker(threading.Thread):
         try:
             while not self.stopping.is_set():
                 self._step(self._random.choice(self._keys), self._random.choice(self._nodes))
-        except BaseException as error:  # told by the test's own thread
+        except BaseException as error:  # re-raised in the test's thread
             self.broken = error
 
     def end(self) -> list[Operation]:
@@ -147,7 +147,7 @@ class Worker(threading.Thread):
 
 
 def read_all(node: ClusterNode, key: Key, names: Sequence[str]) -> list[Operation]:
-    """Every key read once at a node that must answer, be it after a moment of 503."""
+    """Read every key through `node`, which must succeed. A brief period of 503s is tolerated."""
     client, found = client_of(node, key), []
     for name in names:
         operation = Operation("at rest", Kind.GET, name, time.monotonic())

@@ -1,7 +1,7 @@
-"""Where the nodes of a cluster run: network namespaces joined by a bridge, or loopback alone.
+"""Hosts for the nodes of a cluster: network namespaces joined by a bridge, or else loopback.
 
-A namespace is a machine of its own as far as the network goes, so that its cable can be pulled.
-Making one takes root; without it everything runs on loopback and nothing can be cut.
+To the network, a namespace is a separate machine whose link can be cut. Creating one requires root.
+Without root, all nodes run on loopback and no link can be cut.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ _CLUSTERS = itertools.count()
 
 @dataclass(frozen=True)
 class Machine:
-    """One place to run a node."""
+    """A host that runs one node."""
 
     host: str
-    """Its address, as the test and the other machines reach it."""
+    """The address at which the test and the other machines reach this machine."""
     prefix: tuple[str, ...] = ()
-    """What runs a command there."""
+    """Command prefix that runs a command on this machine."""
     cable: str = ""
-    """The bridge's end of its cable."""
+    """Name of the interface at the bridge's end of this machine's link."""
 
     @property
     def can_be_cut(self) -> bool:
         return bool(self.cable)
 
     def cut(self) -> None:
-        """Pull the cable: packets vanish, nobody is told."""
+        """Take the link down, so that packets are silently dropped."""
         _ip("link", "set", self.cable, "down")
 
     def heal(self) -> None:
@@ -52,12 +52,12 @@ def can_make_namespaces() -> bool:
 
 @contextmanager
 def machines(count: int) -> Iterator[list[Machine]]:
-    """Namespaces where they can be made, else loopback."""
+    """Provide `count` machines: network namespaces if possible, otherwise loopback."""
     if not can_make_namespaces():
         yield [Machine("127.0.0.1") for _ in range(count)]
         return
     with ExitStack() as undo:
-        # The kernel takes its time to forget a namespace: no name or network is used twice.
+        # The kernel removes a namespace asynchronously, so names and subnets are never reused.
         number = next(_CLUSTERS)
         mark = f"{os.getpid() % 100_000}{number:x}"
         subnet = f"10.{200 + os.getpid() % 50}.{(os.getpid() // 50 + number) % 256}"

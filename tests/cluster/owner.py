@@ -1,4 +1,4 @@
-"""A client with keys of its own: it knows what each must hold, so it can judge every answer."""
+"""A client that is the only writer of its keys, so it can verify every response."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ KEYS: Final = 40
 
 
 class Owner:
-    """Of the keys below `name`; asks any of the `clients`. Raises AssertionError."""
+    """Owns the keys under `name` and sends each request through a random one of `clients`.
+
+    Raises AssertionError on a wrong response.
+    """
 
     def __init__(self, name: str, clients: Sequence[Client]) -> None:
         self.held: dict[str, bytes] = {}
@@ -31,7 +34,7 @@ class Owner:
         self._random.choice(acts)(key)
 
     def check(self) -> None:
-        """All is listed and can be read, and nothing else."""
+        """Verify that exactly the expected objects are listed and readable."""
         self._list()
         for number in range(KEYS):
             self._get(f"{self._name}/{number}")
@@ -45,7 +48,7 @@ class Owner:
         return reply.body
 
     def _content(self) -> bytes:
-        """Some of it compresses, and is what others store too."""
+        """Return a random body. Some are all zeros, so they compress and deduplicate."""
         size = self._random.choice(SIZES)
         return bytes(size) if self._random.random() < 0.2 else self._random.randbytes(size)
 
@@ -54,7 +57,7 @@ class Owner:
         self._call(200, "PUT", key, body=self.held[key])
 
     def _create(self, key: str) -> None:
-        # Small: a refusal may come, and end the connection, before a big one is sent.
+        # Keep it small: a rejection may close the connection before a large body is sent.
         content = self._content()[:5000]
         self._call(412 if key in self.held else 200, "PUT", key, body=content, if_none_match="*")
         self.held.setdefault(key, content)
@@ -93,7 +96,7 @@ class Owner:
         self.held[key] = content
 
     def _walk_away(self, key: str) -> None:
-        """From an upload before its last byte, or from a download after its first."""
+        """Disconnect before the last byte of an upload, or after the first byte of a download."""
         client = self._random.choice(self._clients)
         method, body = self._random.choice([("PUT", self._content()), ("GET", b"")])
         headers = client.signer.sign(method, f"/{BUCKET}/{key}")

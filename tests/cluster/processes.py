@@ -1,4 +1,4 @@
-"""A cluster of `garage-lite server` processes, made by its commands as an administrator does."""
+"""A cluster of `garage-lite server` processes, set up through the CLI as an administrator would."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ admin_token = "{token}"
 
 
 class ClusterNode(NodeProcess):
-    """One node of a cluster on its machine."""
+    """One node of a cluster, running on its own `Machine`."""
 
     def __init__(
         self,
@@ -51,8 +51,11 @@ class ClusterNode(NodeProcess):
         public: str | None = None,
         deaf: bool = False,
     ) -> None:
-        """`public`: where others reach it, if not where it listens. `deaf`: it takes no
-        connection from other machines, but by what stands at its public address."""
+        """`public` is the address at which peers reach the node, if it is not the listen address.
+
+        A `deaf` node accepts no connections from other machines, except through a proxy at its
+        public address.
+        """
         super().__init__(directory)
         self.machine = machine
         self.deaf = deaf and public is None
@@ -74,7 +77,7 @@ class ClusterNode(NodeProcess):
         self.configure()
 
     def configure(self, **changes: object) -> None:
-        """Write the configuration anew; takes effect at the next start."""
+        """Rewrite the configuration file. The changes take effect at the next start."""
         self.settings |= changes
         self.config.write_text(CONFIG.format(**self.settings))
 
@@ -87,12 +90,12 @@ class ClusterNode(NodeProcess):
         return f"{self.machine.host}:{self.s3_port}"
 
     def id(self) -> str:
-        """Asked for once: no test takes its key away."""
+        """Return the node id. It is cached, because no test removes a node's key."""
         self._id = self._id or self.cli("node", "id", "-q").strip().split("@")[0]
         return self._id
 
     def freeze(self) -> None:
-        """SIGSTOP."""
+        """Suspend the process with SIGSTOP."""
         self._signal(signal.SIGSTOP)
 
     def thaw(self) -> None:
@@ -103,7 +106,7 @@ class ClusterNode(NodeProcess):
         os.kill(self.process.pid, number)
 
     def wipe(self) -> None:
-        """The disk is lost; the node's key was kept."""
+        """Simulate a lost disk by deleting everything except the node key."""
         shutil.rmtree(self.directory / "data")
         for path in (self.directory / "meta").iterdir():
             if path.name.startswith("node_key"):
@@ -111,11 +114,11 @@ class ClusterNode(NodeProcess):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     def connections(self) -> int:
-        """Other nodes that it is connected to."""
+        """Return the number of peers that this node is connected to."""
         return sum(bool(node["isUp"]) for node in self.asked("GetClusterStatus")["nodes"]) - 1
 
     def asked(self, operation: str) -> Any:
-        """What the Admin API answers, which takes no process to ask as the command line does."""
+        """Return the response of an Admin API operation, without starting a CLI process."""
         connection = http.client.HTTPConnection(f"{self.machine.host}:{self.admin_port}", timeout=5)
         with contextlib.closing(connection):
             headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
@@ -138,27 +141,29 @@ class ClusterNode(NodeProcess):
 
 
 def is_settled(node: ClusterNode) -> bool:
-    """Whether no layout change is under way, as far as it knows."""
+    """Return whether `node` knows of no layout change in progress."""
     return not node.asked("GetClusterLayoutHistory")["updateTrackers"]
 
 
 class ProcessCluster:
-    """Several nodes that know each other, laid out in one zone each."""
+    """A set of connected nodes, each in its own zone."""
 
     def __init__(self, nodes: Sequence[ClusterNode]) -> None:
         self.nodes = list(nodes)
         self.key = Key("", "")
 
     def start(self, *, laid_out: int | None = None) -> None:
-        """`laid_out`: so many of them, from the first, get a role; None: all."""
+        """Start and connect the nodes. The first `laid_out` get a role; None means all."""
         for node in self.nodes:
             node.start()
         self.connect()
         self.lay_out(self.nodes[:laid_out])
 
     def connect(self) -> None:
-        """From the first node alone, as Garage's quick start does, but to it from each that
-        nobody can connect to."""
+        """Connect the first node to all others, as in Garage's quick start.
+
+        A node that accepts no connections connects to the first node instead.
+        """
         first, *others = self.nodes
         for node in others:
             caller, called = (node, first) if node.deaf else (first, node)
@@ -195,7 +200,7 @@ def process_cluster(
     deaf: Sequence[int] = (),
     kind: type[ClusterNode] = ClusterNode,
 ) -> Iterator[ProcessCluster]:
-    """Made, not yet started. `deaf`: which of them take no connection from other machines."""
+    """Create a cluster without starting it. Nodes with an index in `deaf` accept no connections."""
     secret = hashlib.sha256(str(directory).encode()).hexdigest()
     with machines(count) as places:
         nodes = []

@@ -1,5 +1,8 @@
-"""Clients, an administrator and all background work at once, on real nodes in a hurry: where
-nothing is broken, no request fails, no answer is wrong and no error is logged."""
+"""Runs clients, an administrator and all background work concurrently on real nodes.
+
+The nodes use the accelerated settings of `hurried`. No faults are injected, so no request may fail,
+no response may be wrong and no error may be logged.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ class HurriedNode(ClusterNode):
 
 
 def administrator(cluster: ProcessCluster) -> Callable[[], None]:
-    # Each repair once, for one that still runs is not begun again.
+    # Launch each repair only once, because a repair that is still running cannot be started again.
     commands = itertools.chain(REPAIRS, itertools.cycle(["meta snapshot", "stats"]))
     turns = zip(itertools.cycle(cluster.nodes), commands)
 

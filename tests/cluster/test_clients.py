@@ -1,5 +1,8 @@
-"""Real clients work on three real nodes while everything happens to one of them; what they were
-told is asked for again at every node. CLUSTER_SECONDS makes each trouble last longer."""
+"""Runs real clients against three real nodes while one node suffers a series of faults.
+
+Afterwards, every acknowledged write is verified through every node. Set CLUSTER_SECONDS to make
+each fault last longer.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +35,7 @@ KEYS = [f"key {number}" for number in range(8)]
 
 
 class Load:
-    """Clients of all kinds, who let no failure pass but those of `anywhere`, who also calls nodes
-    that are in trouble."""
+    """A mix of clients. Only `anywhere`, which also uses the faulty nodes, may see failures."""
 
     def __init__(self, cluster: ProcessCluster, sound: Sequence[ClusterNode], tree: Path) -> None:
         key = cluster.key
@@ -69,7 +71,7 @@ class Load:
 
 @contextlib.contextmanager
 def load(cluster: ProcessCluster, sound: Sequence[ClusterNode], directory: Path) -> Iterator[Load]:
-    """The clients' work; stopped at the end."""
+    """Run the clients for the duration of the context."""
     assert ask(cluster.nodes[0], cluster.key, "PUT").status == 200
     working = Load(cluster, sound, directory)
     try:
@@ -103,7 +105,7 @@ def fill_and_free(node: ClusterNode) -> None:
 
 
 def replace(cluster: ProcessCluster, dead: ClusterNode, spare: ClusterNode) -> None:
-    """For good, by an empty node."""
+    """Kill `dead` permanently and replace it with the empty node `spare`."""
     first, name = cluster.nodes[0], dead.id()
     dead.kill()
     spare.start()
@@ -151,7 +153,7 @@ def test_a_node_is_killed_cut_filled_up_and_replaced(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(600)
 def test_two_of_three_accept_no_connection(tmp_path: Path) -> None:
-    """They talk through the third. It may go: then nobody is answered, and nothing is lost."""
+    """The two relay through the third. While it is down, requests fail but no data is lost."""
     with process_cluster(tmp_path, deaf=(1, 2)) as cluster:
         cluster.start()
         relaying, second, third = cluster.nodes

@@ -1,4 +1,4 @@
-"""A copy of a node's directory runs beside it: a backup that was tried, a disk that was stolen."""
+"""Tests running a copy of a node next to the original, as with a backup or a stolen disk."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def statuses(replies: list[Reply]) -> list[int]:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("copies", [1, 3])
 def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int) -> None:
-    """With one copy everything that it would say would come from its own disk."""
+    """The duplicate serves nothing, even with one replica, where its own disk has all the data."""
     with process_cluster(tmp_path, count=4, copies=copies) as cluster:
         *there, twin = cluster.nodes
         for node in there:
@@ -65,7 +65,7 @@ def test_a_twin_serves_nothing_while_the_other_lives(tmp_path: Path, copies: int
         twin.stop()
         twin.start()
         cluster.until(lambda: statuses(asked(whole, twin)) == SERVED, 60)
-        # Its machine was stolen, and its data run elsewhere: nobody else can have its key.
+        # Remove the node as if it had been stolen. No other machine can use its key afterwards.
         there[1].cli("node", "remove", "--yes", twin.cli("node", "id", "-q").split("@")[0])
         for _ in range(2):
             cluster.until(lambda: "stays shut out" in twin.log_tail(), 60)

@@ -1,4 +1,4 @@
-"""The advice on what broke, followed on real nodes: each action that is offered really helps."""
+"""Follows the suggested remedy for each failure on real nodes, and checks that it works."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ MOVED_SECONDS_MAX = 90
 def call(
     node: ClusterNode, operation: str, body: str = "", query: dict[str, str] | None = None
 ) -> Any:
-    """A request as the console's page makes it."""
+    """Call an Admin API operation as the console does."""
     connection = http.client.HTTPConnection(f"{node.machine.host}:{node.admin_port}", timeout=30)
     headers = {"authorization": f"Bearer {ADMIN_TOKEN}"}
     path = f"/v2/{operation}?{urlencode(query or {})}"
@@ -133,7 +133,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     cluster.until(lambda: trouble(first, "node_off") is None)
     with pytest.raises(AssertionError, match="another node is running"):
         broken.cli("recovery-kit", "restore", str(kit))
-    # It learns its rows from both of the others, and says so until it has them.
+    # The node fetches its rows from both peers, and reports that it is recovering until then.
     cluster.until(lambda: not is_recovering(broken), MOVED_SECONDS_MAX)
     second.kill()
     assert holds_all(cluster, broken), "it counts in quorums again"
@@ -142,7 +142,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("cluster", [3], indirect=True)
 def test_a_clock_is_wrong_until_it_is_set(cluster: ProcessCluster, tmp_path: Path) -> None:
-    """A board without a battery, or one whose owner typed the wrong day."""
+    """Simulates a board without a clock battery, or one whose owner entered the wrong date."""
     need("faketime")
     first, _, wrong = cluster.nodes
     clock = tmp_path / "clock"
@@ -173,7 +173,7 @@ def test_a_clock_is_wrong_until_it_is_set(cluster: ProcessCluster, tmp_path: Pat
 
 
 def clock_read_from(file: Path) -> list[str]:
-    """The environment in which a program's clock differs by what the file says."""
+    """Return environment settings that shift a program's clock by the offset in `file`."""
     (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
     return [
         f"LD_PRELOAD={library}",

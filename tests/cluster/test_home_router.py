@@ -1,4 +1,4 @@
-"""A box at home is let in by its router, and a friend's box finds it there."""
+"""Tests that an appliance opens a port on its home router, and that a remote peer uses it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.cluster.test_failures import call
 
 
 def is_let_in(machine: Machine, port: int) -> bool:
-    """Whether the router lets a connection from there in."""
+    """Return whether `machine` can connect to `port` on the router's public address."""
     code = f"import socket; socket.create_connection(({OUTSIDE!r}, {port}), 2)"
     command = [*machine.prefix, sys.executable, "-c", code]
     return subprocess.run(command, capture_output=True).returncode == 0

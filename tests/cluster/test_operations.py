@@ -1,4 +1,4 @@
-"""What an administrator does to a cluster, with the commands of the manual, on real processes."""
+"""Tests the manual's cluster administration procedures on real processes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MOVED_SECONDS = 120
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
-    """Three nodes with a role and one without, full of objects."""
+    """Provide a cluster that holds objects. Three nodes have a role, and the fourth has none."""
     with process_cluster(tmp_path, count=4) as made:
         made.start(laid_out=3)
         fill(made)
@@ -46,7 +46,7 @@ def check_objects(cluster: ProcessCluster, node: ClusterNode) -> None:
 
 
 def may_be_asked(cluster: ProcessCluster, node: ClusterNode) -> bool:
-    """Before it has met the others it says that it can't tell: never a wrong answer."""
+    """Return whether `node` serves reads. Until it reaches its peers, it may only fail with 503."""
     client = client_of(node, cluster.key)
     status = client.call("GET", BUCKET, "object 0").status
     client.close()
@@ -60,7 +60,7 @@ def blocks_on(node: ClusterNode) -> int:
 
 
 def worker(node: ClusterNode, name: str) -> str:
-    """What `worker info` says of a worker."""
+    """Return the output of `worker info` for the named worker."""
     listed = node.cli("worker", "list").splitlines()
     (line,) = (line for line in listed if name in line)
     return node.cli("worker", "info", line.split()[0])
@@ -124,7 +124,7 @@ def test_a_disk_is_replaced(cluster: ProcessCluster) -> None:
 
 @pytest.mark.timeout(600)
 def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> None:
-    """The node's key was saved; its metadata comes from its peers."""
+    """The node key was kept, so the node recovers its metadata from its peers."""
     first, hurt, _, _ = cluster.nodes
     cluster.until(lambda: blocks_on(hurt) == blocks_on(first))
     held = blocks_on(hurt)

@@ -1,4 +1,7 @@
-"""Three real nodes under load: one frozen, one emptied, all killed. More in test_clients.py."""
+"""Tests three real nodes under load, with one frozen, one wiped, or all killed.
+
+test_clients.py covers more faults.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ def _knows_bucket(cluster: ProcessCluster, node: ClusterNode) -> bool:
 def under_load(
     cluster: ProcessCluster, nodes: list[ClusterNode], trouble: Callable[[], None]
 ) -> list[Operation]:
-    """What clients of `nodes` did and saw before, during and after `trouble`."""
+    """Run clients on `nodes` before, during and after `trouble`; check and return their history."""
     values = Values()
     workers = [
         Worker(f"client {n}", nodes, cluster.key, values, KEYS[n::WORKERS] + KEYS[:2])

@@ -1,4 +1,4 @@
-"""A website from every node of a real cluster: at once, and when a node is gone."""
+"""Tests that every node of a real cluster serves a website immediately, even with a node down."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ PAGE = b"<h1>hello</h1>" * 1000
 
 
 class Browser:
-    """Visits the websites of one node."""
+    """A client for the websites of one node."""
 
     def __init__(self, node: ClusterNode) -> None:
-        """Before the node is started."""
+        """Enable the node's website listener. Must be called before the node starts."""
         (port,) = free_ports(1)
         self.address = f"{node.machine.host}:{port}"
         with node.config.open("a") as config:
@@ -41,14 +41,14 @@ def publish(node: ClusterNode, key: Key) -> None:
 
 
 def all_get(browsers: Sequence[Browser], path: str, *shown: bytes, host: str = "blog") -> None:
-    """Every node shows that page (none: that there is no such one)."""
+    """Assert that every node serves `shown` at `path`, or responds with 404 if it is omitted."""
     for browser in browsers:
         status, content = browser.visit(path, host)
         assert (status, content) == (200, *shown) if shown else status == 404, browser.address
 
 
 def test_a_website_on_every_node(tmp_path: Path) -> None:
-    """Four nodes hold three copies: some node has no copy of a page, and asks."""
+    """With four nodes and three replicas, some node must fetch each page from a peer."""
     with process_cluster(tmp_path, count=4) as cluster:
         browsers = [Browser(node) for node in cluster.nodes]
         cluster.start()

@@ -1,1 +1,1 @@
-"""One suite per port, run on the real and on the simulated one."""
+"""Contract tests: one suite per interface, run on its real and its simulated implementation."""

@@ -1,4 +1,4 @@
-"""What every Files must do: one suite, run on the real file system and on the simulated one."""
+"""Contract tests for `Files`, run on both the real and the simulated file system."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PAGE = 4096
 
 @pytest.fixture(params=["real", "simulated"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Files, str]]:
-    """A file system and an empty directory in it."""
+    """Provide a file system and an empty directory in it."""
     files: Files = LocalFiles() if request.param == "real" else SimFiles()
     files.make_directory(str(tmp_path))
     yield files, str(tmp_path)

@@ -1,7 +1,8 @@
-"""A block store on a simulated disk, with a script to run on it and what must hold after a crash.
+"""A block store on a simulated disk, with a workload and the invariants to check after a crash.
 
-The script marks in the disk's journal what it was told: `acked` and `deleting` are statements a
-client heard, so they must hold at every later moment, whatever a power cut leaves.
+The workload records its progress as marks in the disk's journal. Marks such as `acked` and
+`deleting` are what a client has observed, so they must hold after a power failure at any later
+point.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ CONTENTS = [*(noise(seed, 700) for seed in range(5)), *TEXT]
 
 
 class SimState:
-    """Small state of the node, durable when `set` returns; a crash finds it in the marks."""
+    """Node state that is durable when `set` returns. The marks restore it after a crash."""
 
     def __init__(self, files: SimFiles, values: dict[str, bytes] | None = None) -> None:
         self.files = files
@@ -43,7 +44,7 @@ class SimState:
 
 
 class World:
-    """One node's blocks: `heard` is what its clients were told."""
+    """The block store of one node. `heard` derives from its marks what clients observed."""
 
     def __init__(self, files: SimFiles, state: SimState, seed: int) -> None:
         self.files = files
@@ -104,7 +105,7 @@ class World:
             self.refused += 1
 
     async def script(self) -> None:
-        """Puts at once, twice, again after a deletion; a second disk; everything moved home."""
+        """Run concurrent, repeated and post-deletion puts, then add a disk and rebalance."""
         await self.open(ONE)
         await asyncio.gather(*map(self.put, CONTENTS[:6]))
         await asyncio.gather(self.put(CONTENTS[0]), self.put(CONTENTS[6]), self.put(CONTENTS[6]))
@@ -116,7 +117,7 @@ class World:
 
 
 def heard(marks: Iterable[Any]) -> tuple[dict[str, bytes], dict[BlockHash, str]]:
-    """The node's state, and for each block the last word on it, among marks."""
+    """Return the node state and the last status of each block, as recorded in `marks`."""
     values: dict[str, bytes] = {}
     last: dict[BlockHash, str] = {}
     for kind, value in marks:
@@ -128,7 +129,11 @@ def heard(marks: Iterable[Any]) -> tuple[dict[str, bytes], dict[BlockHash, str]]
 
 
 async def check(files: SimFiles, marks: Iterable[Any], seed: int) -> None:
-    """Open what a crash left: acknowledged blocks are right, removed ones gone, names truthful."""
+    """Open the store after a crash and check its invariants.
+
+    Acknowledged blocks must be intact, deleted blocks must be absent, and every file's content must
+    match its name.
+    """
     values, last = heard(marks)
     world = World(files, SimState(files, values), seed + 1000)
     known = b"/two" in values.get("data_directories", b"")

@@ -1,4 +1,4 @@
-"""Block files in a directory, with what they need around them kept in memory."""
+"""Test setup for block files in a real directory, with in-memory fakes for their dependencies."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ R = TypeVar("R")
 
 
 class InlinePool(Executor):
-    """Runs each job where it is handed in, so that the order of calls is the test's."""
+    """An executor that runs each job inline, so that the test controls the order of calls."""
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
         future: Future[R] = Future()
@@ -42,7 +42,7 @@ class InlinePool(Executor):
 
 
 class MemoryState:
-    """Small state of a node that no crash takes away."""
+    """In-memory node state that survives simulated crashes."""
 
     def __init__(self) -> None:
         self.values: dict[str, bytes] = {}
@@ -73,7 +73,7 @@ def lone_blocks(
     node: NodeId,
     leases: BlockLeases,
 ) -> BlockCoordinator:
-    """The blocks of a node that has no peers and never had a layout."""
+    """Return a block coordinator for a node that has no peers and has never had a layout."""
     layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT, elect=None)
     store = BlockStore(
         replica,
@@ -103,7 +103,7 @@ async def open_blocks(
     directories: dict[str, int] | None = None,
     **options: Any,
 ) -> BlockFiles:
-    """Block files under `path`: `directories` names them with their capacities."""
+    """Open block files under `path`. `directories` maps directory names to capacities."""
     wanted = [
         DataDirectory(f"{path}/{name}", capacity)
         for name, capacity in (directories or {"d": 1}).items()
@@ -119,7 +119,7 @@ async def open_blocks(
 
 
 def files_of(path: Path | str, pattern: str = "*/*/*/*") -> dict[str, bytes]:
-    """The block files under a directory by name, wherever they are."""
+    """Return the content of all block files under `path`, keyed by file name."""
     return {found.name: found.read_bytes() for found in sorted(Path(path).glob(pattern))}
 
 
@@ -129,7 +129,10 @@ def find(path: Path | str, name: str) -> Path:
 
 
 def damage(path: Path, content: bytes | None = None) -> bytes:
-    """Change a file behind the store's back, one bit in its middle unless told; what it is now."""
+    """Overwrite a file, bypassing the store, and return its new content.
+
+    By default, flip one bit in the middle of the file.
+    """
     if content is None:
         changed = bytearray(path.read_bytes())
         changed[len(changed) // 2] ^= 1

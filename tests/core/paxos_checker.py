@@ -1,4 +1,4 @@
-"""Whether a history of one register is linearizable, by brute force."""
+"""A brute-force linearizability checker for the history of one register."""
 
 from __future__ import annotations
 
@@ -8,25 +8,26 @@ from dataclasses import dataclass
 
 @dataclass
 class Operation:
-    """One call of a client, and what it heard."""
+    """One client operation and its result."""
 
     id: int
     kind: str
-    """put, delete, absent (put if there is none), match (put if the current one is `expects`),
-    read."""
+    """One of put, delete, absent (put if there is no value), match (put if the current value is
+    `expects`) or read."""
     start: int
     expects: int | None = None
     end: int | None = None
     ok: bool | None = None
-    """None: it never heard."""
+    """Whether the operation succeeded, or None if the client got no response."""
     got: int | None = None
-    """What a read found: the id of the write."""
+    """For a read, the id of the write that it returned."""
 
 
 def linearizable(operations: Sequence[Operation]) -> bool:
-    """Whether some order, true to real time, explains all that was heard: brute force.
+    """Return whether some order consistent with real time explains all results, by brute force.
 
-    An operation that never heard may have happened, at any time after its start, or not at all.
+    An operation without a response may have taken effect at any time after its start, or not at
+    all.
     """
     never = 1 << 60
     ends = {op.id: op.end if op.end is not None else never for op in operations}
@@ -51,7 +52,7 @@ def linearizable(operations: Sequence[Operation]) -> bool:
 
 
 def _outcomes(operation: Operation, value: int | None) -> list[int | None]:
-    """What the register may hold once `operation` has happened to one that holds `value`."""
+    """Return the possible values after `operation` is applied to a register that holds `value`."""
     if operation.kind == "read":
         return [value] if value == operation.got else []
     if operation.kind in ("absent", "match"):

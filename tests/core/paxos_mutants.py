@@ -1,7 +1,7 @@
-"""The rules of deciding by ballot, each left out in turn: what the model's checker must catch.
+"""Mutants of the Paxos model. Each omits one rule, and the model's checker must catch it.
 
-A mutant replaces one small function of the product while the model runs, or sets a switch of the
-model where the rule is a caller's.
+A mutant replaces one small function of the product while the model runs. If the rule is the
+caller's responsibility, the mutant sets a flag of the model instead.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ Patch = tuple[Any, str, Any]
 
 
 def _changing_verdicts(maker: str, change: Callable[[PaxosResult[Any]], PaxosResult[Any]]) -> Patch:
-    """Change what the judges made by `maker` say."""
+    """Return a patch that applies `change` to the results of `maker`'s change functions."""
     make = getattr(cas, maker)
 
     def changed(*args: Any) -> Any:
@@ -142,7 +142,7 @@ MUTANTS: Final[Mapping[str, Patch | Rules]] = {
 
 @contextlib.contextmanager
 def mutated(name: str) -> Iterator[Rules]:
-    """The product without a rule, and the model's rules to run it by."""
+    """Disable one rule in the product, and yield the `Rules` to run the model with."""
     mutant = MUTANTS[name]
     if isinstance(mutant, Rules):
         yield mutant
@@ -153,7 +153,7 @@ def mutated(name: str) -> Iterator[Rules]:
 
 
 def first_caught(name: str, seeds: range) -> int | None:
-    """The first seed whose run shows a fault without this rule."""
+    """Return the first seed whose run detects the mutant, or None."""
     with mutated(name) as rules:
         for seed in seeds:
             try:

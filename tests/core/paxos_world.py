@@ -1,8 +1,9 @@
-"""A model of one object key on a few replicas: the rules of core/paxos.py and
-core/table/cas.py, driven by a small deterministic network.
+"""A model of one object key on a few replicas, which runs the rules of core/paxos.py and
+core/table/cas.py over a small deterministic network.
 
-Skewed coarse clocks, loss, duplicates, reordering, writers that crash, anti-entropy, pruning; or
-one replica that is frozen while nothing else is lost. All comes from one seed.
+A run has skewed and coarse clocks, lost, duplicated and reordered messages, crashing writers,
+anti-entropy and pruning. Alternatively, one replica is frozen and nothing else is lost. One seed
+determines the whole run.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ def version_row(version: ObjectVersion) -> Row:
 
 
 class ModelReplica:
-    """One replica: rows, what floors let go, and the acceptor."""
+    """One replica: its rows, from which superseded versions are pruned, and its acceptor."""
 
     def __init__(self) -> None:
         self.rows: dict[bytes, bytes] = {}
@@ -86,7 +87,7 @@ class ModelReplica:
             del self.rows[object_row(PREFIX, version.timestamp)]
 
     def blind(self, row: Row) -> bool:
-        """Whether it is here on time."""
+        """Apply a blind write, and return whether it arrived on time."""
         self.merge([row])
         return row[0] not in self.late
 
@@ -124,7 +125,7 @@ class ModelReplica:
 
 @dataclass
 class Rules:
-    """What a mutant may change of the model itself; the rest it patches in the product."""
+    """Flags with which a mutant changes the model itself. Other mutants patch the product."""
 
     quorum: int = QUORUM
     writes_again_without_ballot: bool = False
@@ -154,7 +155,7 @@ class World:
         self.loss = 0.0 if frozen else pick([0, 0.05, 0.2, 0.4])
         self.crash = 0.0 if frozen else pick([0, 0, 0.1, 0.3])
         self.hush = 0.0 if frozen else pick([0, 0, 0.9])
-        """How often what nobody waits for is lost besides."""
+        """Additional loss probability for messages whose response is not awaited."""
         self.slow = pick([5, 30, 200])
         self.mix = pick(MIXES)
         self.tick = pick([1, 1, 50, 1000])
@@ -187,7 +188,10 @@ class World:
         enough: Callable[[list[Any]], bool],
         too_late: Callable[[list[Any]], None] | None = None,
     ) -> None:
-        """Ask all; `enough(answers so far)` ends it; `too_late(answers)` after a deadline."""
+        """Send a request to all replicas, and collect responses until `enough(responses)` is true.
+
+        If the deadline passes first, call `too_late(responses)`.
+        """
         answers: dict[int, Any] = {}
         done = False
 
@@ -224,7 +228,7 @@ class World:
             if not lost:
                 self.at(self._delay(), lambda replica=replica: news(replica))  # type: ignore[misc]
 
-    # --- ballots
+    # --- Paxos
 
     def decide(
         self,
@@ -360,8 +364,10 @@ class World:
         self.ask(lambda replica: replica.blind(row), enough, lambda _: finish())
 
     def asked(self, node: int, kind: str) -> None:
-        """A write that asks for the newest stamp first, as one with blocks does: then it stands
-        wherever a quorum has it, on time or late."""
+        """Start a write that first reads the newest timestamp, as a write with blocks does.
+
+        Such a write succeeds once a quorum has it, whether it arrived on time or late.
+        """
         operation = self.begin(kind)
 
         def put(clock: int) -> None:
@@ -427,7 +433,7 @@ class World:
 
         look(6)
 
-    # --- the run
+    # --- running
 
     def exchange(self, one: int, other: int) -> None:
         if self.frozen not in (one, other):
@@ -470,10 +476,10 @@ class World:
         self.loss = self.crash = self.hush = 0.0
         self.read(0)
 
-    # --- what must hold
+    # --- invariants
 
     def fault(self) -> str | None:
-        """What went wrong, or None."""
+        """Return a description of the violated invariant, or None."""
         last = [read for read in self.reads if read.start >= REST and read.ok]
         if len(last) < 2:
             return "it never came to rest"

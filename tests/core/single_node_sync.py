@@ -1,4 +1,4 @@
-"""What syncs the tables of a node that has no peers."""
+"""Builds the anti-entropy component for a node that has no peers."""
 
 from __future__ import annotations
 

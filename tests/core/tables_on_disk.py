@@ -1,4 +1,4 @@
-"""Real tables in a directory, with a clock that tests turn."""
+"""Real tables in a directory, with a clock that the test controls."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def no_k2v_items(bucket: BucketId, pushed_rows: Sequence[Update]) -> bool:
 def lone_tables(
     replica: Replica, clock: Clock, entropy: Entropy, node: NodeId = LONE
 ) -> TableCoordinator:
-    """The tables of a node that has no peers and never had a layout."""
+    """Return the tables of a node that has no peers and never had a layout."""
     layout = ClusterLayout(replica, clock, node, Parameters(1), Consistency.CONSISTENT, elect=None)
     return build_tables(
         replica,
@@ -62,7 +62,7 @@ def lone_tables(
 
 
 class TurnedClock:
-    """A clock that stands still until it is turned."""
+    """A clock that only advances when the test sets it."""
 
     def __init__(self, now_us: int = 1_700_000_000_000_000) -> None:
         self.us = now_us
@@ -75,7 +75,10 @@ class TurnedClock:
 
 
 class TablesOnDisk:
-    """`await TablesOnDisk.open(path)`; `tables` and `store` are ready, `close` before another."""
+    """Tables on a real disk, created with `await TablesOnDisk.open(path)`.
+
+    `tables` and `store` are then ready to use. Call `close` before opening the directory again.
+    """
 
     def __init__(self, store: MetadataStore, clock: TurnedClock) -> None:
         self.clock = clock

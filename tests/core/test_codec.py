@@ -1,4 +1,4 @@
-"""The canonical form of rows, and what is refused."""
+"""Tests of the canonical row encoding, and of the rejection of invalid input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Registers and maps that merge; their laws inside rows are in model/test_merges.py."""
+"""Tests of CRDT registers and maps. model/test_merges.py tests their merge laws within rows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Jobs in threads: each result reaches who waits for it, none is kept, none is begun too late."""
+"""Tests of the thread executor: each result reaches its caller and is not retained, and no job
+starts too late.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,8 @@ def four() -> Iterator[ThreadPool]:
 
 
 async def until(holds: Callable[[], bool]) -> None:
-    """It is about threads, which no event of the loop's tells of."""
+    """Poll until `holds()` is true, because the event loop has no event for the state of a
+    thread."""
     deadline = time.monotonic() + SECONDS
     while not holds():
         assert time.monotonic() < deadline

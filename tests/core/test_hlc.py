@@ -1,4 +1,4 @@
-"""Stamps follow the clock and never go back."""
+"""Tests that timestamps follow the wall clock and never decrease."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""No node reads by its lease what a write has replaced, once that is acknowledged.
+"""Tests that no node reads a stale value under its lease once a write is acknowledged.
 
-A model of some nodes with clocks of their own rate, calls that take any time or get lost, nodes
-that restart and nodes that are cut off, by a random schedule; and the model without each of the
-rules, to see that it would notice.
+The model runs a random schedule with drifting clocks, delayed and lost calls, restarts and
+partitions. It is also run with each rule omitted in turn, to show that it would detect the
+omission.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ END_US = 30_000_000
 
 @dataclass
 class Node:
-    """One node. Its clock began anywhere and runs at its own rate."""
+    """A node whose clock has an arbitrary offset and its own rate."""
 
     number: int
     rate: float
     offset: float
     knows: bool = False
-    """Whether it has applied the write."""
+    """Whether the node has applied the write."""
     grants: Grants[int] = field(init=False)
     lease: Lease[int] = field(init=False)
 
@@ -58,11 +58,11 @@ class Node:
 
 
 class Stale(AssertionError):
-    """A node reads what the acknowledged write has replaced."""
+    """A node could read a value that the acknowledged write has replaced."""
 
 
 class World:
-    """One write, by a writer that has a clock of its own and may be one of the nodes."""
+    """A simulation of one write. The writer has its own clock and may be one of the nodes."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -83,7 +83,7 @@ class World:
         numbers = [*everybody, self.writer.number]
         pairs = [{one, other} for one in numbers for other in numbers if one < other]
         self.cuts = [pair for pair in pairs if self.random.random() < 0.25]
-        """Between them nothing ever passes."""
+        """Pairs of nodes between which all messages are lost."""
         self.delay = self.random.choice((1e4, 3e5, 5e6))
 
     def rate(self) -> float:
@@ -94,13 +94,13 @@ class World:
         heapq.heappush(self._events, (self.now + after, self._count, event))
 
     def send(self, one: Node, other: Node, event: Callable[[], None]) -> None:
-        """A message: it takes any time, or is lost."""
+        """Send a message, which is delayed by a random time or lost."""
         cut = {one.number, other.number} in self.cuts
         if not cut and self.random.random() >= self.lost:
             self.later(self.random.random() * self.delay, event)
 
     def run(self) -> None:
-        """Nodes restart, if at all, about when the write is made: that is what matters."""
+        """Run the schedule. Restarts happen around the time of the write, when they matter most."""
         write_at = self.random.uniform(5e6, END_US / 2)
         self.later(write_at, self.write)
         for node in self.nodes:
@@ -112,7 +112,7 @@ class World:
             event()
             self.check()
 
-    # --- what happens
+    # --- events
 
     def renew(self, node: Node) -> None:
         asked, boot = node.clock(self.now), self.boots[node.number]
@@ -138,7 +138,8 @@ class World:
         node.boot(self.now)
 
     def write(self) -> None:
-        """A write quorum applies it, each when the message arrives; others may, or never."""
+        """Apply the write on a write quorum as its messages arrive. Other nodes may never get
+        it."""
         ((everybody, needed),) = self.writers
         order = self.random.sample(everybody, len(everybody))
         applied = [self.random.random() * self.delay for _ in range(needed)]
@@ -175,7 +176,7 @@ class World:
         elif self.acknowledged is None:
             self.later(left / self.writer.rate, self.wait)
 
-    # --- what must hold
+    # --- invariants
 
     def check(self) -> None:
         if self.acknowledged is None:

@@ -1,4 +1,4 @@
-"""Counting: right sums, right buckets, and no more label sets than agreed."""
+"""Tests of metrics: counter sums, histogram buckets, and the limit on label sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One acceptor, one proposer, step by step."""
+"""Step-by-step tests of one Paxos acceptor and one proposer."""
 
 from __future__ import annotations
 

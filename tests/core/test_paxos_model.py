@@ -1,6 +1,7 @@
-"""The rules of deciding by ballot, on many random schedules; and without each rule in turn.
+"""Runs the Paxos model on many random schedules, and again with each rule omitted in turn.
 
-BALLOT_SEEDS=100000 runs more; BALLOT_SEED=N runs one, mixed and frozen, and prints what happened.
+BALLOT_SEEDS=100000 runs more seeds. BALLOT_SEED=N runs one seed, both with mixed faults and with a
+frozen replica, and prints its history.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ CAUGHT_BY = {
     "a replacement need not be above what it replaces": 28913,
     "a refused proposal stays": 14205,
 }
-"""Where a rule's absence shows late: a seed that shows it."""
+"""For each mutant that few seeds detect, a seed that detects it."""
 
 
 @pytest.mark.skipif(ONE is not None, reason="one seed is asked for")

@@ -1,4 +1,4 @@
-"""Quorum sizes and the verdict on replies, checked by enumeration."""
+"""Exhaustive tests of quorum sizes and of the result that a set of responses gives."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What was acknowledged is still there, whatever happened to the process."""
+"""Tests that acknowledged writes survive any failure of the process."""

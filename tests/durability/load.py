@@ -1,7 +1,8 @@
-"""A mixed load that remembers what the server owes it.
+"""A mixed workload that tracks which states the server may return for each key.
 
-Each writer owns its keys, so that what a key may hold is known exactly: its last acknowledged
-state or, while an operation on it was never answered, the state that operation was to make.
+Each key has a single writer, so its valid states are known exactly. A key holds its last
+acknowledged state or, if an operation on it got no response, the state that this operation would
+produce.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SIZES = (0, 90, 2500, 3073, 60_000, 1_200_000)
 
 @dataclass
 class Owed:
-    """What a key may hold: digests of content, or ABSENT."""
+    """The valid states of a key: content digests, or ABSENT."""
 
     states: set[str] = field(default_factory=lambda: {ABSENT})
 
@@ -34,7 +35,7 @@ def digest(body: bytes) -> str:
 
 
 class Writer(threading.Thread):
-    """Works on its own keys until told to stop or until the server is gone."""
+    """A thread that writes its own keys until it is stopped or the server dies."""
 
     def __init__(self, name: str, client: Client, bucket: str, owed: dict[str, Owed]) -> None:
         super().__init__(name=name)
@@ -43,7 +44,7 @@ class Writer(threading.Thread):
         self.random = random.Random(name)
         self.acknowledged = 0
         self.refused: Reply | None = None
-        """An answer that a healthy server never gives."""
+        """An error response, which a healthy server never sends."""
 
     def run(self) -> None:
         keys = sorted(self.owed)
@@ -51,7 +52,7 @@ class Writer(threading.Thread):
             while not self.stopping.is_set():
                 self._step(self.random.choice(keys))
         except (OSError, http.client.HTTPException):
-            pass  # killed: what was in flight stays owed both ways
+            pass  # killed: both outcomes of the operation in flight remain valid
         finally:
             self.client.close()
 
@@ -67,7 +68,7 @@ class Writer(threading.Thread):
             self._change(key, digest(body), lambda: [self._call("PUT", key, body=body)])
 
     def _change(self, key: str, state: str, act: Callable[[], list[Reply]]) -> None:
-        """Owe both states while the operation runs, one once it is acknowledged."""
+        """Allow the old and the new state during the operation, and only the new one after it."""
         self.owed[key].states.add(state)
         for reply in act():
             if reply.status not in (200, 204):
@@ -101,7 +102,10 @@ class Writer(threading.Thread):
 
 
 def settle(client: Client, bucket: str, owed: dict[str, Owed]) -> list[str]:
-    """Read every key; what it holds becomes what is owed. Returns what is wrong, in words."""
+    """Read every key and return a message for each violation.
+
+    The state that was read becomes the key's only valid state.
+    """
     wrong = []
     for key, debt in owed.items():
         reply = client.call("GET", bucket, key)
@@ -119,7 +123,7 @@ def settle(client: Client, bucket: str, owed: dict[str, Owed]) -> list[str]:
 
 
 def listed(client: Client, bucket: str) -> list[str]:
-    """All keys, page by page."""
+    """Return all keys of the bucket, following pagination."""
     keys: list[str] = []
     query = "list-type=2&max-keys=100"
     while True:

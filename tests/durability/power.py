@@ -1,9 +1,9 @@
-"""A disk with ext4 on it whose power can be cut: what the kernel still held is lost, as in a home.
+"""An ext4 disk with simulated power failures, which lose whatever the kernel had not yet written.
 
-The file system is shut down by its own means (`EXT4_IOC_SHUTDOWN`, which the kernel's developers
-test crashes with). Mounted again, it replays its journal. Only this test sees the disk: a program
-that somebody starts meanwhile with mounts of its own, as `ip netns exec` does, would get this one
-too, and hold the disk as it was.
+The file system is shut down with `EXT4_IOC_SHUTDOWN`, which kernel developers use for crash
+testing. It replays its journal when it is mounted again. The mount is private to the test.
+Otherwise a program started meanwhile in its own mount namespace, such as `ip netns exec`, would
+inherit the mount and keep the disk in its old state.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ CLONE_NEWNS: Final = 0x20000
 
 
 class Disk:
-    """Mounted at `directory`, but for the moment of a power cut."""
+    """A disk image that is mounted at `directory`, except during a power failure."""
 
     def __init__(self, file: Path, directory: Path) -> None:
         self.file, self.directory = file, directory
@@ -43,7 +43,7 @@ class Disk:
         subprocess.run(["umount", str(self.directory)], check=True)
 
     def cut_power(self) -> None:
-        """Everything that was not on the disk yet is gone."""
+        """Shut the file system down, discarding everything that has not reached the disk."""
         opened = os.open(self.directory, os.O_RDONLY)
         try:
             fcntl.ioctl(opened, SHUTDOWN, WITHOUT_FLUSH)
@@ -51,14 +51,17 @@ class Disk:
             os.close(opened)
 
     def restore_power(self) -> None:
-        """Nobody may use the disk's files at this time."""
+        """Remount the disk. No process may be using its files."""
         self.unmount()
         assert self.mount(), "the disk can't be mounted again"
 
 
 @contextlib.contextmanager
 def own_mounts() -> Iterator[None]:
-    """What this thread and its children mount, nobody else sees. Python 3.12 has it in `os`."""
+    """Give this thread and its children a private mount namespace.
+
+    Uses ctypes, because `os.unshare` and `os.setns` require Python 3.12.
+    """
     system = ctypes.CDLL(None, use_errno=True)
 
     def call(done: int) -> None:
@@ -81,7 +84,7 @@ def own_mounts() -> Iterator[None]:
 
 @contextlib.contextmanager
 def disk(file: Path, directory: Path, mib: int) -> Iterator[Disk]:
-    """A new disk of `mib` MiB. Where mounting it needs more rights, skip the test."""
+    """Create and mount a disk of `mib` MiB. Skip the test if mounting is not permitted."""
     if os.geteuid() != 0:
         pytest.skip("a disk can be mounted by root alone")
     directory.mkdir()
@@ -100,7 +103,7 @@ def disk(file: Path, directory: Path, mib: int) -> Iterator[Disk]:
 
 
 def cut_power(node: NodeProcess, disk: Disk) -> None:
-    """The node stands still when the disk does, so that nothing is answered after it."""
+    """Cut the power. The node is suspended first, so that it acknowledges nothing afterwards."""
     assert node.process is not None
     for process in family(node.process.pid):
         os.kill(process, signal.SIGSTOP)

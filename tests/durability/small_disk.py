@@ -1,4 +1,4 @@
-"""A file system of a few megabytes, in memory, for the tests that fill a disk."""
+"""An in-memory file system of a few megabytes, for tests that fill a disk."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PAGE = 4096
 
 @contextlib.contextmanager
 def small_disk(directory: Path, mib: int) -> Iterator[Path]:
-    """Mount a disk of `mib` MiB at `directory`. Where that needs more rights, skip the test."""
+    """Mount a disk of `mib` MiB at `directory`. Skip the test if mounting is not permitted."""
     directory.mkdir()
     options = f"size={mib}m,mode=0700"
     mount = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(directory)]
@@ -33,7 +33,7 @@ def free_bytes(directory: Path) -> int:
 
 
 def fill_up(path: Path) -> None:
-    """Write a file until there is no room left for another byte."""
+    """Append to a file until the disk is completely full."""
     with path.open("ab", buffering=0) as file, contextlib.suppress(OSError):
         while file.write(bytes(PAGE)):
             pass

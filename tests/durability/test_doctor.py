@@ -1,5 +1,8 @@
-"""`doctor` on real nodes: sound after any kill, and of a hurt one it says what is lost, mends what
-can be mended, and the node serves the rest."""
+"""Tests `doctor` on real nodes.
+
+A killed node must be reported as healthy. For a damaged node, `doctor` must report what is lost and
+repair what it can, and the node must then serve the remaining data.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
 
 
 def doctor(node: NodeProcess, *words: str) -> tuple[int, str]:
-    """Its exit code and all that it says."""
+    """Run `doctor` and return its exit code and combined output."""
     command = [*node._command(), "doctor", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     return done.returncode, done.stdout + done.stderr
@@ -65,7 +68,7 @@ def flipped(path: Path, place: int) -> None:
 
 
 def served(node: NodeProcess, key: Key) -> dict[str, bytes]:
-    """The small objects that the node serves."""
+    """Start the node and return the small objects that it serves."""
     node.start()
     client = connect(node, key)
     replies = {name: client.call("GET", BUCKET, name) for name in SMALL}
@@ -120,7 +123,7 @@ def test_a_hurt_node_serves_what_is_left(node: NodeProcess) -> None:
     left = served(node, key)
     assert left == {name: body for name, body in SMALL.items() if name != "small-30"}
 
-    # A node that is killed may leave segments that count for nothing.
+    # A killed node may leave SSTables that are not in the manifest.
     live = decode_manifest((metalog / "manifest").read_bytes()).sstables
     segment = metalog / f"segment-{max(live, key=lambda entry: entry.size).number:016x}"
     flipped(segment, segment.stat().st_size // 3)

@@ -1,5 +1,8 @@
-"""Random rot in the files of a real node: the doctor never fails, what it repairs is whole for it
-afterwards, and the store opens."""
+"""Tests random bit rot in the files of a real node.
+
+The doctor must never crash, must find no metadata damage after its own repair, and the store must
+then open.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ METADATA_CHECKS = {"log", "segment", "manifest", "counter", "row"}
 
 @pytest.fixture(scope="module")
 def hurt_by_nobody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The directory of a node that was killed and then repaired, so that it has segments too."""
+    """Provide the directory of a node that was killed and repaired, so that it has SSTables."""
     node = NodeProcess(tmp_path_factory.mktemp("node"))
     try:
         key = begun(node)
@@ -74,7 +77,7 @@ async def test_rot_anywhere_is_survived(hurt_by_nobody: Path, tmp_path: Path, se
     for path in chance.sample(used, 3):
         with path.open("r+b") as file:
             for _ in range(chance.choice((1, 40))):
-                # The start of a log file is what is used of it here.
+                # Only the start of a WAL file is in use here.
                 place = chance.randrange(min(path.stat().st_size, 120_000))
                 file.seek(place)
                 (byte,) = file.read(1)

@@ -1,5 +1,8 @@
-"""A disk that is full, over HTTP: writes are refused with words that help, all else goes on, and
-with room there are writes again. Nothing acknowledged is lost, nothing refused is left behind."""
+"""Tests a node with a full disk over HTTP.
+
+Writes are rejected with a helpful message, everything else keeps working, and writes resume when
+space is freed. No acknowledged write is lost, and no rejected write leaves data behind.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +24,14 @@ from tests.sigv4 import Client, Reply, Signer
 
 BUCKET = "full"
 DISK_MIB = 128
-"""Four files of the log, some blocks, and bytes of others."""
+"""Enough for four WAL files, some blocks, and unrelated files."""
 MIB = 1 << 20
 BALLAST_BYTES = 32 * MIB
 SMALL_BYTES = 2900
-"""Goes into the log."""
+"""Small enough to be stored inline, in the WAL."""
 SMALL_MAX = 40_000
 RETRIES = 5000
-"""A page of the log each would be more than a file of it."""
+"""At one WAL page per retry, this many would fill more than one WAL file."""
 ROOM_SECONDS = 30
 CHANCE = random.Random(112)
 
@@ -69,7 +72,7 @@ def check_refused(reply: Reply) -> None:
 
 
 def put_until_refused(s3: Client, name: str, size: int) -> dict[str, bytes]:
-    """Objects until one is refused; those that were acknowledged."""
+    """Put objects until one is rejected, and return those that were acknowledged."""
     stored: dict[str, bytes] = {}
     for number in range(SMALL_MAX):
         content = CHANCE.randbytes(size)
@@ -82,7 +85,7 @@ def put_until_refused(s3: Client, name: str, size: int) -> dict[str, bytes]:
 
 
 def eventually(call: Callable[[], Reply]) -> None:
-    """That a request is granted before long; until then it is refused for want of room."""
+    """Assert that a request soon succeeds, and until then fails only for lack of space."""
     deadline = time.monotonic() + ROOM_SECONDS
     while (reply := call()).status != 200:
         check_refused(reply)
@@ -91,7 +94,7 @@ def eventually(call: Callable[[], Reply]) -> None:
 
 
 def check(s3: Client, stored: dict[str, bytes], objects_max: int = 300) -> None:
-    """That what was acknowledged is listed, and nothing else; that some of it can be read."""
+    """Assert that exactly the acknowledged objects are listed, and that a sample is readable."""
     assert listed(s3, BUCKET) == sorted(stored)
     for name in CHANCE.sample(sorted(stored), min(objects_max, len(stored))):
         reply = s3.call("GET", BUCKET, name)
@@ -99,7 +102,7 @@ def check(s3: Client, stored: dict[str, bytes], objects_max: int = 300) -> None:
 
 
 def delete(s3: Client, stored: dict[str, bytes], names: list[str]) -> None:
-    """Half of them one by one, half by DeleteObjects."""
+    """Delete half of the objects one by one, and the other half with DeleteObjects."""
     half = len(names) // 2
     for name in names[:half]:
         assert s3.call("DELETE", BUCKET, name).status == 204
@@ -127,7 +130,7 @@ def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
     part = f"partNumber={{}}&uploadId={upload}"
     assert s3.call("PUT", BUCKET, "mp", part.format(1), CHANCE.randbytes(MIB)).status == 200
 
-    # Blocks until there is no room, then bytes of others, then the log.
+    # Fill the disk with blocks, then with an unrelated file, and then fill the WAL.
     stored |= put_until_refused(s3, "big", MIB)
     assert len(stored) > 10
     ballast = node.directory / "ballast"
@@ -138,7 +141,7 @@ def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
         check_refused(put(s3, "refused/big", CHANCE.randbytes(3 * MIB)))
         check_refused(s3.call("PUT", BUCKET, "mp", part.format(2), CHANCE.randbytes(MIB)))
         check_refused(put(s3, "first/1", CHANCE.randbytes(MIB)))
-    # Clients that try again and again don't eat the room that deletions have.
+    # Clients that keep retrying must not use up the space that is reserved for deletions.
     for _ in range(RETRIES):
         check_refused(put(s3, "refused/again", b"x" * 4096))
     check(s3, stored)
@@ -157,7 +160,7 @@ def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
 
 @pytest.mark.timeout(600)
 def test_a_node_starts_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
-    """A power cut on a full disk: what was acknowledged is there, and can be deleted."""
+    """After a crash on a full disk, acknowledged objects still exist and can be deleted."""
     stored = put_until_refused(s3, "big", MIB)
     fill_up(node.directory / "ballast")
     stored |= put_until_refused(s3, "small", SMALL_BYTES)

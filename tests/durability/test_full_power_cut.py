@@ -1,10 +1,11 @@
-"""The power fails while a disk is full to the last byte and segments are being merged: the node
-comes back with all that was acknowledged, and files can be deleted.
+"""Tests a power failure during compaction on a completely full disk.
+
+The node must come back with every acknowledged object, and objects must be deletable. To use a
+larger disk, run:
 
     FULL_DISK_MIB=15000 pytest tests/durability/test_full_power_cut.py
 
-tries it with a disk of that size, in five minutes; the file system of this machine must
-have that room.
+This takes five minutes and needs that much free space on this machine's file system.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ from tests.sigv4 import Client
 DISK_MIB = int(os.environ.get("FULL_DISK_MIB", "400"))
 MIB = 1 << 20
 SMALL_BYTES = 2900
-"""Goes into the metadata."""
+"""Small enough to be stored inline, in the metadata."""
 BIG_BYTES = 8 * MIB
 BALLAST_BYTES = 150 * MIB
 LEFT_BYTES = 32 * MIB
-"""Enough for the rows that make a merge due, too little for the merge."""
+"""Enough space for the rows that trigger a compaction, but too little for the compaction."""
 DELETED = 200
 SAMPLE = 300
 CUTS = 3
@@ -47,7 +48,7 @@ def content(name: str, size: int) -> bytes:
 
 
 class Work:
-    """Requests by several callers until one is refused, none are left, or the node is gone."""
+    """Concurrent requests that continue until one is rejected, none are left, or the node dies."""
 
     def __init__(
         self, node: NodeProcess, key: Key, names: Iterable[str], act: Callable[[Client, str], bool]
@@ -68,7 +69,7 @@ class Work:
                     return
                 self.done.append(name)
         except (OSError, http.client.HTTPException):
-            pass  # the power failed: what was asked for may have happened
+            pass  # the power failed, so the request may or may not have been applied
         finally:
             client.close()
 
@@ -124,7 +125,7 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
     with disk(tmp_path / "disk.img", tmp_path / "disk", DISK_MIB) as power:
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
-        os.sync()  # the settings: an editor's work, not the node's
+        os.sync()  # the node does not write the config file, so sync it here
         try:
             key = begun(node, BUCKET)
             ballast = power.directory / "ballast"

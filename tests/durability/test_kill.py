@@ -1,5 +1,4 @@
-"""kill -9 in the middle of a mixed load, again and again: nothing acknowledged is lost, nothing
-deleted comes back."""
+"""Tests that repeated kill -9 under mixed load loses no acknowledged write or deletion."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ def connect(node: NodeProcess, key: Key) -> Client:
 
 
 def begun(node: NodeProcess, bucket: str = BUCKET) -> Key:
-    """Start a fresh node; the key of whoever writes into its bucket."""
+    """Start a fresh node with a bucket, and return a key that can write to it."""
     node.start()
     node.lay_out()
     key = node.create_key("writer")
@@ -69,7 +68,7 @@ def check(node: NodeProcess, key: Key, owed: dict[str, Owed]) -> None:
 def survive(
     node: NodeProcess, ends: int, end: Callable[[], None], seconds: tuple[float, float]
 ) -> None:
-    """Start a node, and `ends` times bring it to its end after some `seconds` of load."""
+    """Start a node, then `ends` times apply load for some `seconds`, call `end` and verify."""
     chance = random.Random(ends)
     key = begun(node)
     owed = [

@@ -1,4 +1,4 @@
-"""The checker itself: it must see what a node that loses or revives something would show."""
+"""Tests that the durability checker detects lost and resurrected objects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STORED = {"/b/kept": b"kept", "/b/revived": b"old", "/b/changed": b"other"}
 
 
 class Shelf(http.server.BaseHTTPRequestHandler):
-    """A server that holds STORED and breaks on one key."""
+    """A server that serves STORED and responds with 500 for one key."""
 
     def do_GET(self) -> None:
         body = STORED.get(self.path)
@@ -26,7 +26,7 @@ class Shelf(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body or b"")
 
     def log_message(self, *arguments: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 @pytest.fixture

@@ -1,5 +1,7 @@
-"""The power fails in the middle of a mixed load, again and again, on a real file system: nothing
-acknowledged is lost, nothing deleted comes back."""
+"""Tests repeated power failures under mixed load on a real file system.
+
+No acknowledged write may be lost, and no deleted object may come back.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ def test_twenty_power_cuts_lose_nothing_acknowledged(tmp_path: Path) -> None:
     with disk(tmp_path / "disk.img", tmp_path / "disk", DISK_MIB) as power:
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
-        os.sync()  # the settings: an editor's work, not the node's
+        os.sync()  # the node does not write the config file, so sync it here
         try:
             survive(node, 20, lambda: cut_power(node, power), (0.05, 1))
         finally:

@@ -1,1 +1,1 @@
-"""The console and the wizard in a real browser."""
+"""End-to-end tests of the console and the setup wizard in a real browser."""

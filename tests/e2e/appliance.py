@@ -1,4 +1,4 @@
-"""A box that nobody has configured, as a process over one directory."""
+"""Runs an unconfigured appliance as a process, with all of its files in one directory."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.e2e.browser import NAME, PASSWORD
 from tests.process import NodeProcess, free_ports
 
 START_SECONDS_MAX = 120
-"""On a machine that does much else."""
+"""Startup timeout, generous enough for a busy machine."""
 
 
 class Appliance(NodeProcess):
-    """It may be started, stopped and killed many times."""
+    """An appliance process that can be started, stopped and killed repeatedly."""
 
     program: tuple[str, ...] = (sys.executable, "-m", "garage_lite")
 
@@ -31,7 +31,7 @@ class Appliance(NodeProcess):
         self.console_port, self.s3_port, self.rpc_port, self.web_port = free_ports(4)
         self.admin_port = self.console_port
         self.caretaker = directory / "caretaker"
-        """Its socket, where a test opens one."""
+        """Socket path of the privileged service, for tests that start one."""
         self.config = directory / "state" / "garage.toml"
         self.log = directory / "log"
         self.process: subprocess.Popen[bytes] | None = None
@@ -41,7 +41,10 @@ class Appliance(NodeProcess):
         return f"http://{NAME}:{self.console_port}"
 
     def setup_code(self) -> str:
-        """As its owner finds it: in the file on the memory card, which comes after the console."""
+        """Read the setup code from the file on the memory card, as the owner would.
+
+        The file is written after the console starts, so this waits for it.
+        """
         deadline = time.monotonic() + START_SECONDS_MAX
         while not self.code_file.exists():
             assert time.monotonic() < deadline, self.log_tail()
@@ -50,7 +53,7 @@ class Appliance(NodeProcess):
         return line.split()[-1]
 
     def start(self) -> None:
-        """Start it and wait until its console answers."""
+        """Start the appliance and wait until its console responds."""
         assert self.process is None, "already running"
         words = [
             *(*self.program, "appliance"),
@@ -78,7 +81,7 @@ class Appliance(NodeProcess):
             time.sleep(0.05)
 
     def command(self, *words: str) -> str:
-        """What a command prints that needs no configuration."""
+        """Run a command that needs no configuration, and return its output."""
         done = subprocess.run(
             [*self.program, *words],
             capture_output=True,
@@ -93,7 +96,7 @@ class Appliance(NodeProcess):
         self.start()
 
     def _console_answers(self) -> bool:
-        """And it has said how it can be claimed."""
+        """Return whether the console responds to a request for its login page."""
         connection = http.client.HTTPConnection("127.0.0.1", self.console_port, timeout=5)
         with contextlib.closing(connection):
             try:
@@ -102,11 +105,14 @@ class Appliance(NodeProcess):
             except (OSError, http.client.HTTPException):
                 return False
 
-    # --- set up without a browser, for tests of what comes after
+    # --- setup without a browser, for tests of later steps
 
     def set_up(self, zone: str = "home", finish: bool = False, **cluster: str) -> None:
-        """Claim it with PASSWORD and let it store; `cluster`: fields of that step. `finish`: go
-        on to the end, with a bucket named "first"."""
+        """Claim the appliance with PASSWORD and run the wizard until the node can store data.
+
+        `cluster` holds the form fields of the cluster step. With `finish`, complete the wizard and
+        create a bucket named "first".
+        """
         code = self.setup_code()
         cookie = self._post("/setup/claim", "", code=code, password=PASSWORD)
         self._post("/setup/storage", cookie, place="other", folder=str(self.storage), share="50")

@@ -1,8 +1,9 @@
-"""Pages in Debian's Chromium, at the address that people use: `http://garage.local`.
+"""Opens pages in Debian's Chromium at the address that users see, `http://garage.local`.
 
-Loopback is a secure context to browsers, an ordinary name is not: cookies, clipboard and headers
-differ. So the name is mapped to loopback by the browser alone. A page fails its test by any error
-in the browser's console and by any request that leaves the node.
+Browsers treat loopback as a secure context but an ordinary host name as insecure, which changes
+cookies, clipboard access and headers. The tests therefore use the host name, which only the browser
+maps to loopback. A test fails on any error in the browser's console and on any request to a host
+other than the node.
 """
 
 from __future__ import annotations
@@ -28,19 +29,19 @@ from playwright.sync_api import (
 
 NAME: Final = "garage.local"
 PASSWORD: Final = "correct horse battery"
-"""Of every console in the tests."""
+"""The password of every console in the tests."""
 SECONDS_MAX: Final = 30
-"""For anything to appear: much more than a busy machine needs."""
+"""Timeout for anything to appear. It is much longer than a busy machine needs."""
 AXE: Final = Path(__file__).parent.parent / "clients/node/node_modules/axe-core/axe.min.js"
 _TRANSITIONS_END: Final = """() => Promise.allSettled(
   document.getAnimations().filter(one => one instanceof CSSTransition).map(one => one.finished))"""
 SCREENS: Final = os.environ.get("SCREENSHOTS")
-"""A directory for pictures of the pages, if somebody wants to look at them."""
+"""Optional directory in which to save screenshots of the pages."""
 WIDE: Final[ViewportSize] = {"width": 1280, "height": 900}
 NARROW: Final[ViewportSize] = {"width": 360, "height": 740}
 
 _ARGUMENTS: Final = (
-    "--no-sandbox",  # tests may run as root, which the sandbox refuses
+    "--no-sandbox",  # tests may run as root, which the sandbox does not allow
     "--disable-dev-shm-usage",
     "--disable-gpu",
     f"--host-resolver-rules=MAP {NAME} 127.0.0.1, MAP *.{NAME} 127.0.0.1, MAP * ~NOTFOUND,"
@@ -57,12 +58,12 @@ def launch(playwright: Playwright) -> Browser:
 
 
 class Watched:
-    """What went wrong in the pages of a context."""
+    """Collects the errors from the pages of a browser context."""
 
     def __init__(self, context: BrowserContext) -> None:
         self.errors: list[str] = []
         self.tolerated: list[str] = []
-        """Parts of messages that a test means to provoke."""
+        """Substrings of the error messages that a test provokes on purpose."""
         context.on("console", self._heard)
         context.on("weberror", lambda error: self.errors.append(str(error.error)))
         context.on("request", self._asked)
@@ -84,7 +85,7 @@ class Watched:
 
 @contextmanager
 def opened(browser: Browser, **options: Any) -> Iterator[tuple[Page, Watched]]:
-    """A page in a context of its own: nobody is logged in there. `options` are Playwright's."""
+    """Open a page in a new context that is not logged in. `options` are passed to Playwright."""
     settings = {"viewport": WIDE, "locale": "en-GB", **options}
     context = browser.new_context(**settings)
     context.set_default_timeout(SECONDS_MAX * 1000)
@@ -97,16 +98,16 @@ def opened(browser: Browser, **options: Any) -> Iterator[tuple[Page, Watched]]:
 
 
 def picture(page: Page, name: str) -> None:
-    """Keep how the page looks, where pictures are wanted."""
+    """Save a screenshot of the page if SCREENSHOTS is set."""
     if SCREENS is not None:
         Path(SCREENS).mkdir(parents=True, exist_ok=True)
         page.screenshot(path=f"{SCREENS}/{name}.png", full_page=True)
 
 
 def check_accessible(page: Page) -> None:
-    """No violation that axe knows of."""
+    """Assert that axe finds no accessibility violation."""
     page.evaluate(AXE.read_text())
-    # A colour on its way from one scheme to the other has a contrast that nobody gets to read.
+    # Wait for transitions between color schemes, whose intermediate contrast is irrelevant.
     page.evaluate(_TRANSITIONS_END)
     found = page.evaluate("async () => (await axe.run()).violations")
     told = [
@@ -118,6 +119,6 @@ def check_accessible(page: Page) -> None:
 
 
 def check_fits(page: Page) -> None:
-    """Nothing makes the page scroll sideways."""
+    """Assert that the page does not scroll horizontally."""
     wide = page.evaluate("document.documentElement.scrollWidth - window.innerWidth")
     assert wide <= 0, f"{wide} px too wide"

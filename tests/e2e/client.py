@@ -1,4 +1,4 @@
-"""The console's own endpoints, called as its pages do, without a browser."""
+"""A client that calls the console's endpoints as its pages do, without a browser."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.e2e.conftest import ConsoleNode
 class Answer(NamedTuple):
     status: int
     headers: dict[str, str]
-    """By lower-case name."""
+    """Keyed by lower-case name."""
     body: bytes
 
     @property
@@ -23,7 +23,7 @@ class Answer(NamedTuple):
 
 
 class Client:
-    """Somebody who is logged in."""
+    """A console client with a logged-in session."""
 
     def __init__(self, node: ConsoleNode) -> None:
         self._node = node
@@ -49,13 +49,13 @@ class Client:
             return Answer(found.status, told, found.read())
 
     def ask(self, method: str, path: str, value: Any = None, **query: str) -> Any:
-        """JSON out, JSON in; AssertionError where it is refused."""
+        """Send JSON and return the JSON response. Asserts that the status is 200."""
         body = None if value is None else json.dumps(value).encode()
         answer = self.call(method, path, body, **query)
         assert answer.status == 200, answer
         return answer.json
 
     def bucket(self, name: str) -> str:
-        """A new bucket; where its objects are."""
+        """Create a bucket and return the API path of its objects."""
         made = self.ask("POST", "/v2/CreateBucket", {"globalAlias": name})
         return f"/api/objects/{made['id']}"

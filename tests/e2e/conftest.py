@@ -1,4 +1,4 @@
-"""A browser and a claimed node for each module, and a page that is logged in."""
+"""Fixtures: a browser and a claimed node for each module, and a logged-in page."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TEST_SECONDS_MAX = 300
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A browser and a node or two, on a machine that does much else: give each test its time."""
+    """Extend the timeout of these tests, which run a browser and nodes on a busy machine."""
     here = Path(__file__).parent
     for item in items:
         if here in item.path.parents:
@@ -34,10 +34,10 @@ class ConsoleNode(NodeProcess):
         return f"http://{NAME}:{self.admin_port}"
 
     web_port = 0
-    """Of its websites, where a test opens them."""
+    """Port of the website listener, for tests that enable it."""
 
     def show_page(self, bucket: str, html: bytes) -> None:
-        """A website of one page."""
+        """Create a bucket that serves `html` as a single-page website."""
         key = self.create_key(bucket)
         with closing(boto_client(Site(self.endpoint, key))) as s3:
             s3.create_bucket(Bucket=bucket)
@@ -45,7 +45,7 @@ class ConsoleNode(NodeProcess):
         self.cli("bucket", "website", "--allow", bucket)
 
     def ask(self, path: str, headers: dict[str, str]) -> tuple[int, str]:
-        """Status and text of a GET."""
+        """Send a GET and return the status and text of the response."""
         connection = http.client.HTTPConnection("127.0.0.1", self.admin_port, timeout=60)
         with closing(connection):
             connection.request("GET", path, headers=headers)
@@ -56,7 +56,7 @@ class ConsoleNode(NodeProcess):
         return (self.directory / "meta" / "setup-code").read_text().strip()
 
     def claim(self) -> str:
-        """Set the first password; what the session's cookie holds."""
+        """Set the initial password and return the value of the session cookie."""
         return self._log_in("/setup/claim", code=self.setup_code(), password=PASSWORD)
 
     def log_in(self) -> str:
@@ -80,8 +80,11 @@ class ConsoleNode(NodeProcess):
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
-    """Playwright keeps an event loop running while it is open: tests of other modules that have
-    their own could not run beside it."""
+    """Provide a browser for one module.
+
+    Playwright keeps an event loop running while it is open, which would conflict with the event
+    loops of tests in other modules.
+    """
     need("chromium")
     with sync_playwright() as playwright:
         found = launch(playwright)
@@ -91,7 +94,7 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
-    """Running, with a layout, and claimed with PASSWORD."""
+    """Provide a running node that has a layout and is claimed with PASSWORD."""
     directory: Path = tmp_path_factory.mktemp("node")
     found = ConsoleNode(directory)
     found.start()
@@ -106,7 +109,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
 
 @pytest.fixture
 def watched(browser: Browser, node: ConsoleNode) -> Iterator[tuple[Page, Watched]]:
-    """A page that is logged in to the node, and what went wrong there."""
+    """Provide a page that is logged in to the node, and its error collector."""
     with opened(browser) as (page, seen):
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
         yield page, seen
@@ -114,5 +117,5 @@ def watched(browser: Browser, node: ConsoleNode) -> Iterator[tuple[Page, Watched
 
 @pytest.fixture
 def page(watched: tuple[Page, Watched]) -> Page:
-    """A page that is logged in to the node; go to `node.url`."""
+    """Provide a page that is logged in to the node. The test must navigate to `node.url`."""
     return watched[0]

@@ -1,4 +1,4 @@
-"""What a hostile page or a website of the node itself tries on somebody who is logged in."""
+"""Tests attacks on a logged-in user by a hostile page, or by a website on the node itself."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async (console) => {
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
-    """With a website on the next port, under the console's own name."""
+    """Provide a node that serves a website on another port, under the console's domain."""
     directory: Path = tmp_path_factory.mktemp("node")
     found = ConsoleNode(directory)
     (found.web_port,) = free_ports(1)
@@ -73,7 +73,7 @@ def test_a_website_on_the_next_port_reaches_nothing(
 def test_no_page_frames_the_console(watched: tuple[Page, Watched], node: ConsoleNode) -> None:
     page, seen = watched
     refusals = ("frame-ancestors", "X-Frame-Options", "ERR_BLOCKED_BY_RESPONSE")
-    seen.tolerated = [*refusals, "/favicon.ico"]  # the website has none
+    seen.tolerated = [*refusals, "/favicon.ico"]  # the website has no favicon
     page.goto(f"http://kittens.{NAME}:{node.web_port}/")
     page.evaluate(
         """async (url) => {
@@ -107,14 +107,14 @@ def test_a_planted_session_is_not_taken_up(browser: Browser, node: ConsoleNode) 
 
 
 def test_a_foreign_name_for_this_machine_gets_nothing(node: ConsoleNode, page: Page) -> None:
-    """As after DNS rebinding: the browser sends the foreign name with the request."""
+    """Simulates DNS rebinding, after which the browser sends the attacker's host name."""
     cookies = {"Cookie": f"gl_s={node.log_in()}", "Host": "evil.example"}
     status, text = node.ask("/v2/ListKeys", cookies)
     assert status == 421 and "name" not in text.partition("{")[2]
 
 
 def test_passwords_are_not_to_be_guessed(browser: Browser, node: ConsoleNode) -> None:
-    """The node starts anew after it: other tests log in."""
+    """The test restarts the node afterwards, so that other tests can log in."""
     with opened(browser) as (page, watched):
         watched.tolerated = ["403 (Forbidden)", "429 (Too Many Requests)"]
         page.goto(f"{node.url}/login")

@@ -1,4 +1,4 @@
-"""Changes made in the console are on record there."""
+"""Tests that changes made in the console appear in its audit log."""
 
 from __future__ import annotations
 

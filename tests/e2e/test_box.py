@@ -1,4 +1,4 @@
-"""The machine below the node, cared for in the console: it is simulated, its caretaker is not."""
+"""Tests host administration in the console, with a simulated host and a real privileged service."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from tests.privileged.host import SimBox, Twin
 
 
 class SetUp(Appliance, ConsoleNode):
-    """It can be logged in to."""
+    """An appliance that supports logging in to its console."""
 
 
 @pytest.fixture
 def machine() -> SimBox:
-    """A Raspberry Pi that no time server has told the time."""
+    """Simulate a Raspberry Pi whose clock has not been set by a time server."""
     return SimBox()
 
 
@@ -48,7 +48,7 @@ def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox)
         expect(own.get_by_text("No time server has set it")).to_be_visible()
         own.scroll_into_view_if_needed()
         picture(page, "settings-box")
-        machine.synchronised = True  # the network came a moment earlier
+        machine.synchronised = True  # the network came up a moment before the click
         watched.tolerated = ["400 (Bad Request)"]
         own.get_by_role("button", name="Set the clock").click()
         expect(page.get_by_text("Time servers keep this clock right already.")).to_be_visible()
@@ -85,7 +85,7 @@ def test_its_owner_needs_no_shell(browser: Browser, box: SetUp, machine: SimBox)
 
 
 def test_where_nobody_is_root(browser: Browser, node: ConsoleNode) -> None:
-    """The clock is shown, and what can't be done is not offered."""
+    """Without a privileged service, the clock is shown but no actions are offered."""
     with opened(browser) as (page, _):
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
         page.goto(f"{node.url}/#/settings")

@@ -1,4 +1,4 @@
-"""Looking after a cluster in the console: recovery kits, alerts, invitations, advice."""
+"""Tests cluster maintenance in the console: recovery kits, alerts, invitations and remedies."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
 
 @pytest.fixture
 def receiver() -> Iterator[tuple[str, list[bytes]]]:
-    """A web address, and what it was sent."""
+    """Provide a webhook URL and the list of request bodies that it receives."""
     got: list[bytes] = []
 
     class Handler(BaseHTTPRequestHandler):
@@ -54,7 +54,7 @@ def receiver() -> Iterator[tuple[str, list[bytes]]]:
             self.end_headers()
 
         def log_message(self, format: str, *args: object) -> None:
-            """Nothing to say."""
+            """Suppress request logging."""
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -89,7 +89,7 @@ def test_an_invitation_is_made_and_taken_back(
 
 
 def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Client) -> None:
-    """With a trouble that this node does not have; what carries the advice out is real."""
+    """The reported problem is mocked, but the API calls that apply its remedy are real."""
     own = client.ask("GET", "/v2/GetClusterStatus")["nodes"][0]["id"]
     role = {"id": own, "zone": "cellar", "capacity": 10**11, "tags": []}
     actions = [
@@ -149,7 +149,7 @@ def test_who_is_off_is_told_also_when_too_few_are_on(
 
 
 def test_a_dead_node_is_taken_off_the_list(page: Page, node: ConsoleNode, client: Client) -> None:
-    """Once it has no role any more."""
+    """A dead node can be removed once it no longer has a role."""
     status = client.ask("GET", "/v2/GetClusterStatus")
     dead = "ab" * 32
     gone = {"id": dead, "hostname": "old-pi", "isUp": False, "draining": False, "role": None}

@@ -1,4 +1,4 @@
-"""A box that nobody has claimed, on a network with people who should not have it."""
+"""Tests an unclaimed appliance on a network with people who must not be able to claim it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.e2e.browser import PASSWORD, opened, picture
 
 @pytest.fixture
 def box(tmp_path: Path) -> Iterator[Appliance]:
-    """Unclaimed."""
+    """Provide a running, unclaimed appliance."""
     found = Appliance(tmp_path)
     (found.card / "garage-lite.toml").write_text('setup_code = "4hj8 2wxy"\n')
     found.start()
@@ -31,7 +31,10 @@ def box(tmp_path: Path) -> Iterator[Appliance]:
 def answer(
     box: Appliance, method: str, path: str, body: str = "", **headers: str
 ) -> tuple[int, str]:
-    """Status and text; `headers` with "_" for "-", beside those that a browser sends."""
+    """Send a request with a browser's headers, and return the response status and text.
+
+    `headers` adds or overrides headers, with "_" in place of "-".
+    """
     connection = http.client.HTTPConnection("127.0.0.1", box.console_port, timeout=60)
     sent = {
         "Host": f"garage.local:{box.console_port}",

@@ -1,4 +1,4 @@
-"""Every page of the console: seen, used, by keyboard, and with hostile names on it."""
+"""Tests every console page: its appearance, its functions, keyboard use, and hostile names."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ HOSTILE = [
 FILES_BYTES = 60_000
 
 pytestmark = pytest.mark.timeout(600)
-"""The first test of a file starts a node and a browser; a busy machine takes its time."""
+"""The first test of a file starts a node and a browser, which is slow on a busy machine."""
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def client(node: ConsoleNode) -> Client:
 
 @pytest.fixture(scope="module")
 def bucket(client: Client) -> str:
-    """The id of a bucket in which, and around which, everything has a hostile name."""
+    """Create a bucket whose objects and access keys have hostile names, and return its id."""
     at = client.bucket("hostile")
     found = at.rpartition("/")[2]
     for name in HOSTILE:
@@ -46,7 +46,7 @@ def bucket(client: Client) -> str:
 
 @pytest.fixture(scope="module", autouse=True)
 def staged(client: Client, bucket: str) -> None:
-    """A change of the layout that is waiting, with hostile words too."""
+    """Stage a layout change with a hostile zone name and tag."""
     node = client.ask("GET", "/v2/GetClusterStatus")["nodes"][0]["id"]
     role = {
         "id": node,
@@ -65,7 +65,7 @@ ROUTES = [
 
 
 def settled(page: Page) -> None:
-    """Until the page has all it asked for."""
+    """Wait until the page has finished loading its data."""
     expect(page.locator("h1")).to_be_visible()
     expect(page.locator(".spinner")).to_have_count(0)
 
@@ -81,7 +81,7 @@ def test_pages_are_for_everybody(
 
 
 def check_everywhere(page: Page, name: str) -> None:
-    """Wide and narrow, light and dark: nothing sticks out, and axe finds nothing."""
+    """Check for overflow and axe violations in wide and narrow viewports, light and dark."""
     settled(page)
     page.evaluate(AXE.read_text())
     for size, width in ((WIDE, "wide"), (NARROW, "narrow")):

@@ -1,4 +1,4 @@
-"""A person chooses a whole disk in the wizard: the box is simulated, its caretaker is not."""
+"""Tests choosing a disk in the wizard, with a simulated host and a real privileged service."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FAILING = {"smart_status": {"passed": False}, "temperature": {"current": 58}}
 
 @pytest.fixture
 def machine() -> SimBox:
-    """A Raspberry Pi with a new disk, one full of photos, one that dies, and a card reader."""
+    """Simulate a Raspberry Pi with a new disk, a photo disk, a failing disk and a card reader."""
     return SimBox(
         SimDisk("mmcblk0", 32 * 10**9, "SC32G", tran="mmc", file_system="ext4", mounted="/"),
         SimDisk("sda", 4 * 10**12, "Samsung T7", "S1", smart=HEALTHY),

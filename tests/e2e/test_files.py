@@ -1,4 +1,4 @@
-"""The file browser as a person uses it: folders dropped in, uploads that outlive a dead node."""
+"""Tests the file browser as people use it, including folder uploads and uploads across a crash."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MIB = 1 << 20
 FILM_BYTES = 1 << 30
 NODE_KIB_MAX = 128 * 1024
 GONE = ["ERR_FAILED", "ERR_CONNECTION", "ERR_EMPTY_RESPONSE", "ERR_SOCKET", "503 (Service"]
-"""What a browser says of requests to a node that was killed."""
+"""The browser's error messages for requests to a node that was killed."""
 
 _DROP = """([names]) => {
   const transfer = new DataTransfer();
@@ -38,7 +38,7 @@ _COUNT_DATES = """() => {
 }"""
 
 pytestmark = pytest.mark.timeout(600)
-"""The first test of a file starts a node and a browser; a busy machine takes its time."""
+"""The first test of a file starts a node and a browser, which is slow on a busy machine."""
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def test_a_search_right_after_an_upload_stands(
     page.get_by_test_id("files").set_input_files([tmp_path / "apple", tmp_path / "pear"])
     expect(page.get_by_text("2 files uploaded")).to_be_visible()
     page.get_by_role("searchbox").fill("a")
-    page.wait_for_timeout(1000)  # until the upload has had the list drawn anew
+    page.wait_for_timeout(1000)  # wait until the upload has triggered a redraw of the list
     expect(page.get_by_role("button", name="apple")).to_be_visible()
     expect(page.get_by_role("button", name="pear")).to_have_count(0)
 
@@ -83,7 +83,7 @@ def test_a_folder_comes_in_and_out(
     expect(page.get_by_role("button", name="11.txt")).to_be_visible()
     picture(page, "files")
     page.set_viewport_size(NARROW)
-    page.get_by_role("button", name="11.txt").click()  # the last one, above what tells of uploads
+    page.get_by_role("button", name="11.txt").click()  # the last row, just above the upload panel
     expect(page.get_by_text("picture 11")).to_be_visible()
     page.keyboard.press("Escape")
     page.set_viewport_size(WIDE)
@@ -117,7 +117,7 @@ def test_dropped_files_ask_before_they_replace(
 
 
 class Held:
-    """Keeps the upload of one part from arriving, and sees which parts were sent."""
+    """Holds back the upload of one part, and records which parts were sent."""
 
     def __init__(self, page: Page, number: int) -> None:
         self.routes: list[Route] = []
@@ -151,7 +151,7 @@ def film(tmp_path: Path) -> Path:
 
 
 def wait_for_parts(page: Page) -> None:
-    """Until all but the held part of `film` have arrived."""
+    """Wait until all parts of `film` except the held one have arrived."""
     expect(page.get_by_role("region", name="Uploads")).to_contain_text("9.44 MB")
 
 
@@ -241,7 +241,7 @@ def test_a_list_is_not_drawn_again_at_each_step_of_an_upload(
     client.call("PUT", f"{at}/content", b"old", key="there.txt")
     open_bucket(page, node, at)
     expect(page.get_by_role("button", name="there.txt")).to_be_visible()
-    page.route("**/v2/GetBucketInfo*", lambda route: None)  # its answer is a reason to draw
+    page.route("**/v2/GetBucketInfo*", lambda route: None)  # its response would cause a redraw
     page.evaluate(_COUNT_DATES)
     Held(page, 2)
     page.get_by_test_id("files").set_input_files(film)
@@ -259,7 +259,7 @@ def test_a_long_list_stays_open_when_one_file_goes(
     open_bucket(page, node, at)
     page.get_by_role("button", name="Show more").click()
     page.get_by_role("button", name="199.txt").click()
-    for _ in range(2):  # and once more to confirm it
+    for _ in range(2):  # the second click confirms
         page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_text("200 files")).to_be_visible()
     expect(page.get_by_role("button", name="199.txt")).to_have_count(0)

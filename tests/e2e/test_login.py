@@ -1,4 +1,4 @@
-"""Logging in at the console's door, and out again."""
+"""Tests for logging in to and out of the console."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A new box on the network is shown, and taken in by its code."""
+"""Tests that a new appliance on the network is listed and can be paired with its setup code."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ BOX = {
 
 
 def test_a_new_box_is_taken_in(page: Page, node: ConsoleNode) -> None:
-    """The network is simulated; tests/web/console/handlers/test_pairing.py tests the node."""
+    """The API is mocked here; tests/web/console/handlers/test_pairing.py tests the node's side."""
     sent = []
 
     def adopt(route: Route) -> None:

@@ -1,4 +1,4 @@
-"""What the file browser asks: folders, parts, archives, links; hostile content stays content."""
+"""Tests the file browser's API: folders, parts, archives, links, and hostile content."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.e2e.conftest import ConsoleNode
 MIB = 1 << 20
 
 pytestmark = pytest.mark.timeout(600)
-"""The first test of a file starts a node and a browser; a busy machine takes its time."""
+"""The first test of a file starts a node and a browser, which is slow on a busy machine."""
 
 
 @pytest.fixture(scope="module")

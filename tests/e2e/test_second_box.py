@@ -1,4 +1,4 @@
-"""A second box joins the first by an invitation, or becomes a lost one by its recovery kit."""
+"""Tests that a second appliance joins by invitation, or replaces a lost one by its recovery kit."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.process import NodeProcess, without_secret
 
 @pytest.fixture
 def boxes(tmp_path: Path) -> Iterator[list[Appliance]]:
-    """The first is set up, the second waits for its owner."""
+    """Provide two appliances. The first is set up, and the second is unclaimed."""
     with ExitStack() as stop:
         found = []
         for name in ("first", "second"):
@@ -62,12 +62,13 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         page.get_by_label("Place", exact=True).fill("parents")
         expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
         form = page.locator("form.card")
-        form.dispatch_event("submit")  # how it looks until there is an answer
+        form.dispatch_event("submit")  # shows the form's state while it waits for the response
         expect(page.get_by_role("button", name="The node starts")).to_be_disabled()
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
         expect(title).to_have_text("What will you store first?", timeout=60_000)
-        page.get_by_role("button", name="Not now").click()  # who only keeps copies for others
+        # this node only stores replicas for others
+        page.get_by_role("button", name="Not now").click()
         expect(title).to_have_text("Your node is ready")
         expect(page.get_by_text("Add a node in another place")).to_have_count(0)
         limit_the_line(page, second)
@@ -77,7 +78,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
 
 
 def limit_the_line(page: Page, box: Appliance) -> None:
-    """Of a home whose uplink is needed for other things in the evening."""
+    """Set and remove an evening bandwidth limit, as for a home uplink that has other uses."""
     page.goto(f"{box.url}/#/settings")
     own = page.locator("section", has=page.get_by_role("heading", name="Your internet line"))
     expect(own.get_by_text("There is no limit.")).to_be_visible()
@@ -98,7 +99,7 @@ def limit_the_line(page: Page, box: Appliance) -> None:
 
 
 def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) -> None:
-    """A box that was removed still knows it, and can make itself a new key."""
+    """A removed appliance still knows the cluster secret, and can generate a new node key."""
     first, second = boxes
     second.set_up(zone="parents", cluster="join", join=first.cli("node", "invite", "-q").strip())
     first.cli("node", "remove", "--yes", second.cli("node", "id", "-q").strip().split("@")[0])
@@ -119,13 +120,13 @@ def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) 
 
 
 def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:
-    """A memory card died, and the disk that held the data did not."""
+    """The memory card has failed, but the data disk is intact."""
     first, second = boxes
     invitation = first.cli("node", "invite", "-q").strip()
     second.set_up(zone="parents", cluster="join", join=invitation)
     second.kill()
     shutil.rmtree(second.directory / "state")
-    second.code_file.unlink(missing_ok=True)  # it was on that card, too
+    second.code_file.unlink(missing_ok=True)  # this file was on the card too
     second.start()
     second.set_up(zone="parents")
     until = time.monotonic() + 60

@@ -1,4 +1,4 @@
-"""A person without a shell takes a fresh box to its first stored object."""
+"""Tests that a user without a shell can take a fresh appliance to its first stored object."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def box(tmp_path: Path) -> Iterator[Appliance]:
 
 
 class Person:
-    """Whoever sits before the browser; counts what he does."""
+    """A simulated user who counts clicks and filled-in fields."""
 
     def __init__(self, page: Page, looks: str = "") -> None:
         self.page = page
@@ -44,7 +44,7 @@ class Person:
         self.typed += 1
 
     def see(self, title: str) -> None:
-        """The page of this title; it is accessible and fits."""
+        """Wait for the page with this title, and check its accessibility and width."""
         expect(self.page.get_by_role("heading", level=1)).to_have_text(title, timeout=30_000)
         check_accessible(self.page)
         check_fits(self.page)

@@ -1,4 +1,4 @@
-"""The wizard left and found again, without scripts, by keyboard, in French on a dark telephone."""
+"""Tests the wizard when resumed, without scripts, by keyboard, and in French on a phone."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 
 ICON = "/static/icon.svg"
-"""The browser asks for it when it likes, also while a test has stopped the box."""
+"""The browser may request this at any time, even while a test has stopped the appliance."""
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def box(tmp_path: Path) -> Iterator[Appliance]:
 
 
 def see(page: Page, title: str) -> None:
-    """The page of this title, with all that belongs to it: the node may be stopped then."""
+    """Wait until the page with this title has fully loaded, so that the node can be stopped."""
     expect(page.get_by_role("heading", level=1)).to_have_text(title, timeout=30_000)
     page.wait_for_load_state()
 
@@ -125,7 +125,7 @@ def test_a_box_whose_disk_is_gone_for_good_is_set_up_again(
         page.get_by_role("button", name="Set up again").click()
         see(page, "Where should your data live?")
         page.get_by_role("radio", name="Another folder").check()
-        page.get_by_label("Folder", exact=True).fill(str(away))  # it has turned up again
+        page.get_by_label("Folder", exact=True).fill(str(away))  # the disk has reappeared
         page.get_by_role("button", name="Next").click()
         page.get_by_role("button", name="Next").click()
         page.get_by_label("Place", exact=True).fill("home")
@@ -144,7 +144,7 @@ def test_french_by_keyboard_on_a_dark_telephone(browser: Browser, box: Appliance
             picture(page, f"setup-{page.url.rpartition('/')[2]}-fr-narrow-dark")
 
         def press_until(role: str, name: str) -> None:
-            """Reach it by Tab alone."""
+            """Move the focus to the element using only the Tab key."""
             wanted = page.get_by_role(role, name=name, exact=True)  # type: ignore[arg-type]
             expect(wanted).to_be_visible()
             for _ in range(60):

@@ -1,6 +1,6 @@
-"""A simulated box behind the caretaker: disks and the programs that work on them, in memory.
+"""An in-memory host for the privileged service, with simulated disks and system programs.
 
-It refuses what a real one would, and keeps every program that was run.
+It rejects what a real host would reject, and records every command that is run.
 """
 
 from __future__ import annotations
@@ -39,20 +39,20 @@ class SimDisk:
     file_system: str | None = None
     label: str | None = None
     in_partition: bool = True
-    """Where its file system is, if it has one."""
+    """Whether the file system, if any, is in a partition instead of on the whole disk."""
     mounted: str | None = None
     busy: bool = False
-    """Part of a RAID or a volume."""
+    """Whether the disk is part of a RAID array or a volume."""
     read_only: bool = False
     broken: bool = False
-    """It answers nothing that is read."""
+    """Whether every read fails."""
     bytes: bytes = b""
     uuid: str = ""
     owner: int = 997
     smart: dict[str, Any] = field(default_factory=dict)
 
     def told(self) -> dict[str, Any]:
-        """As lsblk does."""
+        """Return the disk as lsblk would describe it."""
         part = self.file_system is not None and self.in_partition
         content = {
             "fstype": self.file_system,
@@ -80,31 +80,31 @@ class SimDisk:
 
 
 class SimBox:
-    """The caretaker's `World`."""
+    """A simulated implementation of the system interface that the privileged service uses."""
 
     def __init__(self, *disks: SimDisk, with_folders: bool = False) -> None:
-        """`with_folders`: what is mounted becomes a real folder, for a node that writes there."""
+        """With `with_folders`, each mount point becomes a real folder that a node can write to."""
         self.disks = {disk.name: disk for disk in disks}
         self.ran: list[tuple[str, ...]] = []
         self.files: dict[str, str] = {}
         self.missing: set[str] = set()
         """Programs that are not installed."""
         self.failing: set[str] = set()
-        """Programs that end with an error."""
+        """Programs that exit with an error."""
         self.modes: dict[str, int] = {}
-        """Of the files that were written."""
+        """Permission bits of the files that were written."""
         self.interfaces = ["eth0", "lo", "wlan0"]
         self.synchronised = False
         self.clock: int | None = None
-        """What it was set to."""
+        """The time that the clock was set to."""
         self.active: set[str] = set()
-        """Services that run."""
+        """Services that are running."""
         self.kept = ""
         """The folder from which the system installs packages."""
         self.installed = b""
         """The package that was installed last."""
         self.ended = ""
-        """How it went off."""
+        """The systemctl command that shut the host down."""
         self._with_folders = with_folders
 
     def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
@@ -215,7 +215,7 @@ class SimBox:
 
 
 class Twin:
-    """The caretaker of a simulated box, at a real socket: no node can tell."""
+    """The privileged service of a simulated host, on a real socket. To a node it looks real."""
 
     def __init__(
         self,
@@ -227,7 +227,7 @@ class Twin:
         packages: PackageUpgrader | None = None,
         idle: float = 1.0,
     ) -> None:
-        """It ends after `idle` seconds without a visitor."""
+        """Start the service. It exits after `idle` seconds without a client."""
         self.path, self.box = str(path), box
         self._listening = socket.socket(socket.AF_UNIX)
         self._listening.bind(self.path)
@@ -241,7 +241,7 @@ class Twin:
         self._thread.start()
 
     def raw(self, content: bytes, *, end: bool = True) -> bytes:
-        """The answer to any bytes."""
+        """Send arbitrary bytes and return the response."""
         with socket.socket(socket.AF_UNIX) as visitor:
             visitor.connect(self.path)
             visitor.sendall(content)
@@ -250,13 +250,13 @@ class Twin:
             return visitor.makefile("rb").read()
 
     def end(self) -> None:
-        """Now, whoever may still come."""
+        """Stop the service now, without waiting for further clients."""
         self._listening.settimeout(0.01)
-        self.raw(b"\n")  # the last visitor, after whom that counts
+        self.raw(b"\n")  # a final client, after which the new timeout applies
         self.close()
 
     def close(self) -> None:
-        """Once nobody comes any more."""
+        """Wait until the service exits for lack of clients."""
         self._thread.join(30)
         assert not self._thread.is_alive()
         self._listening.close()

@@ -1,4 +1,4 @@
-"""`garage-lite caretaker`, given its socket as systemd gives it."""
+"""Tests `garage-lite caretaker` with a socket that is passed to it as systemd would."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ os.execv(sys.executable, [sys.executable, "-m", "garage_lite", *sys.argv[2:]])
 
 
 def test_it_serves_the_socket_that_it_is_handed(tmp_path: Path) -> None:
-    """What it is asked for is harmless on any machine: it is no verb."""
+    """The request names no valid operation, so it is harmless on any machine."""
     path = str(tmp_path / "door")
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(path)

@@ -1,4 +1,4 @@
-"""Which disks may be formatted, which never, and what is left when it goes wrong."""
+"""Tests which disks may be formatted, which never may, and the state after a failure."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_disk_that_took_another_s_name_is_not_formatted() -> None:
 
 
 def test_a_disk_whose_content_changed_since_it_was_shown_is_not_formatted() -> None:
-    """Two sticks of one make without serial numbers are told apart by what is on them."""
+    """Two identical USB sticks without serial numbers are distinguished by their content."""
     box, found = disks(SimDisk("sda", file_system="ntfs", label="Old films"))
     shown = id_of(found, "sda")
     box.disks["sda"] = SimDisk("sda", file_system="ntfs", label="Photos")
@@ -178,6 +178,6 @@ def test_without_smartctl_disks_are_listed_all_the_same() -> None:
 
 
 def test_names_of_units() -> None:
-    """As systemd-escape --path writes them."""
+    """The names match the output of `systemd-escape --path`."""
     assert systemd_escape("/srv/disk-5b1e0c44") == r"srv-disk\x2d5b1e0c44"
     assert systemd_escape("/dev/disk/by-uuid/a-b") == r"dev-disk-by\x2duuid-a\x2db"

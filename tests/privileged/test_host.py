@@ -1,4 +1,4 @@
-"""The clock, the Wi-Fi and the power of a box."""
+"""Tests for controlling the clock, Wi-Fi and power of the host."""
 
 from __future__ import annotations
 

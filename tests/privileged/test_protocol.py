@@ -1,4 +1,4 @@
-"""What gets through to the caretaker: a verb with its arguments, and nothing else."""
+"""Tests that the privileged service accepts only known operations with valid arguments."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_request_is_read_as_it_was_written() -> None:
     "line",
     [
         b"", b"\n", b"list_disks\n", b"{}\n", b"[]\n", b'"list_disks"\n', b"null\n", b"\xff\xfe\n",
-        b'{"verb": "list_disks"}',  # not whole
+        b'{"verb": "list_disks"}',  # incomplete line
         b'{"verb": "list_disks"}\n{"verb": "list_disks"}\n',
         b'{"verb": ["list_disks"]}\n', b'{"verb": "sh"}\n', b'{"verb": "__class__"}\n',
         b'{"verb": "list_disks", "path": "/etc/shadow"}\n',
@@ -95,8 +95,11 @@ def test_no_bytes_do_more_than_be_refused(line: bytes) -> None:
 
 @given(st.sampled_from(sorted(OPERATIONS)), st.data())
 def test_arguments_never_look_like_options_or_paths(verb: str, data: st.DataObject) -> None:
-    """A rule lets through nothing that a program could take for something else. What people call
-    their network, and its password, are no program's arguments."""
+    """Validation rejects any argument that a program could mistake for an option or a path.
+
+    The Wi-Fi network name and passphrase are exempt, because they are never passed as program
+    arguments.
+    """
     drawn = {name: data.draw(JSON | st.from_regex(r"[-/.].*")) for name in OPERATIONS[verb]}
     line = json.dumps({"verb": verb, **drawn}).encode() + b"\n"
     try:

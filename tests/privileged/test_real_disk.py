@@ -1,4 +1,4 @@
-"""The real programs on a disk that is a file: no test needs the superuser, or touches a device."""
+"""Tests the real disk tools on an image file. No test needs root or touches a device."""
 
 from __future__ import annotations
 
@@ -19,8 +19,11 @@ DEVICE = "/dev/sda"
 
 
 class FileDisk(LocalSystem):
-    """A machine with one disk. Its services only take notes, and what udev tells lsblk of a file
-    system is asked of the disk."""
+    """A host whose only disk is an image file.
+
+    Its services are only recorded. The file system details that lsblk gets from udev are read from
+    the image instead.
+    """
 
     def __init__(self, image: Path) -> None:
         self.image, self.units = image, dict[str, str]()
@@ -48,7 +51,7 @@ class FileDisk(LocalSystem):
         }  # fmt: skip
 
     def tag(self, name: str) -> str:
-        """What is written on the disk."""
+        """Return the value of a blkid tag, read from the image."""
         words = ("blkid", "-p", "-o", "value", "-s", name, str(self.image))
         return super().run(*words).output.strip()
 
@@ -87,7 +90,7 @@ def test_a_disk_from_empty_to_in_use(world: FileDisk) -> None:
 def test_partitions_go_with_the_disk(world: FileDisk) -> None:
     disks = Disks(world, Owner(0, 0))
     table = bytearray(512)
-    table[446:462] = struct.pack("<4xB3xII", 0x83, 2048, 4096)  # one partition, of Linux
+    table[446:462] = struct.pack("<4xB3xII", 0x83, 2048, 4096)  # one Linux partition
     table[510:] = b"\x55\xaa"
     with world.image.open("r+b") as file:
         file.write(table)

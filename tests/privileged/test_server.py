@@ -1,4 +1,4 @@
-"""The socket: who is let in, what hostile visitors get, and that the next one is served."""
+"""Tests the privileged service's socket: access control, and that it survives hostile clients."""
 
 from __future__ import annotations
 
@@ -85,12 +85,12 @@ def test_others_are_turned_away_by_what_the_kernel_says(tmp_path: Path) -> None:
 def test_hostile_visitors(opened: Twin, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TALK_SECONDS_MAX", 0.2)
     silent = socket.socket(socket.AF_UNIX)
-    silent.connect(opened.path)  # says nothing, and keeps the others waiting only so long
+    silent.connect(opened.path)  # sends nothing, and delays the others only until the timeout
     for content in (b"", b"\0" * 100, b"GET / HTTP/1.1\r\n\r\n", b"x" * REQUEST_BYTES_MAX * 9):
         try:
             answer = opened.raw(content)
         except (BrokenPipeError, ConnectionResetError):
-            continue  # it was long enough to be cut off
+            continue  # the request was so long that the server disconnected
         assert json.loads(answer)["refused"] == "malformed"
     with socket.socket(socket.AF_UNIX) as hasty:
         hasty.connect(opened.path)

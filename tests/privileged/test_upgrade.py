@@ -1,4 +1,4 @@
-"""What root installs for a node: nothing that was not signed, whole, newer and a plain file."""
+"""Tests that root installs a package only if it is signed, complete, newer and a regular file."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Scene(NamedTuple):
     box: SimBox
     packages: PackageUpgrader
     node: Path
-    """The folder where an update is offered."""
+    """The folder in which the node stages an update."""
     root: Path
 
     def refusal(self) -> str:
@@ -36,7 +36,7 @@ class Scene(NamedTuple):
 
 @pytest.fixture
 def scene(tmp_path: Path) -> Scene:
-    """A good update is offered."""
+    """Provide a host with a valid staged update."""
     box, node, root = SimBox(), tmp_path / "node", tmp_path / "root"
     node.mkdir()
     root.mkdir()
@@ -48,7 +48,7 @@ def scene(tmp_path: Path) -> Scene:
 
 
 def offer(node: Path, name: str = "new.deb", version: str = NEW) -> None:
-    """As the console does it."""
+    """Stage an update as the console does."""
     file = node.parent / name
     file.write_bytes(CONTENT)
     manifest = manifest_of(file, version)

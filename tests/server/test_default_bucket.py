@@ -1,4 +1,4 @@
-"""A default key and bucket on nodes of a cluster whose peers are not there yet."""
+"""Tests creating the default key and bucket on a cluster node whose peers are not up yet."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Discovery against small servers that behave as Consul and Kubernetes do."""
+"""Tests peer discovery against small fake Consul and Kubernetes servers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ OWN = Advertisement(NODE, "attic", TcpAddress("2001:db8::7", 3901))
 
 
 class FakeServer:
-    """Remembers what it was asked; answers what `answer` makes of a request."""
+    """A server that records each request and responds with the result of `answer`."""
 
     def __init__(self, answer: Callable[[FakeServer, web.BaseRequest, Any], Any]) -> None:
         self.asked: list[tuple[str, str, Any]] = []
@@ -71,7 +71,7 @@ async def serving(
 
 
 class Catalog:
-    """What Consul keeps."""
+    """A fake Consul catalog."""
 
     def __init__(self) -> None:
         self.services: dict[str, dict[str, Any]] = {}
@@ -170,7 +170,7 @@ async def test_nobody_there() -> None:
 
 
 def certificate(tmp_path: Path, name: str) -> tuple[str, str]:
-    """A certificate for 127.0.0.1 that vouches for itself, and its key."""
+    """Create a self-signed certificate for 127.0.0.1, and return its path and that of its key."""
     paths = str(tmp_path / f"{name}.crt"), str(tmp_path / f"{name}.key")
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1",
@@ -211,7 +211,7 @@ def test_wrong_certificates_stop_the_start(tmp_path: Path) -> None:
 
 
 class Objects:
-    """What Kubernetes keeps: it refuses to replace what changed meanwhile."""
+    """A fake Kubernetes object store. It rejects updates with a stale resource version."""
 
     def __init__(self) -> None:
         self.objects: dict[str, Any] = {}

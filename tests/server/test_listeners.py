@@ -1,4 +1,4 @@
-"""How a node's doors close."""
+"""Tests for shutting down a node's listeners."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from garage_lite.web.http.server import HttpListener
 
 
 class Stalled:
-    """A door with a client, or workers with a step, that hold it open until all others are closing,
-    too."""
+    """A busy listener or set of workers whose `stop` blocks until all others are stopping too."""
 
     def __init__(self, closing: asyncio.Barrier) -> None:
         self._closing = closing

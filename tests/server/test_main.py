@@ -1,4 +1,4 @@
-"""The node's process, when it is told to end."""
+"""Tests the node process's response to a termination signal."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ asyncio.run(serve())
 
 
 def test_a_node_that_hangs_as_it_stops_ends_in_time() -> None:
-    """As it does where a disk does not answer any more."""
+    """A node can hang during shutdown if a disk has stopped responding."""
     with subprocess.Popen(
         [sys.executable, "-c", HANGS], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:

@@ -1,4 +1,4 @@
-"""Traces as a collector gets them: what a request did, below what its caller did."""
+"""Tests the traces that a collector receives, with a request's spans nested under its caller's."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ NODE = "5a" * 8
 
 
 class Collector:
-    """A collector of traces, as far as one posts to it."""
+    """A fake trace collector that only accepts posted spans."""
 
     def __init__(self) -> None:
         self.requests: list[Any] = []
@@ -39,7 +39,7 @@ class Collector:
         return [span for scope in scopes for span in scope["spans"]]
 
     async def had(self, count: int) -> None:
-        """Until so many spans have come."""
+        """Wait until at least `count` spans have arrived."""
         async with self._came:
             await self._came.wait_for(lambda: len(self.spans) >= count)
 

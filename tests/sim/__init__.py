@@ -1,1 +1,1 @@
-"""A world that can be repeated: virtual time, and disks that lose, tear and refuse."""
+"""A deterministic simulator with virtual time, and disks that lose, tear and reject writes."""

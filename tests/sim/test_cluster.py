@@ -1,7 +1,7 @@
-"""Clusters of real nodes in the simulator: every workload, many seeds.
+"""Runs every workload with many seeds on simulated clusters of real nodes.
 
-They take two processors some ten minutes. CLUSTER_SEEDS=N runs but the first N of each workload.
-A failing seed names the command that runs it again.
+This takes about ten minutes on two CPUs. CLUSTER_SEEDS=N runs only the first N seeds of each
+workload. A failing seed prints the command that replays it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 
 SEEDS = os.environ.get("CLUSTER_SEEDS", "")
 CHUNK = 20
-"""Seeds a test: enough that starting a test costs little, few enough to share among workers."""
+"""Seeds per test: enough to amortize the startup cost, and few enough to spread over workers."""
 
 
 def chunks() -> Iterator[tuple[str, range]]:

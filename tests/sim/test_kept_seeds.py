@@ -1,5 +1,7 @@
-"""Seeds that once found a fault, run again: what a run does with one may change with the product,
-so a test of its own holds each fault too."""
+"""Replays seeds that once found a bug.
+
+The run that a seed produces may change with the product, so each bug also has a dedicated test.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,7 @@ def test_what_a_seed_found_is_mended(name: str, seed: int) -> None:
 
 
 def test_the_block_of_a_refused_write_is_missed_no_longer_than_its_lease() -> None:
-    """While the layout changed, a node took the reference, and none the block."""
+    """During a layout change, one node stored the block reference, but none stored the block."""
 
     async def a_lease_later(run: Run) -> None:
         await look(run)

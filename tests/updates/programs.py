@@ -1,8 +1,8 @@
-"""One-file programs of several versions, without freezing any: a script in the place of
-PyInstaller's bootloader runs a copy of the tree.
+"""Builds stand-ins for single-file programs of several versions, without running PyInstaller.
 
-To Garage Lite it looks like the real thing: the variables, the parent that waits and hands signals
-on, the status that asks to be started again. packaging/checks/updatetest.py takes real ones.
+A script replaces PyInstaller's bootloader and runs a copy of the source tree. Garage Lite sees the
+same environment variables, the same parent process that waits and forwards signals, and the same
+exit status for requesting a restart. packaging/checks/updatetest.py uses real builds.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ ROOT = Path(__file__).parent.parent.parent
 KEY = SigningKey(b"k" * 32)
 OLD, NEW = "0.1.0", "0.2.0"
 BUILT = os.environ.get("TESTED_UPDATE", "")
-"""Two builds in the place of what is made here: "<program>:<update to NEW>"."""
+"""Two real builds to use instead of the stand-ins, given as "<program>:<update to NEW>"."""
 
 SCRIPT = """#!{python}
 import os, signal, sys
@@ -66,7 +66,7 @@ sys.path[0] = {source!r}
 from garage_lite.__main__ import main
 main()
 """
-"""The program as a package has it: a folder, and nobody who waits for it."""
+"""Stand-in for the program as a package installs it: a folder, with no parent process."""
 
 QUICK = {
     "updates/launcher.py": (
@@ -74,12 +74,12 @@ QUICK = {
         ("STEADY_SECONDS: Final = 10.0", "STEADY_SECONDS: Final = 1.0"),
     )
 }
-"""Changes to the tree that leave a test less to wait for."""
+"""Source changes that shorten the waiting times in tests."""
 Changes = Mapping[str, Sequence[tuple[str, str]]]
 
 
 def make_program(file: Path, version: str, changes: Changes = QUICK, script: str = SCRIPT) -> Path:
-    """A program of this version; `changes`: (old, new) texts by file of the package."""
+    """Build a program of this version. `changes` maps package files to (old, new) replacements."""
     source = file.with_name(f"{file.name}-source")
     package = source / "garage_lite"
     # The copy includes the bytecode, so that only the changed files are compiled again.
@@ -103,7 +103,7 @@ def make_program(file: Path, version: str, changes: Changes = QUICK, script: str
 
 
 def manifest_of(file: Path, version: str) -> ReleaseManifest:
-    """About one file for this machine."""
+    """Return a release manifest with `file` as its only artifact, for this architecture."""
     content = file.read_bytes()
     digest = hashlib.sha256(content).hexdigest()
     form = PACKAGE if file.suffix == ".deb" else PROGRAM
@@ -112,7 +112,7 @@ def manifest_of(file: Path, version: str) -> ReleaseManifest:
 
 
 def make_update(file: Path, version: str, **changes: object) -> Path:
-    """The signed file that carries a program; `changes` to its manifest."""
+    """Create the signed update file for a program. `changes` override fields of its manifest."""
     manifest = replace(manifest_of(file, version), **changes)  # type: ignore[arg-type]
     update = file.with_name(f"{file.name}.update")
     update.write_bytes(signed_header(manifest, KEY, file.name) + file.read_bytes())
@@ -120,7 +120,7 @@ def make_update(file: Path, version: str, **changes: object) -> Path:
 
 
 def two_versions(directory: Path) -> tuple[Path, Path]:
-    """A program, and the update to the next one."""
+    """Return a program and the update to its next version."""
     if BUILT:
         program, _, update = BUILT.partition(":")
         return Path(program), Path(update)
@@ -135,7 +135,7 @@ class Said:
 
 
 class ProgramNode(NodeProcess):
-    """A node that runs from a one-file program of its own."""
+    """A node that runs from its own copy of a single-file program."""
 
     program: Path
 
@@ -144,14 +144,14 @@ class ProgramNode(NodeProcess):
         shutil.copy2(program, self.program)
 
     def update(self, *words: str) -> Said:
-        """What `garage-lite update` prints."""
+        """Run `garage-lite update` and return its exit status and output."""
         done = subprocess.run(
             [*self._command(), "update", *words], capture_output=True, text=True, timeout=300
         )
         return Said(done.returncode, done.stdout + done.stderr)
 
     def kill(self) -> None:
-        """All of it at once, as a power cut does."""
+        """Kill all of the node's processes at once, as a power failure would."""
         if self.process is not None:
             for process in family(self.process.pid):
                 with contextlib.suppress(ProcessLookupError):
@@ -159,18 +159,18 @@ class ProgramNode(NodeProcess):
         super().kill()
 
     def version(self) -> str:
-        """Of the program that has the name now."""
+        """Return the version of the program file that is currently installed."""
         done = subprocess.run([self.program, "--version"], capture_output=True, text=True)
         return done.stdout.split()[1]
 
     def running_version(self) -> str:
-        """Of the node, once it answers."""
+        """Wait until the node responds, and return the version that it runs."""
         until = time.monotonic() + READY_SECONDS_MAX
         while True:
             try:
                 with urlopen(f"http://127.0.0.1:{self.admin_port}/metrics", timeout=5) as page:
                     return found(rb'garage_build_info\{.*,version="([^"]+)"', page.read())
-            except (OSError, http.client.HTTPException):  # no door is open yet
+            except (OSError, http.client.HTTPException):  # no listener is open yet
                 assert time.monotonic() < until, self.log_tail()
             time.sleep(0.05)
 

@@ -1,4 +1,4 @@
-"""A new version that is brought to a running node by its console."""
+"""Tests installing a new version on a running node through its console."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.timeout(600)
 
 
 class Box(ProgramNode, ConsoleNode):
-    """Claimed, and running from a file of its own."""
+    """A claimed node that runs from its own single-file program."""
 
 
 @pytest.fixture
@@ -37,14 +37,14 @@ def box(tmp_path: Path) -> Iterator[Box]:
 
 
 def awaited(client: Client, version: str) -> Any:
-    """What the console says of updates once that version runs."""
+    """Wait until `version` is running, and return the console's update status."""
     until = time.monotonic() + READY_SECONDS_MAX
     while True:
         assert time.monotonic() < until
         try:
             told = client.ask("GET", "/api/update")
         except OSError:
-            told = {}  # it is restarting
+            told = {}  # the node is restarting
         if told.get("version") == version:
             return told
         time.sleep(0.2)

@@ -1,4 +1,4 @@
-"""The files of an update, with the power cut after every operation on the disk."""
+"""Tests installing the files of an update, with a power failure after every disk operation."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PRODUCT = Artifact("given", "amd64", PROGRAM, len(NEW), hashlib.sha256(NEW).hexd
 
 
 def box(capacity: int = 1 << 40) -> SimFiles:
-    """The old program and nothing else."""
+    """Return a file system that contains only the old program."""
     files = SimFiles(capacity=capacity)
     files.make_directory("/bin")
     file = files.open(PATH, OpenMode.CREATE)
@@ -57,7 +57,7 @@ def take(place: Installation, data: bytes = NEW) -> None:
 
 
 def started(files: SimFiles, works: bool = True) -> str:
-    """The version that runs after a start, by the steps of updates/launcher.py."""
+    """Follow the startup steps of updates/launcher.py, and return the version that runs."""
     place = Installation(files, PATH)
     version = VERSIONS[content(files)]
     record = place.record()
@@ -94,7 +94,7 @@ def updated(files: SimFiles, works: bool) -> None:
 
 @pytest.mark.parametrize("works", [True, False])
 def test_a_power_cut_leaves_a_whole_program(works: bool) -> None:
-    """At any moment: the name means a whole version, and the next start goes on from there."""
+    """At every point, the program's path holds a complete version, and the next start resumes."""
     files = box()
     updated(files, works)
     ends = set()
@@ -134,7 +134,7 @@ def test_a_full_disk_is_told_before_and_during() -> None:
     with pytest.raises(UpdateRefused, match="needs 17 MiB in /bin, where 1 MiB are free"):
         take(Installation(files, PATH))
     files = box(capacity=len(OLD) + len(NEW) + SPARE_BYTES)
-    files.fail_nth(1, errno.ENOSPC, only="write")  # somebody else was faster
+    files.fail_nth(1, errno.ENOSPC, only="write")  # another process used up the space first
     with pytest.raises(UpdateRefused, match="is full; nothing was changed"):
         take(Installation(files, PATH))
     files.fail_if(None)
@@ -155,7 +155,7 @@ def test_a_failing_disk_never_harms_the_program() -> None:
 
 
 def failures() -> Iterator[int]:
-    """Every call that an update makes."""
+    """Yield the index of every file system call that an update makes."""
     files = box()
     updated(files, works=True)
     assert files.calls > 40

@@ -1,4 +1,4 @@
-"""What an update is, whether it is signed, and whether it fits."""
+"""Tests for release manifests: parsing, signature verification and compatibility."""
 
 from __future__ import annotations
 

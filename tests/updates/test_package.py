@@ -1,7 +1,7 @@
-"""A new version of the Debian package, from the console to the system that installs it.
+"""Tests updating the Debian package, from the upload in the console to its installation.
 
-The box is simulated, the privileged service is not. packaging/checks/installtest.py does the
-same on a real Debian.
+The host is simulated, but the privileged service is real. packaging/checks/installtest.py runs the
+same test on a real Debian system.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CONTENT = b"a package" * 100_000
 
 
 class Box(Appliance, ConsoleNode):
-    """Installed as a package."""
+    """An appliance that is installed as a package."""
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def machine() -> SimBox:
 
 @pytest.fixture
 def client(tmp_path: Path, machine: SimBox) -> Iterator[Client]:
-    """Logged in to a box whose caretaker is there."""
+    """Provide a client that is logged in to an appliance with a running privileged service."""
     box = Box(tmp_path)
     program = make_program(tmp_path / "garage-lite", OLD, {}, FOLDER_SCRIPT)
     box.program = (str(program),)
@@ -57,7 +57,7 @@ def client(tmp_path: Path, machine: SimBox) -> Iterator[Client]:
 
 
 def install(client: Client, tmp_path: Path) -> Any:
-    """Upload a new version and start it; what the console says at last."""
+    """Upload and install a new version, and return the console's final update status."""
     file = tmp_path / "new.deb"
     file.write_bytes(CONTENT)
     taken = client.call("PUT", "/api/update", make_update(file, NEW).read_bytes())

@@ -1,4 +1,4 @@
-"""Three nodes are updated one after the other while clients use them all."""
+"""Tests a rolling update of three nodes while clients use all of them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from tests.updates.programs import NEW, ProgramNode, two_versions
 
 
 class Member(ClusterNode, ProgramNode):
-    """A node of a cluster that runs from a one-file program of its own."""
+    """A cluster node that runs from its own single-file program."""
 
 
 @pytest.mark.timeout(600)
 def test_a_cluster_is_updated_and_no_request_is_lost(tmp_path: Path) -> None:
-    """A request that finds nobody listening was never taken: a client asks another node. All others
-    are answered, and nothing that was answered is forgotten."""
+    """Every request that a node accepts gets a response, and no acknowledged write is lost.
+
+    A refused connection does not count as accepted, because a client then tries another node.
+    """
     old, update = two_versions(tmp_path)
     with process_cluster(tmp_path, kind=Member) as cluster:
         members = [node for node in cluster.nodes if isinstance(node, Member)]

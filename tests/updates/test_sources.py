@@ -1,4 +1,4 @@
-"""An update that lies in a folder, or at an address that must prove who it is."""
+"""Tests fetching an update from a folder, or from a URL whose certificate must be valid."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.web.certificates import make_certificate
 
 @pytest.fixture
 def release(tmp_path: Path) -> Path:
-    """A folder with the head of an update, and beside it the program."""
+    """Provide a folder with the signed header of an update and the program next to it."""
     folder = tmp_path / "release"
     folder.mkdir()
     manifest = ReleaseManifest("0.2.0", "2026-12-31", 1, 1, "0.1.0", (PRODUCT,))
@@ -37,7 +37,7 @@ class Quiet(SimpleHTTPRequestHandler):
 
 @pytest.fixture
 def address(release: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """That folder's on the web; this machine trusts its certificate."""
+    """Serve the release folder over HTTPS with a trusted certificate, and provide its URL."""
     certificate, key = make_certificate(tmp_path, "web")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
@@ -54,7 +54,7 @@ def address(release: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
 
 
 def taken(name: str) -> bytes:
-    """The program that a source gives."""
+    """Download the program from the source `name` and return its content."""
     files, source = box(), UpdateSource(name)
     place = Installation(files, PATH)
     taking = place.start_download(PRODUCT, "0.2.0")

@@ -1,4 +1,4 @@
-"""A node that runs from one file is updated, by its command line, as a process."""
+"""Tests updating a running single-file node process through its command line."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ HANGING: Changes = {
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with all versions and their updates."""
+    """Provide a folder with all versions and their update files."""
     directory = tmp_path_factory.mktemp("release")
     make_program(directory / "old", OLD)
     make_update(make_program(directory / "new", NEW), NEW)
@@ -45,7 +45,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def node(tmp_path: Path, release: Path) -> Iterator[ProgramNode]:
-    """Of the old version, running."""
+    """Provide a running node of the old version."""
     found = ProgramNode(tmp_path)
     found.install(release / "old")
     found.start()
@@ -56,7 +56,7 @@ def node(tmp_path: Path, release: Path) -> Iterator[ProgramNode]:
 
 
 def beside(node: ProgramNode) -> set[str]:
-    """Names of what lies beside the program, but for itself."""
+    """Return the name suffixes of the files next to the program, excluding the program itself."""
     names = {path.name.removeprefix("garage-lite") for path in node.directory.glob("garage-lite*")}
     return names - {""}
 
@@ -89,7 +89,7 @@ def test_the_old_version_comes_back_where_the_new_one_ends(
 
 
 def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release: Path) -> None:
-    """The power is cut in the middle of each trial."""
+    """The power fails in the middle of each trial start."""
     node.stop()
     said = node.update(str(release / "hanging.update"))
     assert said.status == 0 and "Its next start tries version 0.2.0" in said.text, said

@@ -1,4 +1,4 @@
-"""Real certificates for tests, made by openssl."""
+"""Generates real certificates for tests with openssl."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def make_certificate(directory: Path, name: str, host: str = "localhost") -> tuple[Path, Path]:
-    """A self-signed certificate of `host` and 127.0.0.1, and its key with mode 0600."""
+    """Create a self-signed certificate for `host` and 127.0.0.1, and its key with mode 0600."""
     certificate, key = directory / f"{name}.crt", directory / f"{name}.key"
     words = (
         f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"

@@ -1,4 +1,4 @@
-"""Browsers' forms for PostObject, signed by the standard library alone."""
+"""Builds browser forms for PostObject, and signs them using only the standard library."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def signed_fields(
     region: str = REGION,
     age_s: int = 0,
 ) -> dict[str, str]:
-    """The fields that sign a policy (Signature Version 4), which covers these fields too."""
+    """Return the form fields of a policy signed with SigV4. The policy also covers these fields."""
     now = datetime.datetime.now(datetime.UTC)
     signed_at = now - datetime.timedelta(seconds=age_s)
     day = signed_at.strftime("%Y%m%d")
@@ -46,7 +46,7 @@ def signed_fields(
 
 
 def old_signed_fields(key: AccessKey, document: Any) -> dict[str, str]:
-    """The same by Signature Version 2."""
+    """Like `signed_fields`, but with Signature Version 2."""
     policy = base64.b64encode(json.dumps(document).encode())
     signature = hmac.new(key.secret.encode(), policy, hashlib.sha1).digest()
     return {

@@ -1,8 +1,8 @@
-"""No request and no worker makes the event loop wait for a disk, a name server or a sleep.
+"""Tests that no request or worker blocks the event loop on a disk, a DNS lookup or a sleep.
 
-A whole node in this process, under a mixed load of a real client, with every call to its files
-written down together with the thread it came from; calls that go past the Files port are caught
-by the interpreter's own audit events. What counts is which calls are made, not how long they took.
+A complete in-process node runs under mixed load from a real client. Every file system call is
+recorded with its thread. The interpreter's audit events catch calls that bypass the `Files`
+interface. The test checks which calls are made, not how long they take.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ from garage_lite.web.s3.service import serve_s3
 from tests.core.store.world import pattern
 
 ALLOWED: Final = {
-    # A row that is not in memory: a few KiB of a segment, most often from the page cache.
+    # Reading an uncached row takes a few KiB of an SSTable, usually from the page cache.
     "read_at of a segment",
-    # Whether a block's file is there: one look into a directory, under the block's lock.
+    # Checking for a block's file is one directory lookup, under the block's lock.
     "exists of a block",
-    # How much room there is: microseconds, as the kernel counts it in memory.
+    # Checking free space takes microseconds, because the kernel tracks it in memory.
     "free_bytes of metalog",
 }
-"""Short enough to be made in the loop: handing them to a thread would cost more."""
+"""Calls that are short enough for the event loop. Handing them to a thread would cost more."""
 
 AUDITED: Final = (
     "open",
@@ -60,14 +60,14 @@ AUDITED: Final = (
 
 
 class Watch:
-    """What was called in the event loop's thread while it was armed."""
+    """Records the calls that are made in the event loop's thread while it is armed."""
 
     def __init__(self) -> None:
         self.thread: int | None = None
         self.calls: Counter[str] = Counter()
         self.elsewhere: Counter[str] = Counter()
         self.where: dict[str, str] = {}
-        """A call -> the stack of the first time."""
+        """The stack trace of the first occurrence of each call."""
 
     @contextlib.contextmanager
     def armed(self) -> Iterator[None]:
@@ -111,7 +111,7 @@ def kind_of(path: str) -> str:
 
 
 class WatchedFile:
-    """A file that writes down each call but `close`, of which the kernel makes nothing."""
+    """A file that records every call except `close`, which costs the kernel almost nothing."""
 
     def __init__(self, file: File, path: str) -> None:
         self._file = file
@@ -125,7 +125,7 @@ class WatchedFile:
 
 
 class WatchedFiles:
-    """A file system that writes down each call."""
+    """A file system that records every call."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
@@ -146,13 +146,13 @@ class WatchedFiles:
 
 @pytest.fixture(scope="module", autouse=True)
 def audited() -> None:
-    """A hook can't be taken away again: it looks at nothing while the watch is not armed."""
+    """Install the audit hook. It cannot be removed, so it is inactive unless the watch is armed."""
     sys.addaudithook(audit)
 
 
 @contextlib.asynccontextmanager
 async def watched_node(directory: Path) -> AsyncIterator[tuple[Node, Any]]:
-    """A running node and a client of it."""
+    """Provide a running node and a client for it."""
     table = {
         "metadata_dir": str(directory / "meta"),
         "data_dir": str(directory / "data"),
@@ -206,7 +206,7 @@ def client_of(port: int, key: AccessKey) -> Any:
 
 
 def load(client: Any, turn: int) -> None:
-    """Every kind of operation, small and in many blocks."""
+    """Run every kind of operation, on small objects and on objects of many blocks."""
     client.create_bucket(Bucket=f"bucket-{turn}")
     here: dict[str, Any] = {"Bucket": f"bucket-{turn}"}
     for number, size in enumerate((0, 100, 3 * KIB, 10 * KIB, 700 * KIB)):
@@ -249,7 +249,7 @@ async def test_the_loop_never_waits_for_a_disk(tmp_path: Path) -> None:
             await node.metadata.prune_snapshots(0)
     blocked = {what: WATCH.where[what] for what in WATCH.calls if what not in ALLOWED}
     assert not blocked, "\n".join(f"{what}\n{stack}" for what, stack in blocked.items())
-    # That the watch sees anything at all:
+    # Check that the watch records anything at all.
     assert {"write_at of a block", "sync of a block"} <= set(WATCH.elsewhere), WATCH.elsewhere
 
 

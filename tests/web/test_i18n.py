@@ -1,4 +1,4 @@
-"""What the console says: the same in every language, and nothing that is not there."""
+"""Tests that every language has the same console texts, and that every referenced text exists."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_every_language_has_every_text(language: str) -> None:
 
 
 def test_no_key_is_said_twice() -> None:
-    """Of two files with the same key one would silently win."""
+    """If two files defined the same key, one would silently override the other."""
     seen: dict[str, Path] = {}
     for path in sorted((DIRECTORY / "en").glob("*.json")):
         for key in json.loads(path.read_text()):

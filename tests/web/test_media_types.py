@@ -1,4 +1,4 @@
-"""What kind of content a name suggests."""
+"""Tests for guessing the media type from a name."""
 
 from __future__ import annotations
 

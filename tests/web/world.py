@@ -1,4 +1,4 @@
-"""A node with its S3 endpoint on a real socket, in this process.
+"""An in-process node with its S3 endpoint on a real socket.
 
 async with S3World(tmp_path) as w:
     await w.call("PUT", "/bucket")
@@ -41,7 +41,7 @@ REGION = "garage"
 
 
 class OffsetClock(TestClock):
-    """The real time, moved by `offset_s`."""
+    """The real time, shifted by `offset_s`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -58,12 +58,12 @@ class OffsetClock(TestClock):
 class Answer:
     status: int
     headers: Mapping[str, str]
-    """Names in lower case."""
+    """Keyed by lower-case name."""
     body: bytes
 
     @property
     def code(self) -> str:
-        """The code of an error."""
+        """The error code of an error response."""
         return parse(self.body, "Error").value("Code") or ""
 
     def xml(self, root: str) -> Element:
@@ -71,7 +71,7 @@ class Answer:
 
 
 class Wire:
-    """One connection, spoken to in bytes."""
+    """A raw HTTP connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -82,7 +82,7 @@ class Wire:
         await self.writer.drain()
 
     async def answer(self, method: str = "GET") -> Answer:
-        """The next answer, 100 Continue among them. Raises IncompleteReadError at the end."""
+        """Read the next response, which may be 100 Continue. Raises IncompleteReadError at EOF."""
         async with asyncio.timeout(15):
             head = (await self.reader.readuntil(b"\r\n\r\n")).decode("latin-1")
             status_line, *lines = head.rstrip("\r\n").split("\r\n")
@@ -97,7 +97,7 @@ class Wire:
         return Answer(status, headers, body)
 
     async def ended(self) -> bool:
-        """Whether the server has closed, or closes within a moment."""
+        """Return whether the server has closed the connection, or closes it shortly."""
         async with asyncio.timeout(15):
             try:
                 return await self.reader.read(1) == b""
@@ -177,7 +177,7 @@ class S3World(World):
             await self.keys.allow_create_bucket(key.id, True)
         return key
 
-    # --- as a client
+    # --- client
 
     @property
     def host(self) -> str:
@@ -202,7 +202,7 @@ class S3World(World):
         unsigned: bool = False,
         host: str | None = None,
     ) -> Answer:
-        """A signed request on a connection that is kept. `path` and `query` as they are sent."""
+        """Send a signed request on a keep-alive connection. `path` and `query` are sent as is."""
         payload = UNSIGNED if unsigned else hashlib.sha256(body or b"").hexdigest()
         signer = self.signer(key)
         if host:
@@ -236,7 +236,7 @@ class S3World(World):
             self._wire = None
 
     def boto(self, key: AccessKey | None = None, region: str = REGION, **config: Any) -> Any:
-        """A boto3 client, for use in a thread."""
+        """Return a boto3 client, for use in a thread."""
         key = key or self.key
         return boto3.client(
             "s3",

@@ -1,6 +1,8 @@
-"""Administers a node by the client that openapi-python-client made of its document.
+"""Administers a node with the client that openapi-python-client generated from its OpenAPI spec.
 
-python drive.py URL TOKEN      with the package `garage_admin` beside it
+Usage, with the `garage_admin` package in the same directory:
+
+    python drive.py URL TOKEN
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The chunker against plain concatenation."""
+"""Tests the chunker against simple concatenation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How blocks look on disk."""
+"""Tests for the on-disk format of blocks."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_content_that_does_not_shrink_by_a_tenth_stays_plain() -> None:
 
 
 def test_a_compressible_sample_does_not_decide_for_the_rest() -> None:
-    """The pieces tried are text, the rest is noise: the whole is judged again."""
+    """If only the sampled pieces compress, the compression ratio of the whole block decides."""
     piece = 1 << 18
     mixed = b"".join(
         bytes(block_format.SAMPLE_PIECE_BYTES) + NOISE[: piece - block_format.SAMPLE_PIECE_BYTES]
@@ -123,7 +123,7 @@ def test_every_changed_missing_or_added_byte_of_a_compressed_block_is_seen() -> 
             survivors += block_format.content(name, bad_bytes) == content
         except BlockCorrupt:
             continue
-    # A flipped bit that the frame does not use may leave the content as it was; never wrong.
+    # Flipping a bit that the frame does not use may leave the content intact, but never wrong.
     assert survivors <= 2
 
 

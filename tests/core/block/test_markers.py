@@ -1,4 +1,4 @@
-"""Which directory is which, in words for the person who starts the node."""
+"""Tests for identifying data directories by their markers, and for the error messages."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def with_marker(id: bytes) -> PathState:
 def decide(
     found: PathState, known: dict[bytes, KnownDirectory] | None = None, read_only: bool = False
 ) -> IdentifiedDirectory:
-    """What `/a` is, beside a writable `/b` that is in order."""
+    """Identify `/a`, in a set that also has a valid, writable `/b`."""
     directories = [DataDirectory("/a", 1, read_only), DataDirectory("/b", 1)]
     remembered = {B: KnownDirectory("/b", True), **(known or {})}
     numbers = count()

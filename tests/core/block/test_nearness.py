@@ -1,4 +1,4 @@
-"""How near another node is, and how long to wait for its blocks."""
+"""Tests for peer latency estimates and the block fetch timeouts derived from them."""
 
 from __future__ import annotations
 

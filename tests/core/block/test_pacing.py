@@ -1,4 +1,4 @@
-"""Rests in proportion to work, rates, and the hours they hold."""
+"""Tests for pacing: pauses proportional to the work done, rate limits, and their time windows."""
 
 from __future__ import annotations
 

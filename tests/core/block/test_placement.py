@@ -1,4 +1,4 @@
-"""Which directory a block goes to, and how few move when the directories change."""
+"""Tests for assigning blocks to directories, and for minimal movement when directories change."""
 
 from __future__ import annotations
 

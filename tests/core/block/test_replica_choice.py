@@ -1,4 +1,4 @@
-"""The choice among equal replicas: even, stable, and the same everywhere."""
+"""Tests that the choice among equivalent replicas is even, stable, and the same on every node."""
 
 from __future__ import annotations
 

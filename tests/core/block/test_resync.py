@@ -1,4 +1,4 @@
-"""The queue of blocks to look at, checked against a model of what must happen."""
+"""Tests for the resync queue, including a check against a reference model."""
 
 from __future__ import annotations
 
@@ -64,31 +64,31 @@ def test_the_queue_is_in_order_of_time() -> None:
         (ResyncEntry(NOW), LocalBlockState(1, False), ResyncDecision(ResyncAction.FETCH)),
         (ResyncEntry(NOW), LocalBlockState(0, False), ResyncDecision(ResyncAction.DROP)),
         (DEAD, LocalBlockState(0, True), ResyncDecision(ResyncAction.DELETE)),
-        # Found dead only now: the whole delay from here.
+        # First seen without references now, so the full delay starts now.
         (
             ResyncEntry(NOW, 4),
             LocalBlockState(0, True),
             ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
         ),
-        # Its references may be lost.
+        # The block's references may have been lost.
         (DEAD, LocalBlockState(0, True, complete=False), ResyncDecision(ResyncAction.WAIT, LATER)),
-        # It belongs to others.
+        # The block belongs to other nodes.
         (DEAD, LocalBlockState(0, True, owner=False), ResyncDecision(ResyncAction.HANDOFF)),
         (DEAD, LocalBlockState(3, True, owner=False), ResyncDecision(ResyncAction.HANDOFF)),
         (DEAD, LocalBlockState(3, False, owner=False), ResyncDecision(ResyncAction.DROP)),
-        # Asked for before its time.
+        # A check was requested before the deletion delay has passed.
         (
             ResyncEntry(NOW, 0, NOW - 1),
             LocalBlockState(0, True),
             ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW - 1 + DELETE_DELAY_US, 0, NOW - 1)),
         ),
-        # Noted by a clock that has gone back since.
+        # The clock has moved backwards since the entry was written.
         (
             ResyncEntry(NOW, 0, NOW + 1),
             LocalBlockState(0, True),
             ResyncDecision(ResyncAction.WAIT, ResyncEntry(NOW + DELETE_DELAY_US, 0, NOW)),
         ),
-        # Somebody still reads it.
+        # A reader still holds a lease on the block.
         (
             DEAD,
             LocalBlockState(0, True, leased=True),
@@ -159,10 +159,10 @@ def test_a_row_that_cannot_be_read_is_never_zero() -> None:
 
 
 class QueueMachine(RuleBasedStateMachine):
-    """One block under blind requests, looks, failures and the passing of time.
+    """Model of one block under blind resync requests, worker checks, failures and passing time.
 
-    The model knows what really happened: since when the block has been without a reference, and
-    which looks were asked for.
+    The model tracks the true state: since when the block has had no references, and which checks
+    were requested.
     """
 
     def __init__(self) -> None:
@@ -173,10 +173,10 @@ class QueueMachine(RuleBasedStateMachine):
         self.present = False
         self.dead_since = NOW
         self.wanted: list[int] = []
-        """Looks asked for that must still come, at these times or before."""
+        """Deadlines of the requested checks that have not happened yet."""
 
     def want(self, due: int) -> None:
-        """An earlier look takes the place of the later ones."""
+        """Record a requested check. An earlier check replaces all later ones."""
         self.wanted = [other for other in self.wanted if other <= due] + [due]
 
     def write(self, rows: list[Row]) -> None:
@@ -252,7 +252,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @invariant()
     def what_needs_a_look_gets_one(self) -> None:
-        """A block that is not as it should be has an entry, and an index row that leads to it."""
+        """A missing or surplus block has a queue entry and a valid index row for it."""
         if self.live == self.present:
             return
         entry = self.entry
@@ -268,7 +268,7 @@ class QueueMachine(RuleBasedStateMachine):
             )
 
     def teardown(self) -> None:
-        """Left alone with willing peers, the queue runs empty and all is as it should be."""
+        """With no more faults and cooperative peers, the queue drains and the block is repaired."""
         for _ in range(50):
             due = self.due()
             if not due:

@@ -1,4 +1,4 @@
-"""The plan of scrub, and the pace of background work."""
+"""Tests for the scrub schedule and the pacing of background work."""
 
 from __future__ import annotations
 

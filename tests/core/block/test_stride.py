@@ -1,4 +1,4 @@
-"""How many blocks make a step."""
+"""Tests for choosing the number of blocks per batch."""
 
 from __future__ import annotations
 

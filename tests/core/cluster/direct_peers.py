@@ -1,4 +1,4 @@
-"""Nodes of one process that call each other directly: what the mesh does, without links."""
+"""A stand-in for the mesh in which the nodes of one process call each other directly."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from garage_lite.core.wire.send_queue import NORMAL
 
 
 class Neighbourhood:
-    """Who is there, and which are cut off."""
+    """Registry of the nodes, and of which ones are disconnected."""
 
     def __init__(self) -> None:
         self.endpoints: dict[NodeId, Endpoints] = {}
@@ -30,7 +30,7 @@ class Neighbourhood:
 
 
 class DirectPeers:
-    """The door of one node; payloads go through msgpack as on a link."""
+    """The `Peers` port of one node. Payloads pass through msgpack, as on a real link."""
 
     def __init__(self, all_nodes: Neighbourhood, node: NodeId) -> None:
         self._all = all_nodes

@@ -1,12 +1,13 @@
-"""Several nodes' tables in one simulated loop: real replicas on simulated disks, calls that take
-time, can be cut off, and can be left without an answer.
+"""The tables of several nodes in one simulated loop, as real replicas on simulated disks.
 
-async def main():
-    async with Replicas(3) as w:
-        await w[0].write([...])
-        w.freeze(1)
-        assert await w[2].get(key) == value
-run(main())
+Calls take time, and a test can disconnect a node or make it stop responding:
+
+    async def main():
+        async with Replicas(3) as w:
+            await w[0].write([...])
+            w.freeze(1)
+            assert await w[2].get(key) == value
+    run(main())
 """
 
 from __future__ import annotations
@@ -45,9 +46,9 @@ from tests.sim.harness.loop import SimClock, SimEntropy, SimLoop
 
 _PAGED: Final = (ReadOp.RANGE, ReadOp.FOLD)
 _LOG_BYTES: Final = 4 << 20
-"""Each node fills such a file with zeros when it starts, which is most of a short test's time."""
+"""Size of a WAL file. Each node zero-fills one at startup, which dominates a short test's time."""
 ROUND_TRIP: Final = 0.2
-"""Seconds between any two nodes, unless told otherwise."""
+"""Default round-trip time between any two nodes, in seconds."""
 
 
 def node_id(number: int) -> NodeId:
@@ -56,7 +57,7 @@ def node_id(number: int) -> NodeId:
 
 @dataclass
 class Call:
-    """One message, for those who count them."""
+    """Record of one call, for tests that count messages."""
 
     source: int
     target: int
@@ -65,7 +66,7 @@ class Call:
 
 
 class SlowPeers:
-    """The door of one node of `Replicas`."""
+    """The `Peers` port of one node of `Replicas`."""
 
     def __init__(self, world: Replicas, number: int) -> None:
         self._world = world
@@ -109,7 +110,7 @@ class SlowPeers:
 
 
 class Member:
-    """One node."""
+    """One node of `Replicas`."""
 
     def __init__(self, world: Replicas, number: int) -> None:
         self.number = number
@@ -154,11 +155,11 @@ class Member:
         return self.clock.now_us() // 1000
 
     async def plant(self, *rows: Update) -> None:
-        """Put rows on this replica alone."""
+        """Write rows to this replica only."""
         await self.replica.apply(rows, self.now_ms(), None, False)
 
     async def damage(self) -> None:
-        """All reads of what is durable fail from now on."""
+        """Make all further reads of durable rows fail."""
 
         def damaged(*_: Any, **__: Any) -> Any:
             raise DamagedRow
@@ -166,7 +167,7 @@ class Member:
         self.store.get = self.store.with_prefix = self.store.scan = damaged  # type: ignore[method-assign]
 
     def refuse(self, error: Exception) -> None:
-        """All writes fail from now on, until it is closed."""
+        """Make all further writes fail until the node is closed."""
 
         def refused(*_: Any, **__: Any) -> Any:
             raise error
@@ -174,7 +175,7 @@ class Member:
         self.store.commit = refused  # type: ignore[method-assign]
 
     def delay_disk(self, seconds: float) -> None:
-        """What is written from now on is durable no sooner than in so long."""
+        """Keep new writes from becoming durable for the next `seconds`."""
         loop = asyncio.get_running_loop()
         assert isinstance(loop, SimLoop)
         loop.busy(self.store._writer, seconds)
@@ -184,7 +185,10 @@ class Member:
 
 
 class Replicas:
-    """See the module. `w[n]` are the tables of node n, `w.members[n]` all of it."""
+    """A set of replicas, as described in the module docstring.
+
+    `w[n]` is the table coordinator of node n, and `w.members[n]` is the whole node.
+    """
 
     def __init__(
         self,
@@ -193,10 +197,10 @@ class Replicas:
         mode: Consistency = Consistency.CONSISTENT,
         holding: int | None = None,
     ) -> None:
-        """`holding`: only the first so many have a role at first."""
+        """Create `count` nodes. If `holding` is given, only that many initially have a role."""
         self.count = count
         self.page_rows: int | None = None
-        """Answer range reads with at most so many rows."""
+        """Maximum number of rows in the response to a range read."""
         self._holding = holding or count
         self.copies = copies or count
         self.calls: list[Call] = []
@@ -226,7 +230,7 @@ class Replicas:
         return self.members[number].tables
 
     def holders(self, key: bytes) -> list[int]:
-        """Who holds the row."""
+        """Return the nodes that store the row."""
         readers = self.members[0].layout.lookup.read_set(key[1], data=key[0] == Table.BLOCK_REF)
         assert readers is not None
         return [node[0] - 1 for node in readers.nodes]
@@ -234,7 +238,7 @@ class Replicas:
     # --- layouts
 
     async def move_to(self, *numbers: int) -> None:
-        """Apply a layout of these nodes."""
+        """Apply a layout that consists of the given nodes."""
         first = self.members[0].layout.history
         history = first if first.current.number else LayoutHistory.fresh(Parameters(self.copies))
         number = history.current.number + 1
@@ -245,7 +249,7 @@ class Replicas:
         await self.know(history.applied(number, 10 * number + 5))
 
     async def finish_moving(self) -> None:
-        """As if all rows had been synced."""
+        """Finish the layout change as if all rows had been synced."""
         number = self.members[0].layout.history.current.number
         for _ in range(3):
             for member in self.members:
@@ -253,17 +257,17 @@ class Replicas:
             await self.know(self.members[0].layout.history)
 
     async def forget_layout(self, number: int, history: LayoutHistory) -> None:
-        """A node that was away: it knows what it knew then."""
+        """Reset a node to an earlier layout history, as if it had been offline since then."""
         self.members[number].layout._publish(history)
 
     async def know(self, history: LayoutHistory) -> None:
-        """Tell every node of a layout, until all know what all know."""
+        """Merge a layout history into every node, until all nodes have the same one."""
         for _ in range(2):
             for member in self.members:
                 await member.layout.merge(history)
                 history = member.layout.history
 
-    # --- the network
+    # --- network
 
     def linked(self, one: int, two: int) -> bool:
         return one not in self._cut and two not in self._cut
@@ -278,7 +282,7 @@ class Replicas:
         self._cut.clear()
 
     def freeze(self, number: int) -> None:
-        """It takes calls and does nothing, as when stopped by a signal."""
+        """Make a node accept calls without handling them, as if stopped by a signal."""
         self._frozen[number] = asyncio.Event()
 
     def thaw(self, number: int) -> None:
@@ -298,14 +302,17 @@ class Replicas:
             status = 400 if isinstance(error, CallerError) else 503
             return PeerFailed(type(error).__name__, error.message, status)
 
-    # --- what it cost
+    # --- cost measurement
 
     def taken(self) -> Stopwatch:
         return Stopwatch(self)
 
 
 class Stopwatch:
-    """`with w.taken() as cost:` then `cost.round_trips`, `cost.calls`."""
+    """Context manager that measures the time and the calls of an operation.
+
+    After `with w.taken() as cost:`, read `cost.round_trips` and `cost.calls`.
+    """
 
     def __init__(self, world: Replicas) -> None:
         self._world = world
@@ -323,5 +330,5 @@ class Stopwatch:
 
     @property
     def round_trips(self) -> float:
-        """Rounded to a tenth, so that the time of simulated disks does not count."""
+        """Elapsed round trips, rounded to a tenth to hide the latency of the simulated disks."""
         return round(self.seconds / ROUND_TRIP, 1)

@@ -1,4 +1,4 @@
-"""Rows that the tests of the replicated tables write."""
+"""Sample rows for the tests of replicated tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes of `Replicas` that also sync their tables, for tests of all that sync brings about."""
+"""An extension of `Replicas` with anti-entropy, for tests of everything that depends on it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SHARED = [table for tables in SYNCED_TABLES.values() for table in tables] + [Tab
 
 
 class Syncing(Replicas):
-    """`w.sync[n]` are the parts of node n that sync, `w.workers[n]` its worker."""
+    """Replicas with anti-entropy. `w.sync[n]` is that of node n, and `w.workers[n]` its worker."""
 
     def __init__(self, count: int, copies: int | None = None, **more: Any) -> None:
         super().__init__(count, copies, **more)
@@ -90,7 +90,7 @@ class Syncing(Replicas):
         await self.members[number].close()
 
     async def start(self, number: int, files: Any = None) -> None:
-        """On what its disk holds, or on another."""
+        """Start a node on its existing disk, or on `files` if given."""
         old = self.members[number]
         member = self.members[number] = Member(self, number)
         member.files = old.files if files is None else files
@@ -102,14 +102,14 @@ class Syncing(Replicas):
     # --- time
 
     async def rounds(self, *numbers: int, seconds: float = 60.0) -> None:
-        """Let the sync workers of these nodes (or all) run for a while."""
+        """Run the anti-entropy workers of the given nodes (default: all) for `seconds`."""
         chosen = numbers or tuple(set(self.workers) - self.down)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await asyncio.gather(*(run_worker(self.workers[number]) for number in chosen))
 
     async def until(self, holds: Callable[[], bool], *numbers: int, seconds: float = 600.0) -> None:
-        """Run the workers until it holds; TimeoutError if it does not come to that."""
+        """Run the workers until `holds()` is true. Raises TimeoutError after `seconds`."""
         running = asyncio.create_task(self.rounds(*numbers, seconds=10 * seconds))
         try:
             async with asyncio.timeout(seconds):
@@ -120,7 +120,7 @@ class Syncing(Replicas):
             await asyncio.gather(running, return_exceptions=True)
 
     async def lay_out(self, *numbers: int, copies: int, by: int = 0) -> None:
-        """Apply a layout of these nodes at one node; the others hear of it."""
+        """Apply a layout of the given nodes on node `by`. The others learn it by gossip."""
         history = self.members[by].layout.history
         at = 100 * history.current.number + 100
         history = history.with_parameters(Parameters(copies), at)
@@ -131,19 +131,19 @@ class Syncing(Replicas):
         await self.members[by].layout.merge(history.applied(history.current.number + 1, at + 1))
 
     def pass_time(self, milliseconds: int) -> None:
-        """On every clock at once."""
+        """Advance the clocks of all nodes at once."""
         for member in self.members:
             member.clock.skew_us += milliseconds * 1000
 
     async def sweep(self, *numbers: int, seconds: float = 200.0) -> None:
-        """Let the tombstone workers of these nodes (or all) run for a while."""
+        """Run the tombstone GC workers of the given nodes (default: all) for `seconds`."""
         chosen = numbers or tuple(set(self.sweepers) - self.down)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await asyncio.gather(*(run_worker(self.sweepers[number]) for number in chosen))
 
     def settled(self, number: int) -> bool:
-        """Whether version `number` is the only one, wherever a node is up."""
+        """Return whether version `number` is the only active one on every running node."""
         active = [member.layout.history.active for member in self.up()]
         return all(len(one) == 1 and one[0].number == number for one in active)
 
@@ -153,7 +153,7 @@ class Syncing(Replicas):
     # --- rows
 
     def rows(self, number: int) -> dict[bytes, bytes]:
-        """All that replicas must agree on."""
+        """Return all of the node's rows on which replicas must agree."""
         return {
             key: value
             for table in sorted(SHARED)
@@ -164,7 +164,7 @@ class Syncing(Replicas):
         }
 
     def differing(self) -> set[bytes]:
-        """The keys that not all nodes that are up hold in the same bytes."""
+        """Return the keys whose rows are not identical on all running nodes."""
         first, *others = (self.rows(member.number).items() for member in self.up())
         return {key for other in others for key, _ in first ^ other}
 

@@ -1,4 +1,4 @@
-"""One update of a replica is one record of its log: the row and all that follows from it."""
+"""Tests that a replica writes an update and all rows derived from it as a single WAL record."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ STEPS: Sequence[tuple[list[Update], set[int]]] = (
         {Table.BLOCK_REF, Table.TOMBSTONE, Table.RESYNC, Table.RESYNC_DUE},
     ),
 )
-"""Each: an update, and the tables of the rows that must be in its record."""
+"""Pairs of an update and the tables whose rows must be in its record."""
 
 
 async def opened(files: SimFiles) -> MetadataStore:

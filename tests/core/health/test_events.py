@@ -1,4 +1,4 @@
-"""Each thing that goes wrong is told once, whoever is left to tell it."""
+"""Tests that each problem is reported exactly once, whichever nodes are left to report it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ GOOD = DiskStatus("/data", 50, 100)
 
 
 class House:
-    """Three nodes that judge what they see, and read each other's logs."""
+    """Three nodes that evaluate their observations and read each other's event logs."""
 
     def __init__(self) -> None:
         self.now_ms = 0
@@ -41,7 +41,7 @@ class House:
         self.more: dict[str, dict[str, Any]] = {}
 
     def look(self) -> None:
-        """Every living node judges once, one after another."""
+        """Let each live node in turn evaluate its observations once."""
         for me in sorted(set(self.logs) - set(self.off)):
             nodes = tuple(
                 NodeObservation(node, f"{node}-1", node not in self.off, self.away(node))
@@ -82,7 +82,7 @@ def test_a_node_that_is_off_is_told_once_though_the_teller_dies() -> None:
 
 
 def test_a_dead_node_is_not_back_when_another_restarts() -> None:
-    """One that has just started does not know for how long the dead one is off."""
+    """A node that has just started does not know how long the dead node has been down."""
     house = House()
     house.off["c"] = 0
     house.pass_time(AWAY_SECONDS)

@@ -1,4 +1,4 @@
-"""Advice: what may be done is offered with the calls that do it, what may not says why."""
+"""Tests that a permitted remedy lists its API calls, and that a forbidden one gives the reason."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ FOUR = replace(SITUATION, roles=(*ROLES, ROLES[0]._replace(node="d")))
 
 
 def test_a_fourth_node_may_go_also_while_a_change_waits_for_it() -> None:
-    """As when a new box has joined before the dead one was taken out."""
+    """This happens when a new node joins before the dead one has been removed."""
     moving = replace(FOUR, change_running=True)
     for situation in (FOUR, moving):
         assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].calls

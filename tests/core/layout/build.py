@@ -1,4 +1,4 @@
-"""Small layouts for tests, and hypothesis strategies for them."""
+"""Builders and Hypothesis strategies for small test layouts."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ GB = 10**9
 
 
 def node(number: int) -> NodeId:
-    """A node id that sorts by `number`."""
+    """Return a node id that sorts by `number`."""
     return NodeId(number.to_bytes(2, "big") * 16)
 
 
 def history(*roles: tuple[int, str, int | None], copies: int = 3) -> LayoutHistory:
-    """Version 1, of (node number, zone, capacity)."""
+    """Return a history at version 1, with roles given as (node number, zone, capacity)."""
     made = LayoutHistory.fresh(Parameters(copies))
     for number, zone, capacity in roles:
         made = made.with_role(node(number), NodeRole(zone, capacity), 10)
@@ -32,7 +32,7 @@ def three_zones() -> LayoutHistory:
 
 
 def newest_alone(known: LayoutHistory) -> LayoutHistory:
-    """As if every node had brought all it has to the newest version."""
+    """Return the history as if every node had finished migrating to the newest version."""
     number = known.current.number
     for each in known.nodes():
         for tracker in Tracker:

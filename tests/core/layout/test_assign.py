@@ -1,4 +1,4 @@
-"""The assignment keeps its promises: rules, largest size, fewest moves, the same everywhere."""
+"""Tests that assignments are valid, maximize partition size, move least and are deterministic."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Nodes = list[StorageNode]
 
 @st.composite
 def clusters(draw: st.DrawFn, most: int = 6) -> tuple[Nodes, int, int]:
-    """Nodes, copies, spread that may or may not have an assignment."""
+    """Draw nodes, a replica count and a zone spread, for which an assignment may not exist."""
     zones = draw(st.lists(st.sampled_from("abcd"), min_size=1, max_size=most))
     nodes = [
         StorageNode(bytes([index]) * 32, zone, draw(st.integers(0, 60)))
@@ -36,7 +36,7 @@ def clusters(draw: st.DrawFn, most: int = 6) -> tuple[Nodes, int, int]:
 
 
 def flow_reaches(nodes: Nodes, copies: int, spread: int, size: int, partitions: int) -> bool:
-    """The textbook test of a partition size: the flow graph of the assignment, built plainly."""
+    """Return whether a partition size is feasible, using the textbook max-flow graph."""
     zones = sorted({node.zone for node in nodes})
     width = 2 + len(zones)
     graph = FlowGraph(2 + partitions * width + len(nodes))
@@ -80,7 +80,7 @@ def choices(nodes: Nodes, copies: int, spread: int) -> list[tuple[int, ...]]:
 def fewest_moves(
     nodes: Nodes, copies: int, spread: int, size: int, previous: Sequence[frozenset[int]]
 ) -> int:
-    """By trying everything, one partition after another, over the loads reached so far."""
+    """Return the minimum number of moves, by exhaustive search over the remaining capacities."""
     rooms = tuple(node.capacity // size for node in nodes)
     best = {rooms: 0}
     for held in previous:
@@ -166,7 +166,7 @@ def test_forty_nodes_in_five_zones() -> None:
 
 
 def test_equal_arguments_give_the_assignment_written_down_here() -> None:
-    """Two machines must agree: a change of these numbers is a change of the layout's format."""
+    """All nodes must compute the same result. Changing these numbers changes the layout format."""
     found = assign(_nodes(5, 3), 2, 2)
     assert found.partition_size == 6_756_756_756
     assert found.replicas[:4] == ((0, 4), (3, 4), (1, 3), (1, 2))

@@ -1,4 +1,4 @@
-"""One layout version for one number, whoever proposes and whatever is lost on the way."""
+"""Tests that only one layout is chosen per version, despite rival proposers and lost messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Versions come and go without a read that misses a write; copies of a history join."""
+"""Tests that layout histories merge, and that no read misses a write when versions change."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.core.layout.build import GB, history, newest_alone, node, roles, thre
 
 
 def grown(start: LayoutHistory, *numbers: int) -> LayoutHistory:
-    """One more version for each node number, which joins zone a."""
+    """Apply one new version for each node number, which adds that node to zone a."""
     for number in numbers:
         staged = start.with_role(node(number), NodeRole("a", 100 * GB), 30)
         start = staged.applied(start.current.number + 1, 30)
@@ -25,7 +25,7 @@ def grown(start: LayoutHistory, *numbers: int) -> LayoutHistory:
 
 @st.composite
 def histories(draw: st.DrawFn) -> LayoutHistory:
-    """What one of several nodes may know: from common ground, but not in the same order."""
+    """Draw one node's history. Nodes share a common base but see changes in different orders."""
     known = draw(st.sampled_from([three_zones(), LayoutHistory.fresh(Parameters(3))]))
     for _ in range(draw(st.integers(0, 4))):
         who, now_us = node(draw(st.integers(1, 4))), draw(st.integers(30, 33))
@@ -136,7 +136,7 @@ def test_a_fork_is_told_and_settled_alike_everywhere() -> None:
     assert here.forks(here) == ()
 
 
-# --- from one version to the next
+# --- transitions between versions
 
 
 def test_the_way_from_one_version_to_the_next() -> None:

@@ -1,4 +1,4 @@
-"""Whom to ask for a partition, while one version holds and while two do."""
+"""Tests for finding the replicas of a partition, with one active layout version and with two."""
 
 from __future__ import annotations
 

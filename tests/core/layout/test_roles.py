@@ -1,4 +1,4 @@
-"""Staged changes: what may be staged, and how two nodes' edits join."""
+"""Tests for which layout changes may be staged, and for merging the edits of two nodes."""
 
 from __future__ import annotations
 

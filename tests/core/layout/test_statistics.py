@@ -1,4 +1,4 @@
-"""The numbers shown before a layout is applied."""
+"""Tests for the statistics that are shown before a layout is applied."""
 
 from __future__ import annotations
 

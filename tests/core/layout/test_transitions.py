@@ -1,8 +1,8 @@
-"""No read misses an acknowledged write while layouts change, whatever the order of events.
+"""Tests that no read misses an acknowledged write during layout changes, in any order of events.
 
-A model of several nodes that each know their own copy of the history: writes that take a while,
-sync rounds that take a while, gossip between two nodes at a time, new versions meanwhile. One
-partition is enough: the rules treat each alike.
+The model has several nodes, each with its own copy of the layout history. Writes and sync rounds
+take time, nodes gossip in pairs, and new versions are applied meanwhile. One partition is enough,
+because the rules treat all partitions alike.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ class Write:
 
 @dataclass
 class Member:
-    """One node: what it knows of the layout, what it holds, what it is doing."""
+    """One node: its layout history, its rows, and its operations in flight."""
 
     id: NodeId
     known: LayoutHistory
     rows: set[int] = field(default_factory=set)
     writes: list[Write] = field(default_factory=list)
     sync: tuple[int, set[int]] | None = None
-    """The round under way: its label, and the rows it began with."""
+    """The sync round in progress: its layout version, and the rows held when it began."""
 
     def lookup(self) -> Lookup:
         return Lookup(self.known, MODE)
@@ -63,7 +63,7 @@ class World:
         self.written = 0
         self.latest = start
         self.cut_off = node(5)
-        """Hears nothing new of the layout for now, but writes and holds."""
+        """A node that currently receives no layout gossip, but still writes and stores rows."""
 
     def step(self) -> None:
         member = self.random.choice(list(self.members.values()))
@@ -91,14 +91,14 @@ class World:
             self.members[target].rows.add(write.number)
 
     def finish(self, member: Member) -> None:
-        """The caller hears; the write no longer counts as running."""
+        """Acknowledge the writes that have reached their quorums. They are no longer in flight."""
         for write in list(member.writes):
             if write.acknowledged:
                 self.acknowledged.add(write.number)
                 member.writes.remove(write)
 
     def sync(self, member: Member) -> None:
-        """Begin a round, or end it: all that was there at its beginning is with every holder."""
+        """Start a sync round, or finish it by copying its initial rows to every replica."""
         if member.sync is None:
             member.sync = (member.known.ack_floor(), set(member.rows))
             return
@@ -122,7 +122,7 @@ class World:
         assert self.acknowledged <= seen, f"read under version {asked.version}"
 
     def apply(self) -> None:
-        """One person changes the layout, by the newest version there is."""
+        """Apply a random layout change on top of the newest version, as a single operator would."""
         chosen = self.random.sample(range(1, 6), 3)
         staged = self.latest.reverted(1)
         for number in range(1, 6):
@@ -141,7 +141,7 @@ class World:
         self.settle()
 
     def settle(self) -> None:
-        """With everybody up, every transition ends."""
+        """Check that every transition completes once all nodes are reachable."""
         for _ in range(12):
             for member in self.members.values():
                 for write in member.writes:
@@ -166,7 +166,7 @@ def test_no_read_misses_an_acknowledged_write(seed: int) -> None:
 
 
 def test_the_model_sees_a_broken_rule(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reads that move to the newest version at once: the reason for the trackers."""
+    """The model fails if reads switch to the newest version at once, which the trackers prevent."""
     monkeypatch.setattr(LayoutHistory, "read_version", lambda self: self.current.number)
     with pytest.raises(AssertionError, match="read under version"):
         for seed in range(60):
@@ -174,7 +174,7 @@ def test_the_model_sees_a_broken_rule(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_the_model_sees_rounds_that_begin_too_early(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Sync rounds labelled with the newest version while older writes still run."""
+    """The model fails if sync rounds claim the newest version while older writes are in flight."""
     monkeypatch.setattr(LayoutHistory, "ack_floor", lambda self: self.current.number)
     with pytest.raises(AssertionError, match="read under version"):
         for seed in range(40):

@@ -1,4 +1,4 @@
-"""Which runs are merged, and what the list of segments becomes meanwhile."""
+"""Tests for choosing runs to compact, and for how the SSTable list changes during a compaction."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The memtable against a dict, and what a scan meets while the table grows."""
+"""Tests the memtable against a dict, and tests scans during concurrent inserts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Merging by blocks, against dicts laid over one another."""
+"""Tests the block-wise merge against a stack of dicts."""
 
 from __future__ import annotations
 

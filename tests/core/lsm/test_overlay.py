@@ -1,4 +1,4 @@
-"""The overlay against a dict that knows nothing of prefixes."""
+"""Tests the overlay against a dict that has no notion of prefixes."""
 
 from __future__ import annotations
 

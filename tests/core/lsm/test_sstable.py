@@ -1,4 +1,4 @@
-"""Blocks, separators, bloom filters and the manifest: bytes that must come back or be refused."""
+"""Round-trip and corruption tests for SSTable blocks, separators, bloom filters and manifests."""
 
 from __future__ import annotations
 

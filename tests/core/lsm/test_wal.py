@@ -1,4 +1,4 @@
-"""The record codec: whole, byte by byte, with bytes after it, torn, damaged and recycled."""
+"""Tests WAL decoding on complete, truncated, padded, torn, corrupt and recycled input."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def record(sequence: int, rows: object, batch: int = 0, use: int = USE, kind: in
 
 
 def log_of(batches: list[list[object]], use: int = USE, first: int = 1) -> bytes:
-    """A file of batches of records, each batch on a fresh page."""
+    """Return a WAL file of these batches of records, with each batch starting on a new page."""
     data = b""
     sequence = first
     for batch in batches:
@@ -137,7 +137,7 @@ def test_a_bad_record_before_a_later_batch_is_damage_and_the_rest_is_still_read(
         data[place] ^= 1
         reader = WalReader(data, USE)
         found = [r.sequence for r in reader]
-        if victim == 5:  # the last batch: as good as torn
+        if victim == 5:  # damage in the last batch looks like a torn write
             assert found == [1, 2, 3, 4, 5] and not reader.damage
         else:
             assert reader.damage, f"record {victim + 1}"

@@ -1,7 +1,8 @@
-"""Random rows of every type, from small pools so that copies of one row often tie.
+"""Hypothesis strategies for every row type. Values come from small pools, so that copies often tie.
 
-`MERGED`: each type that merges, as (how to draw a copy of one row, decode bytes of that row).
-`ENCODED`: each encoding, as (how to draw a value, encode, decode).
+`MERGED` maps each mergeable type to (strategy for copies of one row, decoder for that row).
+
+`ENCODED` maps each encoding to (strategy for values, encoder, decoder).
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ Decoder = Callable[[bytes], Any]
 
 
 def _writes(discarded: int, times: set[int], replica: int) -> ReplicaValues:
-    """A dot has one writer, so its value is the same wherever it is met."""
+    """Derive each value from its dot. A dot has one writer, so all copies hold the same value."""
     kept = [TimedValue(t, None if t % 3 == 0 else b"%d.%d" % (replica, t)) for t in sorted(times)]
     return ReplicaValues(discarded, tuple(one for one in kept if one.time > discarded))
 

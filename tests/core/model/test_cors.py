@@ -1,4 +1,4 @@
-"""The meaning of a bucket's CORS rules."""
+"""Tests for the semantics of a bucket's CORS rules."""
 
 from __future__ import annotations
 

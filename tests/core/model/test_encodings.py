@@ -1,4 +1,4 @@
-"""Rows as bytes: canonical, whole, and never anything but an error when they are not."""
+"""Tests that row encodings are canonical and lossless, and that malformed bytes raise an error."""
 
 from __future__ import annotations
 

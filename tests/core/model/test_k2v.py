@@ -1,4 +1,4 @@
-"""Tokens as Garage writes them; items against a model that keeps whole causal histories."""
+"""Tests causality tokens against Garage's format, and items against a full causal history model."""
 
 from __future__ import annotations
 
@@ -105,11 +105,11 @@ def test_bytes_that_are_no_item_are_refused(row: bytes) -> None:
         Item.decode(row)
 
 
-# --- what it means
+# --- semantics
 
 
 def test_the_example_of_the_paper() -> None:
-    """As in Garage's specification of K2V."""
+    """The example is from Garage's K2V specification."""
     item = (
         Item().with_write(1, 1, b"v1", {}).with_write(1, 2, b"v2", {}).with_write(2, 3, b"v3", {})
     )
@@ -147,7 +147,7 @@ def test_counts_of_replicas_are_taken_one_by_one() -> None:
 
 @dataclass
 class Replica:
-    """One that stamps, and what it holds; `history` holds every dot it knows of."""
+    """A replica that timestamps writes, with model state. `history` holds all dots it has seen."""
 
     id: int
     item: Item = field(default_factory=Item)
@@ -184,7 +184,7 @@ steps = st.lists(
 
 @given(steps)
 def test_exactly_what_nobody_has_overwritten_is_there(steps: list[tuple[str, int, int]]) -> None:
-    """Replicas that gossip and clients that read anywhere, old reads included."""
+    """Replicas gossip, and clients write with possibly stale contexts read from any replica."""
     replicas = [Replica(number + 1) for number in range(3)]
     reads: dict[int, tuple[dict[int, int], set[tuple[int, int]]]] = {}
     for count, (verb, one, two) in enumerate(steps):

@@ -1,4 +1,4 @@
-"""Markers cover what was seen and nothing else, and stay small."""
+"""Tests that K2V markers cover exactly what was seen, and stay small."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Rows as earlier versions of the program wrote them: they are read for ever, as they were meant.
+"""Tests that rows written by earlier versions of the program always decode to the same values.
 
-When an encoding changes it gets a new tag and a lift (core/codec.py); the bytes here stay, and
-what they are read as may only gain what is new. They are never written anew.
+When an encoding changes, it gets a new tag and an upgrade function (core/codec.py). The bytes in
+this file must never be regenerated. Their decoded values may only gain new fields.
 """
 
 from __future__ import annotations
@@ -229,7 +229,7 @@ KEPT: Final[dict[str, tuple[Any, Decoder, str]]] = {
         "94010902ce00011170",
     ),
 }
-"""What was meant, how it is read, and the bytes that were written of it."""
+"""For each row type: the expected value, the decoder, and the stored bytes in hex."""
 
 ENCODERS: Final[dict[str, Callable[[Any], bytes]]] = {
     "page": encode_page,
@@ -249,6 +249,6 @@ def test_i4_bytes_written_long_ago_are_read_as_they_were_meant(name: str) -> Non
 
 @pytest.mark.parametrize("name", KEPT)
 def test_i4_whoever_reads_them_writes_the_same_bytes(name: str) -> None:
-    """So nodes that lift an old row at different times agree byte for byte afterwards."""
+    """Nodes that upgrade an old row at different times must end up with identical bytes."""
     meant, decode, written = KEPT[name]
     assert encoded(name, decode(bytes.fromhex(written))) == encoded(name, meant)

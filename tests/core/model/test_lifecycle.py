@@ -1,4 +1,4 @@
-"""What lifecycle rules mean."""
+"""Tests for the semantics of lifecycle rules."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_a_marker_that_hides_nothing_goes() -> None:
     assert verdicts(expired_marker=True) == ("", False)
 
 
-# --- the document
+# --- the configuration document
 
 
 def test_every_rule_gets_an_id_of_its_own() -> None:

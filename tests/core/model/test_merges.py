@@ -1,6 +1,6 @@
-"""The merge laws, for every row type, on random copies of one row.
+"""Tests the merge laws for every row type, on random copies of one row.
 
-Replicas meet updates in any order and any number of times; they must end with the same bytes.
+Replicas receive updates in any order and any number of times. They must converge to the same bytes.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def test_merging_bytes_is_merging_rows(kind: str, data: st.DataObject) -> None:
     assert decode(a.encode()).merge(decode(b.encode())).encode() == a.merge(b).encode()
 
 
-# --- what each merge means
+# --- semantics of each merge
 
 
 def test_removal_and_floor_of_a_version_only_rise() -> None:

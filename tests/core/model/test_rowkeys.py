@@ -1,4 +1,4 @@
-"""Row keys keep the order of what they are made of, and give it back."""
+"""Tests that row keys preserve the order of their components and can be decoded into them."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_no_name_is_the_start_of_another_in_its_rows(name: bytes, other: bytes) 
 
 @given(bytes_with_edges, names)
 def test_what_starts_alike_is_one_range(prefix: bytes, name: bytes) -> None:
-    """Folding and prefix listing lean on this."""
+    """Prefix listings and common-prefix skipping rely on this."""
     start = rowkeys.in_bucket(Table.OBJECT, BUCKET) + rowkeys.escape(prefix)
     row = rowkeys.object_prefix(BUCKET, name)
     assert (start <= row < rowkeys.after_prefix(start)) == name.startswith(prefix)

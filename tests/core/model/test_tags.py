@@ -1,4 +1,4 @@
-"""What may be a tag."""
+"""Tests for tag validation."""
 
 from __future__ import annotations
 

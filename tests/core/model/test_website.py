@@ -1,4 +1,4 @@
-"""The website document, and what a request for a path leads to."""
+"""Tests for the website configuration and for resolving request paths."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def tried(document: WebsiteDocument, path: str, query: str = "") -> list[Routing
     return list(steps(document, WebsiteRequest("blog.example.org", path.encode(), query)))
 
 
-# --- what a path leads to
+# --- path resolution
 
 
 def test_the_root_is_the_index_document() -> None:
@@ -183,7 +183,7 @@ def test_a_redirect_stays_on_the_site_and_names_the_key(
                 assert unquote_to_bytes(step.location) == b"/" + target
 
 
-# --- what is a document
+# --- configuration validation
 
 
 @pytest.mark.parametrize(

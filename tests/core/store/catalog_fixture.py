@@ -1,4 +1,4 @@
-"""Where tests make buckets and keys: the verbs on real tables, and rows put there directly."""
+"""A fixture for bucket and key operations on real tables, which can also write rows directly."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.core.tables_on_disk import TablesOnDisk, no_k2v_items
 
 @dataclass
 class Office:
-    """Where buckets and keys are made."""
+    """The bucket and access key services, with their tables and catalog cache."""
 
     disk: TablesOnDisk
     directory: CatalogCache

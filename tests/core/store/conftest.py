@@ -1,4 +1,4 @@
-"""The store of a node, for every test that asks."""
+"""A fixture that provides the store of a single node."""
 
 from __future__ import annotations
 

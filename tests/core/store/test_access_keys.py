@@ -1,4 +1,4 @@
-"""Access keys: create, import, find, change, delete; on real tables."""
+"""Tests for creating, importing, finding, changing and deleting access keys, on real tables."""
 
 from __future__ import annotations
 

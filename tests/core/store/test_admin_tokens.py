@@ -1,4 +1,4 @@
-"""Admin tokens: create, find, check, change, delete; on real tables."""
+"""Tests for creating, finding, verifying, changing and deleting admin tokens, on real tables."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Desk:
     directory: CatalogCache
     tokens: AdminTokens
     hashed: list[bytes]
-    """What was hashed to be compared."""
+    """The secrets that were hashed for verification."""
 
 
 @pytest.fixture
@@ -147,7 +147,7 @@ async def test_there_is_an_end_to_tokens(desk: Desk, monkeypatch: pytest.MonkeyP
         await desk.tokens.create(TokenChange())
 
 
-# --- the slow hash
+# --- password hashing
 
 
 async def test_one_hash_at_a_time_within_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:

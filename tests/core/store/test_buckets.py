@@ -1,4 +1,4 @@
-"""Buckets: names, rights, races, deletion; on real tables."""
+"""Tests for bucket names, permissions, races and deletion, on real tables."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ def interrupt(
     *,
     always: bool = False,
 ) -> None:
-    """The next write (`always`: every write but those of `action`) waits for room, and meanwhile
-    `action` runs from start to end."""
+    """Run `action` to completion while the next write waits for space in the store.
+
+    With `always`, do this for every write except those of `action` itself.
+    """
     room = MetadataStore.room
 
     async def crowded(store: MetadataStore) -> None:
@@ -50,7 +52,7 @@ def interrupt(
     monkeypatch.setattr(MetadataStore, "room", crowded)
 
 
-# --- S3's creation
+# --- creation through S3
 
 
 async def test_a_key_creates_a_global_bucket_and_owns_it(office: Office) -> None:
@@ -150,7 +152,7 @@ async def test_who_is_interrupted_again_and_again_gives_up(
         await office.buckets.allow(bucket_id, key, Permission.OWNER)
 
 
-# --- an operator's creation, names, rights, settings
+# --- creation by an operator, aliases, permissions, settings
 
 
 async def test_operators_create_with_any_names(office: Office) -> None:
@@ -317,7 +319,7 @@ async def test_a_write_during_the_deletion_keeps_the_bucket(
 async def test_what_is_cleared_away_during_the_deletion_does_not_keep_the_bucket(
     office: Office, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As the parts of an upload that was completed or aborted just before."""
+    """For example, the parts of an upload that was just completed or aborted."""
     bucket_id = await office.buckets.create(global_alias="photos")
     await office.put_row(bucket_id, b"k", 1)
     await office.put_row(
@@ -343,7 +345,7 @@ async def test_deleted_by_two_at_once_one_succeeds(office: Office) -> None:
     assert sorted(map(type, results), key=str) == [type(None), NoSuchBucket]
 
 
-# --- what is inside
+# --- bucket contents
 
 
 async def test_counters_follow_the_rows(office: Office) -> None:

@@ -1,4 +1,4 @@
-"""Copies: shared blocks where nothing changes, read and put again where something does."""
+"""Tests that copies share blocks if the data is unchanged, and otherwise read and rewrite it."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ async def test_replaced_headers(w: World) -> None:
 
 @pytest.mark.parametrize("size", [70, 3 * BLOCK])
 async def test_a_copy_to_itself(w: World, size: int) -> None:
-    """Must never drop the references it is about to share."""
+    """The copy must never drop the block references that it is about to share."""
     content = pattern(size)
     await w.put(b"a", content)
     with pytest.raises(NotAllowedHere):
@@ -226,7 +226,7 @@ async def test_a_part_shares_all_blocks_that_its_range_does_not_cut(
     await w.put(b"a", content)
     files, wanted = len(w.block_files()), content[start:end]
     upload_id = await create(w, checksum_algorithm="CRC64NVME")
-    await copy_part(w, upload_id, 1, b"a")  # replaced by the next
+    await copy_part(w, upload_id, 1, b"a")  # replaced by the next part
     claim = await copy_part(w, upload_id, 1, b"a", start, end - 1)
     assert claim.etag == hashlib.md5(wanted).hexdigest()
     assert len(w.block_files()) == files + cut

@@ -1,5 +1,8 @@
-"""A request that writes nothing, because another has just done it, is answered when that is
-durable: a client that repeats itself on a slow card must not be told what a power cut undoes."""
+"""Tests that a duplicate request gets its response only when the original's write is durable.
+
+The duplicate writes nothing itself. A client that retries on a slow SD card must not receive a
+response that a power failure could invalidate.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from tests.core.store.world import World
 
 
 async def twice(w: World, request: Callable[[], Coroutine[Any, Any, object]]) -> list[object]:
-    """What both are answered; neither before the disk has taken the first."""
+    """Send `request` twice and return both results. Neither may finish before the WAL write."""
     begun, may_end = threading.Event(), threading.Event()
     write = w.metadata._wal.write
 

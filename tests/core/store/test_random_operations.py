@@ -1,4 +1,4 @@
-"""Random verbs, many at once, against a dict; clients that go away; a restart in between."""
+"""Tests concurrent random operations against a dict, with client disconnects and a restart."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SIZES = [0, 1, 99, 100, 101, BLOCK, 2 * BLOCK + 1, 4 * BLOCK + 500]
 
 
 class Model:
-    """What each key should hold. One task a key, so that the order of its verbs is known."""
+    """The expected content of each key. Each key has one task, so its operation order is known."""
 
     def __init__(self, w: World, seed: int) -> None:
         self.w = w
@@ -60,7 +60,7 @@ class Model:
             await self.w.put(key, Bytes(self.content(), expected={"CRC32": b"no"}))
 
     async def leave(self, key: bytes) -> None:
-        """The client goes away at a moment of its own."""
+        """Start a put and disconnect at a random moment."""
         content = self.content()
         put = asyncio.create_task(self.w.put(key, content))
         for _ in range(self.random.randrange(6)):
@@ -131,7 +131,7 @@ async def test_the_store_is_a_dict(tmp_path: Path, seed: int) -> None:
 
 
 async def test_what_a_dead_writer_left_behind_goes(tmp_path: Path) -> None:
-    """A crash in the middle of an upload: the next run finds the pending row of another boot."""
+    """After a crash during an upload, the next run cleans up the previous boot's pending row."""
     async with World(tmp_path) as w:
         await w.put(b"key", b"old")
         stopped = asyncio.Event()

@@ -1,4 +1,4 @@
-"""Settings of the cluster: documents by name, on real tables."""
+"""Tests for cluster settings (named documents), on real tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node's store without its web: real files in a temporary directory, real tables and blocks.
+"""A node's store without the web layer, with real tables and blocks in a temporary directory.
 
 async with World(tmp_path) as w:
     version = await w.put(b"key", b"content")
@@ -47,12 +47,12 @@ from tests.core.blocks_on_disk import lone_blocks
 from tests.core.tables_on_disk import lone_tables
 
 BLOCK = 1000
-"""Bytes of a block here, so that objects of many blocks stay small."""
+"""Block size for tests, chosen so that objects with many blocks stay small."""
 OPTIONS = StoreOptions(block_bytes=BLOCK, inline_bytes=100, part_bytes_min=0)
 
 
 class Bytes:
-    """A body that is there already, in chunks of `chunk` bytes."""
+    """An in-memory request body that is read in chunks of `chunk` bytes."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Bytes:
         self.digests = frozenset(digests) | frozenset(expected or ())
         self.expected = dict(expected or {})
         self.asked = 0
-        """How often it was read."""
+        """Number of calls to `read`."""
         self._chunks = [content[at : at + chunk] for at in range(0, len(content), chunk)]
 
     async def read(self) -> bytes:
@@ -83,7 +83,7 @@ class Bytes:
 
 
 class TestClock:
-    """Starts at a fixed time; each look is a microsecond later."""
+    """A clock that starts at a fixed time and advances by one microsecond on each read."""
 
     __test__ = False
 
@@ -100,7 +100,7 @@ class TestClock:
 
 @dataclass(frozen=True)
 class Left:
-    """How many rows there are of what must not be left behind."""
+    """Counts of the kinds of rows that must not be leaked."""
 
     pending: int
     cascades: int
@@ -124,7 +124,7 @@ class World:
         self.bucket = Bucket(BucketId(bytes(range(32))), created_ms=0)
         self.clock = TestClock()
         self.abandoned = False
-        """Whether a test has already ended it in a way of its own."""
+        """Whether the test has already shut the store down itself."""
         self._fsync = fsync
 
     async def __aenter__(self) -> Self:
@@ -169,7 +169,7 @@ class World:
         await self.files.close()
         await self.metadata.close()
 
-    # --- verbs in short
+    # --- shorthands for operations
 
     async def put(
         self,
@@ -208,7 +208,7 @@ class World:
     def quotas(self, size: int | None, objects: int | None) -> None:
         self.bucket = replace(self.bucket, quotas=Lww(1, [size, objects]))
 
-    # --- what is there
+    # --- inspecting the stored state
 
     async def rows(self, table: Table) -> AsyncIterator[tuple[bytes, bytes]]:
         async for keys, values in self.tables.scan(bytes((table,)), bytes((table + 1,))):
@@ -223,11 +223,11 @@ class World:
         return Counters.decode(row) if row else Counters()
 
     async def barrier(self) -> None:
-        """Until all that was on its way to the log, also of cancelled requests, is durable."""
+        """Wait until all writes in flight are durable, including those of cancelled requests."""
         await self.tables.write([Update(local_row(Table.NODE, b"barrier"), b"1")])
 
     async def cascade(self) -> None:
-        """Take back all that failed, and let the cascades eat."""
+        """Wait for failed writes to be cleaned up, then run the cascade worker until it is idle."""
         await self.storage.wait_for_cleanups()
         worker = CascadeWorker(self.tables, self.blocks.store.leases, self.clock)
         while (await worker.work()).state is not WorkerState.IDLE:
@@ -250,8 +250,7 @@ class World:
         )
 
     async def nothing_left(self) -> None:
-        """No trace of data: what was written and is not part of an object is gone, and the
-        memory is free again."""
+        """Assert that no data remains outside of objects, and that all memory has been released."""
         assert await self.left() == Left(0, 0, 0, 0, 0, 0)
         assert self.budget.free == self.budget.total
         for name in self.block_files():
@@ -259,12 +258,12 @@ class World:
             assert queued is not None, "a file without references that nobody will delete"
 
     def block_files(self) -> list[str]:
-        """The names of all block files."""
+        """Return the names of all block files."""
         return [path.name for path in (self.directory / "data").glob("??/??/*")]
 
 
 def pattern(size: int, seed: int = 0) -> bytes:
-    """Bytes that no two blocks have in common."""
+    """Return deterministic bytes in which no two blocks are equal."""
     stamp = hashlib.sha256(seed.to_bytes(8, "big")).digest()
     return b"".join(
         hashlib.sha256(stamp + at.to_bytes(8, "big")).digest() for at in range(size // 32 + 1)

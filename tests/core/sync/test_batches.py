@@ -1,4 +1,4 @@
-"""Rows travel in bounded records, each with what belongs to it, and nothing else is taken."""
+"""Tests that synced rows travel in bounded records with their companions, and are validated."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PLACE = Shard(TableGroup.METADATA, 7)
 
 
 def inline_version(number: int) -> tuple[bytes, bytes, bytes]:
-    """A row, its value, and the key of its bytes."""
+    """Return the row key and value of an inline version, and the row key of its content."""
     id_ = VersionId(number.to_bytes(16, "big"))
     stamp = VersionTimestamp(number + 1, 0, id_)
     made = ObjectVersion(stamp, VersionKind.INLINE, 0, size=3, etag=bytes(16))

@@ -1,4 +1,4 @@
-"""The feed of changes against a list of them."""
+"""Tests of the change feed, with a plain list of changes as the model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Digests say whether two replicas hold the same rows, however they came to hold them."""
+"""Tests that digests show whether two replicas hold the same rows, regardless of their history."""
 
 from __future__ import annotations
 

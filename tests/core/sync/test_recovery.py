@@ -1,4 +1,4 @@
-"""When lost rows are back, and whose word on a store counts."""
+"""Tests for when lost rows count as recovered, and which peers' reports about a store count."""
 
 from __future__ import annotations
 

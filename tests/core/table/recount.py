@@ -1,4 +1,4 @@
-"""What the rows of a bucket add up to, counted one by one: what its counters must say."""
+"""Recomputes the counters of a bucket from its rows, as a reference for the stored counters."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 
 
 def recount(bucket: BucketId, rows: Mapping[bytes, bytes]) -> Counters:
-    """`rows`: also of other buckets and tables."""
+    """Return the correct counters of `bucket`. `rows` may include other buckets and tables."""
 
     def of(table: Table) -> Iterable[tuple[bytes, bytes]]:
         start = in_bucket(table, bucket)

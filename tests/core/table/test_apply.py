@@ -1,4 +1,4 @@
-"""Derived changes: what goes with a row goes in its record, in whatever order updates arrive."""
+"""Tests that derived changes commit in the same record as their row, in any order of arrival."""
 
 from __future__ import annotations
 
@@ -240,7 +240,7 @@ def test_an_upload_counts_until_completed_or_removed() -> None:
 
 
 def test_what_is_replaced_removes_nothing_any_more() -> None:
-    """A write that few replicas took is written again where it may remove less."""
+    """A write that reached few replicas is rewritten as a version that may supersede less."""
     view = DictView()
     first = version(1)._replace(null=False)
     view.apply(put(first))
@@ -256,8 +256,10 @@ def test_what_is_replaced_removes_nothing_any_more() -> None:
 
 @given(st.data())
 def test_what_replaces_a_version_under_its_id_keeps_the_bytes(data: st.DataObject) -> None:
-    """A write that came late is written again as the successor of what it met. Messages of the
-    first time may come at any time, and more than once."""
+    """A late write is rewritten as the successor of the version that it encountered.
+
+    Messages of the first attempt may arrive at any time, and more than once.
+    """
     floor = data.draw(st.sampled_from(list(Supersedes)))
     late = version(2, floor=floor)
     again = late._replace(timestamp=VersionTimestamp(5, 1, late.id), replaces=late.timestamp)

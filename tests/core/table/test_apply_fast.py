@@ -1,4 +1,6 @@
-"""The short way for a write that leaves one row gives the record that the long way gives."""
+"""Tests that the fast path for a write that leaves one row gives the same record as the full
+path.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +70,7 @@ def assert_alike(view: DictView, writes: list[list[Update]], alone: bool) -> Non
 
 
 def some_version(chance: random.Random, clock: int) -> list[Update]:
-    """With its bytes, of one of a few keys."""
+    """Return a random version of one of a few keys, with its inline data."""
     bucket = BucketId(bytes([chance.random() < 0.1]) * 32)
     stamp = VersionTimestamp(
         clock + chance.choice((0, 0, 0, 9)), 0, VersionId(chance.randbytes(16))

@@ -1,4 +1,4 @@
-"""What was there of a key at an earlier moment."""
+"""Tests of looking up which writes of a key had arrived at an earlier time."""
 
 from __future__ import annotations
 

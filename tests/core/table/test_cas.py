@@ -1,4 +1,4 @@
-"""What judges say of the versions of one key, rule by rule."""
+"""Tests of the compare-and-set change functions on the versions of one key, rule by rule."""
 
 from __future__ import annotations
 

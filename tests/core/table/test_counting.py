@@ -1,4 +1,4 @@
-"""The counters of a bucket are what its rows add up to, after every message and in any order."""
+"""Tests that a bucket's counters match its rows after every message, in any order of arrival."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.core.table.views import DictView
 
 
 def of_one_size(update: Update) -> Update:
-    """All copies of a part say the same of it: its writer is one."""
+    """Give every copy of a part the same size, because a part has a single writer."""
     if update.key[0] != Table.PART or not update.value:
         return update
     return Update(update.key, replace(UploadPart.decode(update.value), size=7).encode())

@@ -1,4 +1,4 @@
-"""The doctor on rows: sound ones pass, and whatever is taken away or spoilt is told by name."""
+"""Tests that the doctor accepts valid rows and reports each missing or corrupt row by name."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def version_row(
 
 
 def data_rows(data: bytes, blocks: list[tuple[bytes, int]]) -> Values:
-    """A page a block, and what keeps each."""
+    """Return one block-list page and one block reference for each block."""
     rows: Values = {}
     end = 0
     for block, size in blocks:
@@ -102,7 +102,7 @@ def sound_rows() -> Values:
     rows |= [version_row(b"parts", b"3", VersionKind.MULTIPART, 9, parts=2)]
     rows |= [
         version_row(b"small", b"0", VersionKind.INLINE, 99, clock=999)
-    ]  # removed by the newer one
+    ]  # superseded by the newer version
     rows |= {
         catalog_row(Table.ALIAS, b"photos"): alias.encode(),
         inline_row(BUCKET, VersionId(b"1" * 16)): b"hello",
@@ -118,7 +118,8 @@ def sound_rows() -> Values:
 
 
 def unfinished_rows() -> Values:
-    """An upload with a part, a PUT that is under way, and what was either before."""
+    """Return the rows of an open upload with a part, a PUT in flight, and a finished one of
+    each."""
     upload, done, data = VersionId(b"u" * 16), VersionId(b"d" * 16), DataId(b"w" * 16)
     opened = Upload(UploadState.OPEN, 0, "GK")
     completed = replace(opened, state=UploadState.COMPLETED)

@@ -1,6 +1,8 @@
-"""The merge laws as replicas use them: on bytes, for every table, removals as bytes included.
+"""Tests of the merge laws as replicas apply them: on encoded rows, including tombstones, for every
+table.
 
-Also what follows from them: a stored row only ever rises, whatever a replica is sent.
+Also tests their consequence: a stored row only advances in the merge order, whatever a replica
+receives.
 """
 
 from __future__ import annotations
@@ -66,11 +68,11 @@ ROWS: Final[dict[Table, tuple[bytes, st.SearchStrategy[bytes]]]] = {
         _encoded(drawn.block_refs),
     ),
 }
-"""A key of each table that replicas merge, and how to draw copies of its row."""
+"""A key of each table that replicas merge, and a strategy that generates copies of its row."""
 
 TABLES: Final = sorted(ROWS)
 UNMERGED: Final = {Table.COUNTER, Table.K2V_COUNTER}
-"""Counters are each replica's own and never sent."""
+"""Tables that are not merged. Each replica keeps its own counters and never sends them."""
 
 
 def test_every_replicated_table_is_here() -> None:
@@ -100,7 +102,8 @@ def test_what_is_removed_wins_every_merge(table: Table, data: st.DataObject) -> 
 
 
 def _object_update(draw: st.DrawFn) -> Update:
-    """Several versions of one name, each of one kind for good, as a stamp has one writer."""
+    """Draw one of several versions of a key. Each has a fixed kind, as a timestamp has one
+    writer."""
     number = draw(st.integers(1, 4))
     stamp = VersionTimestamp(number, 0, VersionId(bytes([number]) * 16))
     version = draw(drawn.versions)._replace(
@@ -123,8 +126,11 @@ def updates(draw: st.DrawFn) -> Update:
 
 @given(st.lists(st.lists(updates(), min_size=1, max_size=3), max_size=8))
 def test_i3_a_stored_row_never_falls_back(batches: list[list[Update]]) -> None:
-    """Each batch as one message: a row that is there before and after has only risen, also
-    where the replica itself added to what it was sent."""
+    """Each batch is applied as one message.
+
+    A row that exists before and after it has only advanced in the merge order, even if the replica
+    added derived changes.
+    """
     view = DictView()
     for batch in batches:
         before = dict(view.rows)
@@ -142,7 +148,7 @@ def test_i3_a_stored_row_never_falls_back(batches: list[list[Update]]) -> None:
 
 
 def _check_removals_stay(before: dict[bytes, bytes], after: dict[bytes, bytes]) -> None:
-    """Rows that only say "removed" go by nothing but the collection of tombstones."""
+    """Check that only tombstone garbage collection deletes the rows that record a removal."""
     for key, old in before.items():
         if key[0] in EMPTY_IS_REMOVED and old == b"":
             assert after.get(key) == b""
@@ -157,7 +163,7 @@ def _check_removals_stay(before: dict[bytes, bytes], after: dict[bytes, bytes]) 
 
 
 def test_a_bucket_id_is_where_keys_say() -> None:
-    """The keys above are of one bucket, so that their rows meet in one plan."""
+    """The keys above belong to one bucket, so that their rows interact in one write batch."""
     assert {BucketId(key[2:34]) for table, (key, _) in ROWS.items() if 0x10 <= table < 0x20} == {
         BUCKET
     }

@@ -1,4 +1,6 @@
-"""The counters of a partition key are what its items add up to; deletions are forgotten later."""
+"""Tests that a partition key's counters match its items, and that tombstones are collected
+later.
+"""
 
 from __future__ import annotations
 

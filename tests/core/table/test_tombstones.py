@@ -1,4 +1,4 @@
-"""The queue of tombstones: what is due, and whose turn it is."""
+"""Tests of the tombstone queue: which entries are due, and which replica handles them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""What is decided on a few rows of a key, against the plain definition on all of them.
+"""Tests that decisions based on a few rows of a key match the definition over all of its versions.
 
-The model keeps every version it ever met and asks `live_versions`. The rows are a replica's:
-pruned,
-and read a few at a time. Whatever the order, both must say the same.
+The model keeps every version that it has seen and calls `live_versions`. The replica's rows are
+pruned, and are read a few at a time. Both must agree for every order of arrival.
 """
 
 from __future__ import annotations
@@ -61,9 +60,12 @@ def put(new: ObjectVersion) -> list[Change]:
 
 @st.composite
 def arrivals(draw: st.DrawFn) -> list[ObjectVersion]:
-    """Versions of one key in the order in which a replica meets them: some twice, at first
-    without what was said of them later. What a replaced one has removed before only other replicas
-    can bring back, so here the one in its place removes as much."""
+    """Draw the versions of one key in the order in which a replica receives them.
+
+    Some versions arrive twice, and one of the copies lacks later updates. Only other replicas can
+    restore what a replaced version has already removed, so here a replacement supersedes at least
+    as much as the version that it replaces.
+    """
     made: list[ObjectVersion] = []
     for number in range(1, draw(st.integers(2, 12))):
         null = draw(st.sampled_from([False, False, True]))
@@ -110,7 +112,7 @@ def counted(alive: Sequence[ObjectVersion]) -> Counters:
 
 
 def check(view: DictView, ever: dict[VersionTimestamp, ObjectVersion]) -> None:
-    """The replica says of the key what the plain definition says of all that was ever met."""
+    """Check that the replica's state matches the definition applied to all versions ever seen."""
     everything = [ever[stamp] for stamp in sorted(ever, reverse=True)]
     alive = live_versions(everything)
     assert Counters.decode(view.rows.get(counter_row(BUCKET), Counters().encode())) == counted(
@@ -164,7 +166,7 @@ MANY = 100_000
 
 @pytest.fixture(scope="module")
 def many() -> DictView:
-    """A key with a null version from before versioning, and 100,000 more."""
+    """A key with a null version from before versioning was enabled, and 100,000 more versions."""
     view = DictView()
     for new in [version(1, null=True, supersedes=Supersedes.ALL), *map(version, range(2, 8))]:
         view.apply(put(new))

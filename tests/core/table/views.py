@@ -1,4 +1,4 @@
-"""A View over a dict, for tests of pure rules."""
+"""A `View` backed by a dict, for tests of pure logic."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 
 
 class DictView:
-    """Rows in a dict; `apply` plays the changes the way a replica does."""
+    """Rows in a dict. `apply` applies changes as a replica does."""
 
     def __init__(self) -> None:
         self.rows: dict[bytes, bytes] = {}
         self.rows_read = 0
-        """By `with_prefix`."""
+        """Number of rows returned by `with_prefix`."""
         self._keys: list[bytes] = []
 
     def get(self, key: bytes) -> bytes | None:
         return self.rows.get(key)
 
     def settle(self) -> None:
-        """Sort the keys of rows that were put in by hand."""
+        """Rebuild the sorted key list after `rows` was modified directly."""
         self._keys = sorted(self.rows)
 
     def with_prefix(self, prefix: bytes, most: int | None = None) -> list[tuple[bytes, bytes]]:
@@ -53,7 +53,7 @@ class DictView:
     def apply(
         self, changes: Sequence[Change], now_ms: int = 1, *, alone: bool = True
     ) -> list[bytes]:
-        """Play the changes; returns the keys that were touched."""
+        """Apply the changes, and return the keys that they touched."""
         planned = self.plan(changes, now_ms, alone=alone)
         for key, value in planned:
             if value is None:

@@ -1,4 +1,4 @@
-"""Addresses and peers: what is taken, what is refused, and that printing is the inverse."""
+"""Tests which addresses and peers are accepted, and that formatting is the inverse of parsing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a clock may stamp writes."""
+"""Tests for when a clock may be used to timestamp writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The box stream: any split of the bytes gives the same bodies; any damage is noticed."""
+"""Tests that encrypted frames decode the same under any split, and that corruption is detected."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from garage_lite.core.wire.frames import (
     WireDamaged,
 )
 
-KEY, NONCE = b"k" * 32, b"\xff" * 24  # the first step wraps the nonce
+KEY, NONCE = b"k" * 32, b"\xff" * 24  # the first increment wraps the nonce
 
 
 WAYS = [None, *ciphers()]
-"""Narrow frames, and wide ones by each cipher that this machine has."""
+"""None for narrow frames, and each cipher available on this machine for wide frames."""
 
 
 def pair(cipher: LinkCipher | None = None) -> tuple[FrameSender, FrameReceiver]:
@@ -77,7 +77,7 @@ def test_any_changed_byte_is_noticed(
         received = receiver.feed(stream)
     except WireDamaged:
         return
-    # A box that was made to look longer is found out once so much has come.
+    # An increased frame length is detected only once that many bytes have arrived.
     assert way is not None and not receiver.ended
     assert received == sent[: len(received)]
     with pytest.raises(WireDamaged):
@@ -149,7 +149,7 @@ def test_small_frames_need_a_small_buffer() -> None:
 
 
 def test_the_frames_are_those_of_the_plain_library() -> None:
-    """What goes over the wire must not change with how it is computed."""
+    """The wire format must not depend on how it is computed."""
     nonce = bytes(24)
     box = crypto_secretbox(b"plain", (1).to_bytes(24, "big"), KEY)
     header = crypto_secretbox(b"\x00\x05" + box[:16], nonce, KEY)

@@ -1,4 +1,4 @@
-"""The handshake: who may, who may not, and that nobody learns why."""
+"""Tests which peers the handshake accepts, and that a failure does not reveal its cause."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def server(key: NodeKey = BOB, network: bytes = NETWORK, seed: bytes = b"2" * 32
 
 
 def transcript(a: Handshake, b: Handshake) -> list[bytes]:
-    """The four messages, exchanged."""
+    """Run the handshake and return its four messages."""
     one = a.opening
     two = b.receive(one)
     three = a.receive(two)
@@ -72,7 +72,7 @@ def test_a_client_of_another_server_is_refused() -> None:
 
 
 def test_a_server_without_its_key_is_refused() -> None:
-    """It knows the secret and the name of Bob, but has another key."""
+    """The impostor knows the network secret and Bob's node id, but has a different secret key."""
     a = client()
     mallory = server(key=NodeKey(BOB.node, key_from_seed(b"m" * 32).secret))
     three = a.receive(mallory.receive(a.opening))

@@ -1,4 +1,4 @@
-"""Pings: round trips, clocks that differ, links that are dead."""
+"""Tests for heartbeats: round-trip times, clock skew and dead link detection."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ WALL = 1_700_000_000_000_000
 
 
 def ping(pulse: Heartbeat, at_us: int, there_us: int, back_us: int, skew_us: int) -> None:
-    """One exchange that begins at `at_us`, over a way that may be slower in one direction."""
+    """Simulate one ping that starts at `at_us`, with a separate latency for each direction."""
     pulse.on_sent(at_us)
     peer_wall = WALL + at_us + there_us + skew_us
     now = at_us + there_us + back_us

@@ -1,4 +1,4 @@
-"""Which addresses a node tells its peers."""
+"""Tests for which addresses a node advertises to its peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who belongs to the cluster: merges in any order, removals that stick."""
+"""Tests for cluster membership: merges in any order, and removals that persist."""
 
 from __future__ import annotations
 

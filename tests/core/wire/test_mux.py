@@ -1,4 +1,4 @@
-"""Calls on one connection: the outbox's bodies, read by the inbox; and every rule broken."""
+"""Tests call multiplexing from send queue to demultiplexer, and every protocol violation."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL, TURN_BYTE
 
 
 def acceptor(limit: int = 64 << 20) -> Demultiplexer:
-    """The inbox of who accepted the connection: odd ids are the peer's calls."""
+    """Return the demultiplexer of the accepting side, on which odd ids are the peer's calls."""
     return Demultiplexer(False, ReceiveBudget(limit, limit))
 
 
@@ -292,7 +292,7 @@ def test_the_budget_is_shared_and_given_back() -> None:
     one.feed(chunk(1, ChunkKind.PART, part) + chunk(1, ChunkKind.PART, part))
     two.feed(chunk(1, ChunkKind.PART, part))
     assert two.feed(chunk(1, ChunkKind.PART, part)) == [MuxEvent(1, ChunkKind.PART)]
-    assert two.feed(chunk(1, ChunkKind.LAST, b"rest")) == []  # of the refused one
+    assert two.feed(chunk(1, ChunkKind.LAST, b"rest")) == []  # the rest of the rejected message
     assert one.feed(chunk(1, ChunkKind.LAST)) == [MuxEvent(1, ChunkKind.LAST, part + part)]
     assert two.feed(chunk(3, ChunkKind.LAST, part)) == [MuxEvent(3, ChunkKind.LAST, part)]
     opened = [one.feed(chunk(call, ChunkKind.OPEN)) for call in (3, 5, 7)]

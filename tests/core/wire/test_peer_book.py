@@ -1,4 +1,4 @@
-"""What a node knows of its peers: dialling, freshness, gossip, and which of two links stays."""
+"""Tests for the peer book: dialing, address freshness, gossip, and choosing between two links."""
 
 from __future__ import annotations
 
@@ -184,7 +184,7 @@ def as_told(gossip: Any) -> list[Any]:
 
 @given(gossips, gossips, gossips)
 def test_books_converge_whatever_the_order(one: Any, two: Any, three: Any) -> None:
-    """All nodes keep the same addresses in the end: what was evicted never comes back."""
+    """All nodes converge on the same addresses, and an evicted address never comes back."""
     told = [as_told(each) for each in (one, two, three)]
     there, back = PeerBook(ME), PeerBook(ME)
     for each in told:

@@ -1,4 +1,4 @@
-"""Books of several nodes on a simulated network: whoever can be found is found."""
+"""Tests that the peer books of nodes on a simulated network find every reachable node."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def place(number: int) -> TcpAddress:
 
 
 class Network:
-    """Nodes that dial by their books. `at` says where each listens now, None: nowhere."""
+    """Nodes that dial according to their peer books. `at` is each one's listen address, or None."""
 
     def __init__(self, count: int) -> None:
         self.ids = [NodeId(bytes([number + 1]) * 32) for number in range(count)]
@@ -69,12 +69,12 @@ class Network:
         self.books[node].reached(other, self.at[other] or place(0))
 
     def run(self) -> float:
-        """Until everybody is linked to everybody who can be dialled or dials; the seconds."""
+        """Run until every possible direct link exists, and return the elapsed seconds."""
         begin = self.now_ms
         listening = [node for node in self.ids if self.at[node] is not None]
         wanted = {
             frozenset((one, two)) for one in listening for two in self.ids if one != two
-        }  # two that accept nothing need a relay
+        }  # two nodes that accept no connections would need a relay
         while not wanted <= self.links:
             self.step()
             seconds = (self.now_ms - begin) / 1000
@@ -83,7 +83,7 @@ class Network:
 
 
 def introduced(network: Network, hub: int) -> None:
-    """One node is told of all others, as by `node connect`."""
+    """Give one node the addresses of all others, as `node connect` does."""
     book = network.books[network.ids[hub]]
     for node in network.ids:
         address = network.at[node]

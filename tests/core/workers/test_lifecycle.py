@@ -1,4 +1,4 @@
-"""Objects that expire: over a node's real store, at times that the test sets."""
+"""Tests lifecycle expiration on a node's real store, with a clock that the test controls."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def rule(**fields: Any) -> LifecycleRule:
 
 
 class Expiring(S3World):
-    """A world with one bucket and a worker that thinks it is some days later."""
+    """A node with one bucket, and a lifecycle worker whose clock is `days` days ahead."""
 
     worker: LifecycleWorker
     clock_is_trusted = True
@@ -69,8 +69,7 @@ class Expiring(S3World):
             assert (await self.call("PUT", f"/bucket/{name}", body=body)).status == 200
 
     async def later(self, days: int) -> None:
-        """Let days pass, which the watch for leaps does not see, and the run of the last one
-        end."""
+        """Advance the clock by `days` without triggering jump detection, and complete a run."""
         self.days += days
         self.worker._clock._seen = None
         await self.run()
@@ -86,7 +85,7 @@ class Expiring(S3World):
         return [entry.value("Key") or "" for entry in root.all("Contents")]
 
     async def all_versions(self) -> list[str]:
-        """`key` of a version, `-key` of a delete marker, newest first under each key."""
+        """Return `key` for each version and `-key` for each delete marker, newest first per key."""
         root = (await self.call("GET", "/bucket", "versions=")).xml("ListVersionsResult")
         return [
             ("-" if entry.name == "DeleteMarker" else "") + (entry.value("Key") or "")
@@ -191,7 +190,7 @@ async def test_unfinished_uploads_are_aborted(w: Expiring) -> None:
 async def test_what_was_overwritten_since_it_was_judged_stays(
     w: Expiring, monkeypatch: pytest.MonkeyPatch, versioning: Versioning
 ) -> None:
-    """The very same content too: it is another version."""
+    """This holds even if the new content is identical, because it is a different version."""
     if versioning is not Versioning.OFF:
         await w.switch(Versioning.ENABLED)
         await w.switch(versioning)
@@ -276,8 +275,7 @@ async def test_a_noncurrent_version_that_became_current_stays(
 async def test_many_versions_are_judged_in_steps(
     w: Expiring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Steps end amid the versions of a key; an error in between makes nothing current that was
-    not."""
+    """Steps end between versions of a key. An error there must not make an old version current."""
     monkeypatch.setattr(lifecycle_scan, "STEP_ROWS", 1)
     await w.switch(Versioning.ENABLED)
     await w.fill(*["a", "k", "z"] * 30)

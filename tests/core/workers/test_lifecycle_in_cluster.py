@@ -1,4 +1,4 @@
-"""Expiry among several nodes: one of them does it, and what it has not heard of stays."""
+"""Tests that one node of a cluster runs expiration, and keeps versions that it has not seen."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NAME = "bucket"
 
 
 class Memory:
-    """Small state that a restart forgets."""
+    """Node state that is lost on restart."""
 
     def __init__(self) -> None:
         self.rows: dict[str, bytes] = {}
@@ -55,7 +55,7 @@ async def put(node: Node, key: bytes, content: bytes) -> None:
 
 
 async def one_run(node: Node) -> str:
-    """Let a worker of its own go through a day; what it says of it."""
+    """Run a fresh lifecycle worker for one day and return its summary line."""
     store = LifecycleServices(node.tables, node.objects, node.uploads)
     worker = LifecycleWorker(
         store,
@@ -110,7 +110,7 @@ def cut_off(w: BlockCluster, number: int) -> Iterator[None]:
 
 @pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.ENABLED])
 def test_what_the_node_has_not_heard_of_stays(versioning: Versioning) -> None:
-    """It was away when the object was overwritten, and judges by its own rows."""
+    """The node was cut off when the object was overwritten, and evaluates only its local rows."""
 
     async def scenario() -> None:
         async with block_cluster() as w:

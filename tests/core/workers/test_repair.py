@@ -1,4 +1,4 @@
-"""Repairs find what was put wrong, and leave alone what is right or under way."""
+"""Tests that repairs fix inconsistencies, and leave correct and in-flight data alone."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ async def world(tmp_path: Path) -> AsyncIterator[TablesOnDisk]:
 
 
 async def finish(worker: RepairWorker, world: TablesOnDisk) -> int:
-    """Run to its end, resting as it says; how much it mended."""
+    """Run the worker to completion, honoring its pauses, and return the number of fixes."""
     while (step := await worker.work()).state is not WorkerState.DONE:
         world.clock.us += step.rest_us
     return worker.fixed
@@ -103,7 +103,7 @@ def part_list(version: int, of: int) -> Update:
 
 
 async def data_left(world: TablesOnDisk) -> set[bytes]:
-    """The data that pages are left of; what its references say must agree."""
+    """Return the data ids that still have pages, and assert that the block references agree."""
     pages = {key[34:50] for key, value in (await world.rows(Table.PAGE)).items() if value}
     refs = await world.rows(Table.BLOCK_REF)
     live = {key[34:] for key, value in refs.items() if not BlockRef.decode(value).deleted}
@@ -178,7 +178,7 @@ async def test_many_ids_are_walked_in_slices(
     assert await data_left(world) == {data(4)}
 
 
-# --- mpu
+# --- multipart uploads
 
 
 async def test_parts_without_their_upload_go(world: TablesOnDisk) -> None:
@@ -191,7 +191,7 @@ async def test_parts_without_their_upload_go(world: TablesOnDisk) -> None:
 
 
 async def test_parts_of_a_version_stay_when_their_rows_go(world: TablesOnDisk) -> None:
-    """The upload's row was forgotten; what became of it is an object."""
+    """The upload's row has been garbage-collected, but the upload became an object."""
     await write(world, *data_rows(data(1), [block(1)]), *data_rows(data(2), [block(2)]))
     await write(world, part(30, 1, 1), part(30, 2, 2), part_list(30, 1))
     await write(world, object_row(2, VersionKind.MULTIPART, 30))

@@ -1,4 +1,4 @@
-"""Repairs among several nodes: what a quorum knows counts, not what one replica happens to hold."""
+"""Tests that repairs in a cluster act on the state of a quorum, not that of a single replica."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ ROWS = rows_of(BLOCK, 100, 1)
 
 
 def version_row() -> Update:
-    """The object that stands on the data of ROWS."""
+    """Return the row of the object that owns the data in ROWS."""
     stamp = VersionTimestamp(1, 0, VersionId(data_id(1)))
     version = ObjectVersion(stamp, VersionKind.BLOCKS, 0, 100, supersedes=Supersedes.ALL)
     return Update(object_row(object_prefix(BUCKET, b"film"), stamp), version.encode())
 
 
 async def plant(w: BlockCluster, numbers: Sequence[int], rows: Sequence[Change]) -> None:
-    """Put rows on some replicas alone."""
+    """Write rows to the given replicas only."""
 
     async def work(node: Node) -> None:
         store = node.storage.blocks.store
@@ -47,7 +47,7 @@ async def plant(w: BlockCluster, numbers: Sequence[int], rows: Sequence[Change])
 
 
 async def ended(node: Node) -> WorkerStatus:
-    """What became of the worker that was added last."""
+    """Wait for the most recently added worker to finish, and return its status."""
     async with asyncio.timeout(3000):
         while (  # noqa: ASYNC110 - its end is no event
             status := node.background.runner.status()[-1]
@@ -57,7 +57,7 @@ async def ended(node: Node) -> WorkerStatus:
 
 
 async def repair(w: BlockCluster, number: int, kind: type[VersionRepair | BlockRefRepair]) -> int:
-    """Run a repair on one node to its end; how much it mended."""
+    """Run a repair on one node to completion, and return the number of fixes."""
 
     async def work(node: Node) -> int:
         assert quorums_intersect(node.layout.lookup)

@@ -1,4 +1,4 @@
-"""Automatic snapshots: when they are taken, how many stay, where they go."""
+"""Tests for automatic snapshots: their schedule, retention and location."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ KEY, VALUE = b"\x10\x00row", b"value"
 
 
 class Chance:
-    """Says that every interval is lengthened most."""
+    """An entropy source that always gives an interval the maximum jitter."""
 
     def token(self, length: int) -> bytes:
         return b"\xff" * length
@@ -83,7 +83,7 @@ async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> No
 
 
 async def test_a_failure_is_shown_and_tried_again(tmp_path: Path) -> None:
-    """A file stands where the directory should be."""
+    """The snapshot directory's path is occupied by a file."""
     snapshots = tmp_path / "elsewhere"
     snapshots.write_text("")
     store = await opened(tmp_path / "meta", snapshots)
@@ -115,7 +115,7 @@ async def test_a_snapshot_on_another_disk_is_a_whole_copy(tmp_path: Path) -> Non
 
 
 async def test_strangers_in_the_directory_stay(tmp_path: Path) -> None:
-    """It may be anybody's; what a crash left of a snapshot goes."""
+    """Unrelated files in the directory are kept. Partial snapshots from a crash are removed."""
     snapshots = tmp_path / "elsewhere"
     (snapshots / "0-photos").mkdir(parents=True)
     (snapshots / "0-photos" / "cat.jpeg").write_text("miaow")

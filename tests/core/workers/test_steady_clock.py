@@ -1,4 +1,4 @@
-"""A clock that is silent after a leap."""
+"""Tests for the clock that reports no time for a while after a jump."""
 
 from __future__ import annotations
 

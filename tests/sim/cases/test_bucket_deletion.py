@@ -1,5 +1,7 @@
-"""A bucket deleted while clients put into it, on three whole nodes: what was acknowledged is
-there, or was there before the bucket was found empty."""
+"""Tests of deleting a bucket while clients write to it, on three complete nodes.
+
+An acknowledged write either still exists, or existed before the bucket was found empty.
+"""
 
 from __future__ import annotations
 
@@ -118,7 +120,7 @@ def test_nothing_acknowledged_goes_with_its_bucket(verb: Verb) -> None:
 
 @pytest.mark.parametrize("verb", VERBS)
 def test_what_is_refused_meanwhile_may_be_tried_again(verb: Verb) -> None:
-    """The deletion finds something, and whoever deleted has died before it could say so."""
+    """The deletion finds the bucket non-empty, but its coordinator crashes before reopening it."""
 
     async def test(cluster: Cluster) -> None:
         source = PutRequest(BUCKET, b"source", Bytes(bytes(SMALL)))
@@ -159,7 +161,8 @@ def test_a_bucket_that_is_not_empty_is_open_after_the_attempt() -> None:
 
 
 def test_of_a_bucket_that_goes_nothing_comes_back() -> None:
-    """Whoever deleted it has died after a quorum knew that it was empty."""
+    """The coordinator of the deletion crashes after a quorum has learned that the bucket is
+    empty."""
 
     async def test(cluster: Cluster) -> None:
         bucket = await made(cluster, "bucket")
@@ -179,7 +182,7 @@ def test_of_a_bucket_that_goes_nothing_comes_back() -> None:
 
 
 def test_nobody_finishes_a_conditional_write_in_a_bucket_that_is_gone() -> None:
-    """One node has accepted it, and was away when the others found the bucket empty."""
+    """One node accepted the write, and was unreachable when the others found the bucket empty."""
 
     async def test(cluster: Cluster) -> None:
         bucket = await made(cluster, "bucket")

@@ -1,4 +1,4 @@
-"""Completions of one upload that meet each other, a part sent again, or an abort."""
+"""Tests of a multipart completion that races with another one, a re-uploaded part, or an abort."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.sim.harness.cluster import Cluster
 KEY = b"key"
 FIRST, SECOND = b"1" * 2000, b"2" * 4000
 MOMENTS = [ROUND_TRIP * part for part in (0.25, 0.75, 1.25, 1.5, 1.75, 2.25)]
-"""In each of them other messages of a completion are on their way."""
+"""Delays in seconds. At each one, different messages of a completion are in flight."""
 
 
 async def begun(cluster: Cluster) -> VersionId:
@@ -61,7 +61,7 @@ def at_each_moment(test: Callable[[Cluster, float], Coroutine[Any, Any, None]]) 
 
 
 def test_of_two_completions_that_name_different_parts_one_stands_whole() -> None:
-    """The first one's node is cut off while it completes."""
+    """The coordinator of the first completion is isolated while that completion is in flight."""
 
     async def test(cluster: Cluster, moment: float) -> None:
         upload = await begun(cluster)
@@ -105,7 +105,8 @@ def test_of_two_completions_at_once_one_stands() -> None:
 
 @pytest.mark.parametrize("absent", [False, True])
 def test_a_completion_that_nobody_finished_takes_no_part_that_was_replaced(absent: bool) -> None:
-    """Its node is cut off, and back once the part it names was sent again and is gone."""
+    """The completion's coordinator is isolated, and returns after the part that it names has been
+    replaced and deleted."""
 
     async def test(cluster: Cluster, moment: float) -> None:
         upload = await begun(cluster)
@@ -116,7 +117,7 @@ def test_a_completion_that_nobody_finished_takes_no_part_that_was_replaced(absen
         try:
             new = await part(cluster, 1, upload, 1, SECOND)
         except NoSuchUpload:
-            new = None  # the completion was faster
+            new = None  # the completion won the race
         await first
         await asyncio.sleep(60)
         cluster.network.heal()

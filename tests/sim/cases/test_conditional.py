@@ -1,4 +1,6 @@
-"""Conditional verbs of the store on three simulated nodes: one winner, wherever it asks."""
+"""Tests of conditional operations on three simulated nodes: one request wins, on any
+coordinator.
+"""
 
 from __future__ import annotations
 
@@ -120,7 +122,7 @@ def test_of_many_racers_one_wins_and_is_read_everywhere(bucket: Bucket, size: st
 def test_nothing_is_put_where_replicas_know_that_the_bucket_is_gone(
     size: str, condition: WriteCondition | None
 ) -> None:
-    """The request began before."""
+    """The request began before the bucket was deleted."""
 
     async def test(cluster: Cluster) -> None:
         row = catalog_row(Table.BUCKET, BUCKET.id)

@@ -1,4 +1,6 @@
-"""Missing copies are made up for quickly over long links, and gently over thin ones."""
+"""Tests that missing copies are restored quickly over high-latency links, and without overloading
+low-bandwidth ones.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +30,11 @@ def queue_of(node: SimNode) -> ResyncQueue:
 
 
 async def missed(cluster: Cluster, count: int, size: int) -> ResyncQueue:
-    """The third node was away while so many objects of that size came. It knows of them by now,
-    and its workers have just been let go."""
+    """Write `count` objects of `size` bytes while the third node is down, then restart it.
+
+    Return its resync queue. The node has synced the objects' rows, and its resync workers have just
+    been unblocked.
+    """
     behind = cluster.nodes[2]
     await behind.stop()
     await at(cluster, 0, lambda node: put_many(node, count, size))
@@ -80,7 +85,7 @@ def test_a_node_is_emptied_side_by_side() -> None:
         await at(cluster, 0, lambda node: put_many(node, 200, 4000))
         old, new = cluster.nodes[2], cluster.add_node()
         await new.start()
-        async with queue_of(new)._reading:  # all must be sent to it
+        async with queue_of(new)._reading:  # it cannot fetch, so all blocks must be pushed
             async with queue_of(old)._reading:
                 await cluster.change_layout(0, [0, 1, 3])
                 await asyncio.sleep(120)
@@ -91,7 +96,7 @@ def test_a_node_is_emptied_side_by_side() -> None:
 
 
 def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> None:
-    """The layout settles without the new node, for the other two are a quorum."""
+    """The layout change finishes without the new node, because the other two form a quorum."""
 
     async def test(cluster: Cluster) -> None:
         await at(cluster, 0, lambda node: put_many(node, 10, 4000))

@@ -1,4 +1,4 @@
-"""Faults that a store of this kind is known for, each tried on three whole nodes."""
+"""Tests for bugs that are typical of this kind of store, each run on three complete nodes."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from tests.sim.cases.test_conditional import ABSENT, BUCKET, at, get, put, run_o
 from tests.sim.harness.cluster import Cluster
 
 SKEW_US: Final = 20 * 60 * 1_000_000
-"""As far as two clocks may be apart and both be believed."""
+"""Skew of each of two clocks, as far apart as they can be while both are still trusted."""
 DAY_US: Final = 86_400_000_000
 SIZES: Final = {"inline": 100, "blocks": 10_000}
 KEY: Final = b"key"
 
 
 async def seen(cluster: Cluster) -> list[bytes | None]:
-    """What each node answers."""
+    """Return the object's content as read through each node, or None where it is not found."""
     answers: list[bytes | None] = []
     for number in range(3):
         try:
@@ -40,7 +40,7 @@ def test_i38_what_comes_last_wins_over_a_clock_that_is_ahead(last: str, size: st
     async def test(cluster: Cluster) -> None:
         cluster.nodes[0].clock.skew_us = SKEW_US
         cluster.nodes[1].clock.skew_us = -SKEW_US
-        cluster.isolate([1])  # it has not even met the stamp that it must pass
+        cluster.isolate([1])  # so it has not seen the timestamp that it must exceed
         first = await put(cluster, 0, b"1" * SIZES[size], None)
         cluster.network.heal()
         match last:
@@ -85,7 +85,7 @@ def test_clocks_that_were_a_day_ahead_for_a_moment_stop_nobody(wrong: tuple[int,
 
 
 def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
-    """Their links stand, and nobody answers: each request ends by its own deadline."""
+    """The links stay up but the nodes do not respond, so each request must end at its deadline."""
 
     async def test(cluster: Cluster) -> None:
         cluster.network.weather = replace(cluster.network.weather, patience=1e6)
@@ -115,7 +115,7 @@ def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
 
 @pytest.mark.parametrize("size", SIZES)
 def test_i37_a_failed_overwrite_leaves_what_was_there(size: str) -> None:
-    """The writer is alone with its copy when it fails, in whatever state it leaves that."""
+    """The coordinator is isolated when the write fails, whatever state its own copy is left in."""
 
     async def test(cluster: Cluster) -> None:
         old, new = b"o" * SIZES[size], b"n" * SIZES[size]
@@ -129,7 +129,7 @@ def test_i37_a_failed_overwrite_leaves_what_was_there(size: str) -> None:
             except GarageLiteError:
                 assert await get(cluster, 1) in (old, new)
             cluster.network.heal()
-            await asyncio.sleep(5)  # until they are linked again
+            await asyncio.sleep(5)  # wait until the nodes have reconnected
             answers = await seen(cluster)
             assert answers[0] in (old, new) and len(set(answers)) == 1
             await put(cluster, 1, old, None)
@@ -138,7 +138,7 @@ def test_i37_a_failed_overwrite_leaves_what_was_there(size: str) -> None:
 
 
 def test_i41_a_deleted_key_is_listed_by_no_two_nodes_of_three() -> None:
-    """One node misses the deletion; each pair with it knows better."""
+    """One node misses the deletion, but every quorum that includes it still sees the tombstone."""
 
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"1", None)
@@ -157,7 +157,7 @@ def test_i41_a_deleted_key_is_listed_by_no_two_nodes_of_three() -> None:
 
 
 def test_i15_one_silent_node_makes_nobody_wait() -> None:
-    """Each verb, the frozen node being one that would be asked first."""
+    """Each operation runs while a node that would be queried first is frozen."""
 
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"x" * SIZES["blocks"], None)

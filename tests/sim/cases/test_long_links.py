@@ -1,4 +1,4 @@
-"""Over long links: work on many things costs no round trip for each, and slow answers count."""
+"""Tests on high-latency links: bulk work costs no round trip per item, and slow responses count."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
-    """At the third node."""
+    """Run `work` on the third node, and check that it takes at most `round_trips`."""
     start = cluster.loop.time()
     result = await at(cluster, 2, work)
     assert round((cluster.loop.time() - start) / ROUND_TRIP) <= round_trips
@@ -173,8 +173,11 @@ def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
 
 
 def test_a_slow_answer_that_makes_the_quorum_saves_a_write_from_being_done_again() -> None:
-    """It is late at one node, which alone has a version stamped higher. The other one's answer
-    comes while the writer asks what was first, and it answers nothing more."""
+    """The write is late on one replica, the only one that has a version with a higher timestamp.
+
+    The other replica's response arrives while the coordinator is checking which write came first.
+    That replica responds to nothing after it.
+    """
 
     async def test(cluster: Cluster) -> None:
         async def ahead(node: Node) -> None:

@@ -1,4 +1,4 @@
-"""Reads that last longer than what they read."""
+"""Tests of reads that outlive the object that they read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Many versions are deleted by their ids at once, as tools do that empty a bucket."""
+"""Tests of deleting many versions by id in one request, as tools do to empty a bucket."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def stored(cluster: Cluster, bucket: Bucket, count: int) -> list[DeleteKey
 
 
 async def deleted(cluster: Cluster, by: int, bucket: Bucket, keys: list[DeleteKey]) -> float:
-    """Gives the round trips that it took."""
+    """Delete `keys` through node `by`, and return the number of round trips that it took."""
     begun = cluster.loop.time()
     results = await at(cluster, by, lambda node: node.objects.delete_many(bucket, keys))
     assert results == [DeleteResult(key.version_id) for key in keys]

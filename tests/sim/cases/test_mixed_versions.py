@@ -1,7 +1,8 @@
-"""Nodes of two versions in one cluster: a message that says more than one of them knows is
-understood as far as it is known (core/wire/mux.py), a row of a newer format is refused in
-words, and nobody loses anything by either. A node that speaks another protocol is not let in at all
-(tests/core/net/mesh/test_mesh.py).
+"""Tests of a cluster whose nodes run two different software versions.
+
+A node ignores the fields of a message that it does not know (core/wire/mux.py), and rejects a row
+of a newer format with a clear error. Neither case loses data. A node with a different protocol
+cannot connect at all (tests/core/net/mesh/test_mesh.py).
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def of_a_newer_format(row: bytes) -> bytes:
 
 
 def test_a_row_of_a_newer_format_is_refused_and_nothing_is_lost() -> None:
-    """Written by one node, and told to another."""
+    """The row is written by one node and sent to another."""
 
     async def test(cluster: Cluster) -> None:
         version = await put(cluster, 0, b"old", None)
@@ -79,7 +80,7 @@ def test_who_says_more_than_others_know_is_understood(newer: int) -> None:
 
 
 def test_nodes_are_replaced_one_by_one_and_no_request_fails() -> None:
-    """As an upgrade does, while clients of the other two write and read."""
+    """The nodes restart in turn, as in a rolling upgrade, while clients use the other two."""
 
     async def test(cluster: Cluster) -> None:
         last = b""

@@ -1,4 +1,6 @@
-"""The last write of an upload goes behind its blocks, and is never anywhere before them."""
+"""Tests that an upload's final write is pipelined behind its blocks, but never stored before
+them.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from tests.sim.harness.network import Hold
 
 CONTENT = random.Random(1).randbytes(200_000)
 LINE_SECONDS = 0.15
-"""That CONTENT takes."""
+"""Time that CONTENT takes to cross a link."""
 REFERENCE = block_ref_row(BlockHash(bytes(32)), DataId(bytes(16)))
 
 

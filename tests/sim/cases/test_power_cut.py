@@ -1,9 +1,10 @@
-"""A whole node below its doors on a simulated disk, and the power goes, again and again.
+"""Tests of repeated power cuts on a node, complete except for its listeners, on a simulated disk.
 
-Clients put, overwrite, copy, complete and delete; at a random moment the run ends and the disk is
-what a power cut may leave of it. The next node on that disk must hold, for each key, what was
-last acknowledged or something that was on its way; whole, listed as it is, and in the end without
-anything left over that nobody refers to. The doctor finds nothing wrong with any such disk.
+Clients put, overwrite, copy, complete and delete objects. At a random moment the run ends, and the
+disk is left in a state that a power cut could produce. A node restarted on that disk must have, for
+each key, the last acknowledged write or one that was in flight. Objects must be intact, listings
+must match them, and no unreferenced data may remain in the end. The doctor must find no problem on
+any such disk.
 """
 
 from __future__ import annotations
@@ -60,7 +61,8 @@ def config() -> Config:
 
 @dataclass
 class Expected:
-    """What a key may hold: the acknowledged content, or any that was begun after it."""
+    """The allowed contents of a key: the acknowledged one, or that of any write started after
+    it."""
 
     acked: bytes | None = None
     begun: list[bytes | None] = field(default_factory=list)
@@ -76,7 +78,7 @@ class Expected:
 
 
 class Client:
-    """One client with keys of its own, doing one thing after another."""
+    """A client that runs operations sequentially on its own keys."""
 
     def __init__(self, node: Node, bucket: Bucket, keys: dict[bytes, Expected], seed: int) -> None:
         self._node = node
@@ -134,7 +136,7 @@ async def content_of(node: Node, bucket: Bucket, key: bytes) -> bytes | None:
 
 
 async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None:
-    """Every key holds what it may; what it holds is acknowledged from now on."""
+    """Check that every key has an allowed content, and treat that as acknowledged from now on."""
     listed = {entry.key for entry in (await node.listing.objects(bucket.id)).entries}
     for key, expected in keys.items():
         content = await content_of(node, bucket, key)
@@ -144,7 +146,8 @@ async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None
 
 
 async def check_nothing_left_over(node: Node) -> None:
-    """Nothing pending, no cascade; every file is referred to or queued to go."""
+    """Check that no pending data or cascade remains, and that every block file is referenced or
+    queued for deletion."""
     tables = node.tables
     for table in (Table.PENDING, Table.CASCADE):
         async for keys, _ in tables.scan(bytes((table,)), bytes((table + 1,))):
@@ -158,7 +161,7 @@ async def check_nothing_left_over(node: Node) -> None:
 
 
 async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> SimFiles:
-    """Check what the last cut left, work on, and cut the power; the disk after it."""
+    """Check the state after the last power cut, run clients, cut the power, and return the disk."""
     chance = random.Random(seed)
     world = Platform(files, SimClock(seed % 7 * 1_000_000_000), SimEntropy(seed))
     key = load_or_create_node_key(files, "/node/meta", world.entropy)
@@ -168,7 +171,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
             await node.buckets.create(global_alias="photos")
         bucket = node.directory.resolve("photos")
         await check(node, bucket, keys)
-        await asyncio.sleep(8)  # longer than the cascade worker waits for a reader
+        await asyncio.sleep(8)  # longer than the cascade worker waits for readers
         await check_nothing_left_over(node)
         names = list(keys)
         shares = [names[at::CLIENTS] for at in range(CLIENTS)]
@@ -182,7 +185,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
         failed = [task.exception() for task in clients if task.done()]
         assert not failed, failed
         left = files.crash(chance)
-        # What is done from here on is done to a disk that nobody will look at again.
+        # From here on, the node writes to a disk that is discarded.
         before = {name: (state.acked, list(state.begun)) for name, state in keys.items()}
         for task in clients:
             task.cancel()
@@ -196,7 +199,7 @@ async def one_run(files: SimFiles, keys: dict[bytes, Expected], seed: int) -> Si
 def test_power_cuts_lose_nothing_that_was_acknowledged(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if seed % 2:  # small puts go in groups, as under more load than these clients make
+    if seed % 2:  # batch small puts, as under more load than these clients generate
         monkeypatch.setattr(single_node, "FEW_WRITES", 0)
     keys = {b"key %d" % number: Expected() for number in range(CLIENTS * KEYS_EACH)}
     files = SimFiles()

@@ -1,4 +1,4 @@
-"""The removal of one version on a condition, on three nodes."""
+"""Tests of the conditional deletion of one version, on three nodes."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.sim.cases.test_conditional import ROUND_TRIP, VERSIONED, at, put, run
 from tests.sim.harness.cluster import Cluster
 
 VERSIONS = 12
-"""So many that the oldest is none of those which a decision reads."""
+"""Enough versions that the oldest is not among those that a compare-and-set reads."""
 
 
 async def filled(cluster: Cluster) -> list[ObjectVersion]:
-    """Oldest first."""
+    """Write VERSIONS versions of the key, and return them oldest first."""
     made = [
         await put(cluster, number % 3, b"%d" % number, None, VERSIONED)
         for number in range(VERSIONS)
@@ -68,7 +68,7 @@ def test_a_version_goes_where_the_condition_holds_and_is_seen_to_be_gone_at_once
         begun = cluster.loop.time()
         assert await remove(cluster, 0, gone, current) == DeleteResult(gone.version_id)
         assert round((cluster.loop.time() - begun) / ROUND_TRIP, 1) == 3.0
-        cluster.isolate([0])  # whoever asks now has not heard how it ended
+        cluster.isolate([0])  # the remaining nodes have not learned the outcome
         for number in (1, 2):
             assert not await is_there(cluster, number, gone)
             page = await at(cluster, number, lambda node: node.listing.versions(VERSIONED.id))
@@ -100,7 +100,8 @@ def test_a_condition_on_nothing_is_no_such_key() -> None:
 
 
 def test_of_removals_and_a_write_on_one_condition_all_or_none_come_after_it() -> None:
-    """The current version is replaced, and old ones are removed as long as it is current."""
+    """The current version is replaced while older ones are deleted on condition that it is
+    current."""
 
     async def test(cluster: Cluster) -> None:
         made = await filled(cluster)

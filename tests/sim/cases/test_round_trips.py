@@ -1,4 +1,4 @@
-"""What each verb of the store costs in a cluster, in round trips of a link of 200 ms."""
+"""Tests of how many round trips each store operation costs in a cluster with 200 ms links."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
 
 
 class Far:
-    """Three nodes, each far from the others; the first is asked."""
+    """Three nodes with high latency between them. Requests go to the first by default."""
 
     def __init__(self, loop: SimLoop, copies: int = 3) -> None:
         weather = Weather(delay=ROUND_TRIP / 2, jitter=0)
@@ -55,7 +55,7 @@ class Far:
         await asyncio.sleep(2)
 
     async def holder(self) -> int:
-        """Who has the bucket's rows, where one node has."""
+        """Return the node that stores the bucket's rows, in a cluster with one copy."""
 
         async def ask(node: Node) -> int:
             readers = node.layout.lookup.read_set(BUCKET.id[0])
@@ -138,7 +138,7 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
 
 
 async def list_folders(far: Far) -> None:
-    """A hundred common prefixes of many keys each."""
+    """Measure the listing of a hundred common prefixes with many keys each."""
     for folder in range(100):
         await far.cluster.nodes[0].run(partial(write_folder, folder=folder))
     await asyncio.sleep(2)
@@ -196,7 +196,7 @@ def test_verbs_cost_few_round_trips() -> None:
 
 
 async def from_afar(loop: SimLoop) -> dict[str, float]:
-    """Asked of a node that holds no row of the bucket, nor a block."""
+    """Measure reads through a node that stores neither the bucket's rows nor any block."""
     far = Far(loop, copies=1)
     await far.start()
     holder = await far.holder()
@@ -228,7 +228,8 @@ def test_a_node_that_holds_nothing_of_an_object_reads_it_in_few_round_trips() ->
 
 
 async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
-    """The same blocks as twelve parts and as one run, read where the bucket's rows are not."""
+    """Measure reading the same blocks as twelve parts and as a single-part object, through a node
+    that does not store the bucket's rows."""
     far = Far(loop, copies=1)
     await far.start()
     holder = await far.holder()

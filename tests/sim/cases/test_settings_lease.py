@@ -1,4 +1,6 @@
-"""Rights that were taken, on real nodes that freeze, restart, are cut off and change places."""
+"""Tests of revoking permissions on real nodes that freeze, restart, are isolated or change
+roles.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ GRANT_SECONDS = GRANT_US / 1_000_000
 
 
 class Scene:
-    """A bucket and a key that may read it, known to every node."""
+    """A bucket and an access key that may read it, both known to every node."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -46,7 +48,7 @@ class Scene:
         return await self.cluster.nodes[number].run(ask)
 
     async def revoke(self, number: int) -> float:
-        """The seconds it took."""
+        """Revoke the key's permission through a node, and return the seconds that it took."""
 
         async def deny(node: Node) -> None:
             await node.buckets.deny(self.bucket, self.key, Permission.READ)
@@ -121,7 +123,7 @@ def _connected(scene: Scene, number: int) -> list[object]:
 
 
 async def _last_use(scene: Scene, number: int) -> float:
-    """When the node let the key read for the last time: it has lost its lease then."""
+    """Poll until the node loses its lease, and return the last time that it let the key read."""
     last = 0.0
     while True:
         begun = scene.cluster.loop.time()

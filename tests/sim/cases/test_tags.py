@@ -1,4 +1,4 @@
-"""Tags of an object on three nodes, one of which has missed something."""
+"""Tests of object tags on three nodes, one of which has missed a write."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def tag_of(cluster: Cluster, by: int) -> str:
 
 
 def view(cluster: Cluster, number: int) -> View:
-    """What a node has itself."""
+    """Return a view of the node's local rows."""
     node = cluster.nodes[number].running
     assert isinstance(node, Node)
     return node.tables.durable()
@@ -48,7 +48,7 @@ def rows_at(cluster: Cluster, number: int) -> list[tuple[bytes, bytes]]:
 
 @pytest.fixture
 def known(monkeypatch: pytest.MonkeyPatch) -> list[ObjectVersion]:
-    """Versions put here were looked up already, before what a test does next."""
+    """A list of versions that the next lookups return, as if they had been looked up earlier."""
     looked_up: list[ObjectVersion] = []
 
     async def find_first(*arguments: Any) -> ObjectVersion:
@@ -68,7 +68,7 @@ def test_who_missed_the_object_has_it_whole_after_its_tags(
         cluster.network.heal()
         cluster.isolate([0])
         known.append(made)
-        await tag(cluster, 1, "set")  # its quorum is the nodes 1 and 2
+        await tag(cluster, 1, "set")  # nodes 1 and 2 form the quorum
         if made.kind is VersionKind.INLINE:
             assert view(cluster, 2).get(inline_row(BUCKET.id, made.id)) == b"x" * size
         cluster.network.heal()
@@ -100,7 +100,7 @@ def test_the_last_tag_counts_though_a_clock_was_ahead() -> None:
 def test_tags_for_what_is_gone_bring_nothing_back(
     known: list[ObjectVersion], size: int, how: str
 ) -> None:
-    """It goes after it was looked up and before its tags are written."""
+    """The version is removed after it is looked up and before its tags are written."""
 
     async def test(cluster: Cluster) -> None:
         made = await put(cluster, 0, b"x" * size, None)

@@ -1,4 +1,4 @@
-"""Writes that began before a bucket's versioning was changed, and end after it."""
+"""Tests of writes that start before a bucket's versioning state changes and finish after it."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ VERBS = [put_small, put_big, put_if, copy, complete, delete, delete_if]
 
 
 class Scene:
-    """A bucket of three nodes with an object of 50 KB, and the bucket as it was then."""
+    """A bucket on three nodes with a 50 KB object, and a snapshot of the bucket's initial state."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -92,7 +92,7 @@ class Scene:
                 await node.objects.put(PutRequest(bucket, key, Bytes(bytes(50_001))))
             return bucket
 
-        await asyncio.sleep(2)  # until each node has heard what the others lack
+        await asyncio.sleep(2)  # wait until each node has learned what the others lack
         self.before = await self.at(0, make)
         await asyncio.sleep(2)
 
@@ -188,13 +188,13 @@ def test_what_is_suspended_meanwhile_takes_the_null_version_alone(verb: Verb) ->
 
 
 class Busy:
-    """Clients that act on what they knew of the bucket some time ago."""
+    """Clients that write with an outdated copy of the bucket's state."""
 
     def __init__(self, scene: Scene, seed: int) -> None:
         self.scene = scene
         self.chance = random.Random(seed)
         self.kept: dict[str, bytes] = {}
-        """Version id -> content, of versions that stay for good."""
+        """Content by version id, for the versions that must never be removed."""
         self.failed = 0
 
     async def work(self, until: float) -> None:

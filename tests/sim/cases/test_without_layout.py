@@ -1,4 +1,6 @@
-"""A new or emptied node may be sent rows before it knows the layout. It is not alone with them."""
+"""Tests that a new or wiped node that receives rows before it knows the layout does not act as
+their only replica.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Every queue, buffer and window of the nodes against its limit, looked at again and again in a
-run. What is over its limit even once is a fault: a node on a small board would be out of memory.
+"""Periodically checks every queue, buffer and window of the nodes against its limit during a run.
 
-Knows where the nodes keep what waits; a gauge that no longer finds it fails the run.
+Exceeding a limit even once is a failure, because a node on a small board would run out of memory.
+This module reads the nodes' internal state. If a value can no longer be found there, the run fails.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from garage_lite.node import Node
 from tests.sim.harness.cluster import Cluster, SimNode
 
 EVERY_TURNS: Final = 150
-"""Of the event loop; a queue that is filled in one turn is still full some turns later."""
+"""Event loop iterations between checks. A queue that fills in one is still full a few later."""
 
 
 Level = tuple[str, int, int]
@@ -40,7 +40,7 @@ Level = tuple[str, int, int]
 
 
 def levels(node: SimNode) -> Iterator[Level]:
-    """What waits in one node, and how much of it may."""
+    """Yield the current level and the limit of each queue, buffer and window of one node."""
     running, peers = node.running, node.peers
     if running is None or peers is None:
         return
@@ -111,8 +111,8 @@ def _workers(node: Node, kind: type[Any]) -> list[Any]:
 
 
 class Watch:
-    """Looks at all nodes of a cluster now and then; notes each thing that was over its limit,
-    and how far what is measured ever rose."""
+    """A monitor that samples all nodes of a cluster, and records each exceeded limit and the peak
+    of each level."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.over: dict[str, str] = {}

@@ -1,8 +1,9 @@
-"""What must hold of a history, and of the replicas when all is at rest. Pure; each function
-returns what is wrong, in words.
+"""Checkers for operation histories, and for the state of replicas in a quiescent cluster.
 
-The search for a linearization is Wing and Gong's, with the memory of Lowe ("Testing for
-linearizability", 2017): states already tried are not tried again.
+The functions are pure, and each checker returns descriptions of the violations that it finds.
+
+The linearizability search is Wing and Gong's, with Lowe's memoization ("Testing for
+linearizability", 2017): a state that was already tried is skipped.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ STATES_MAX: Final = 2_000_000
 
 
 def not_linearizable(operations: Iterable[Operation]) -> list[str]:
-    """Keys whose operations can't be put in any order that explains what each of them saw."""
+    """Report the keys whose operations have no order that explains all of their results."""
     wrong = []
     for key, of_key in sorted(by_key(operations).items()):
         if not _linearizable(of_key):
@@ -27,7 +28,7 @@ def not_linearizable(operations: Iterable[Operation]) -> list[str]:
 
 
 def _step(operation: Operation, state: int | None) -> int | None | object:
-    """The state after it, or _IMPOSSIBLE where it would not have had this outcome."""
+    """Return the state after `operation`, or _IMPOSSIBLE if `state` contradicts its outcome."""
     match operation.kind:
         case Kind.PUT:
             return operation.value
@@ -77,8 +78,11 @@ def _counts(operation: Operation) -> bool:
 
 
 def possible_values(writes: Iterable[Operation], begin: float, end: float) -> set[int | None]:
-    """What a read from `begin` to `end` of a regular register may find: the last value written
-    before, or one whose writing it overlapped. None is what was there at first."""
+    """Return the values that a read of a regular register from `begin` to `end` may return.
+
+    These are the last value written before the read, and those of concurrent writes. None is the
+    initial value.
+    """
     effective = [w for w in writes if w.outcome in (Outcome.OK, Outcome.UNKNOWN)]
     before = [w for w in effective if w.outcome is Outcome.OK and w.end < begin]
     newest_begin = max((w.begin for w in before), default=-math.inf)
@@ -91,7 +95,8 @@ def possible_values(writes: Iterable[Operation], begin: float, end: float) -> se
 
 
 def stale_reads(operations: Iterable[Operation]) -> list[str]:
-    """Reads that saw neither the last acknowledged write before them nor a newer one."""
+    """Report reads that returned neither the last write acknowledged before them nor a newer
+    one."""
     wrong = []
     for key, of_key in sorted(by_key(operations).items()):
         writes = [op for op in of_key if op.kind is not Kind.GET]
@@ -108,7 +113,8 @@ def stale_reads(operations: Iterable[Operation]) -> list[str]:
 
 
 def wrong_listings(operations: Iterable[Operation]) -> list[str]:
-    """Listings that miss a key that was there all the time, or show one that never was."""
+    """Report listings that omit a key that existed throughout, or include one that did not
+    exist."""
     everything = list(operations)
     writes = {
         key: [op for op in of_key if op.kind is not Kind.GET]
@@ -130,7 +136,7 @@ def wrong_listings(operations: Iterable[Operation]) -> list[str]:
 
 
 def both_ended(completions: Mapping[str, Outcome], aborts: Mapping[str, Outcome]) -> list[str]:
-    """Uploads that were acknowledged as completed and as aborted."""
+    """Report uploads for which both a completion and an abort were acknowledged."""
     return [
         f"upload {upload} was completed and aborted"
         for upload, outcome in completions.items()
@@ -139,7 +145,7 @@ def both_ended(completions: Mapping[str, Outcome], aborts: Mapping[str, Outcome]
 
 
 def differing_rows(replicas: Mapping[str, Mapping[bytes, bytes]]) -> list[str]:
-    """Rows that the replicas of one partition do not hold in the same bytes."""
+    """Report rows that are not identical on all replicas of a partition."""
     wrong = []
     for key in sorted({key for rows in replicas.values() for key in rows}):
         values = {name: rows.get(key) for name, rows in replicas.items()}
@@ -152,7 +158,7 @@ def differing_rows(replicas: Mapping[str, Mapping[bytes, bytes]]) -> list[str]:
 def orphan_blocks(
     files: Collection[bytes], referenced: Collection[bytes], queued: Collection[bytes]
 ) -> list[str]:
-    """Blocks whose file is there although nobody refers to it and nobody will delete it."""
+    """Report block files that are neither referenced nor queued for deletion."""
     return [
         f"block {block.hex()} belongs to nobody"
         for block in sorted(set(files) - set(referenced) - set(queued))
@@ -160,15 +166,17 @@ def orphan_blocks(
 
 
 def missing_blocks(files: Collection[bytes], referenced: Collection[bytes]) -> list[str]:
-    """Blocks that a node should hold and does not."""
+    """Report blocks that a node should store but lacks."""
     return [f"block {block.hex()} is missing" for block in sorted(set(referenced) - set(files))]
 
 
 def used_after_revocation(
     revoked: Mapping[str, float], uses: Iterable[tuple[str, float]]
 ) -> list[str]:
-    """Uses (key, begin of the request) that were granted after the key's revocation was
-    acknowledged."""
+    """Report requests that were authorized after the revocation of their key was acknowledged.
+
+    Each entry of `uses` is a key and the start time of a request.
+    """
     return [
         f"{key} was granted at {begin}, {begin - revoked[key]:.3f} s after its revocation"
         for key, begin in uses

@@ -1,7 +1,7 @@
-"""Clients of a simulated cluster: each does one thing after another and writes down what it saw.
+"""Clients of a simulated cluster. Each runs operations sequentially and records their results.
 
-A client asks any node, gives up after a while, and never tries again by itself: what became of an
-operation that got no answer stays unknown.
+A client sends each request to any node, times out after a while, and never retries by itself. The
+outcome of an operation without a response therefore stays unknown.
 """
 
 from __future__ import annotations
@@ -45,19 +45,19 @@ from tests.sim.harness.history import Kind, Operation, Outcome
 T = TypeVar("T")
 
 CLIENT_SECONDS: Final = 40.0
-"""A client gives up after this long."""
+"""Timeout of one client operation."""
 SIZES: Final = (10, 700, 3072, 3073, 4096, 9000)
 LIST_LIMIT: Final = 4
-"""Keys a page, so that listings have many pages."""
+"""Keys per page, kept small so that listings have many pages."""
 
 
 class WrongContent(AssertionError):
-    """An object's bytes are none that were ever written whole."""
+    """An object's content does not match any complete write."""
 
 
 @functools.lru_cache(4096)
 def content_of(value: int) -> bytes:
-    """The content a value names: no two have a block in common."""
+    """Return the content that `value` identifies. No two contents share a block."""
     size = SIZES[value % len(SIZES)]
     return b"%d " % value + random.Random(value).randbytes(size)
 
@@ -68,12 +68,12 @@ def etag_of(value: int) -> str:
 
 
 def tags_of(key: str) -> str:
-    """The name of an object's tags among those of keys."""
+    """Return the key under which the journal records an object's tags."""
     return f"tags of {key}"
 
 
 def value_of(content: bytes) -> int:
-    """Raises WrongContent unless it is exactly the content of a value."""
+    """Return the value that identifies `content`. Raises WrongContent unless it matches exactly."""
     text = content[:12].split(b" ")[0]
     if not text.isdigit() or content != content_of(int(text)):
         raise WrongContent(f"{len(content)} bytes that begin with {content[:20]!r}")
@@ -82,7 +82,7 @@ def value_of(content: bytes) -> int:
 
 @dataclass
 class Journal:
-    """What all clients of a run write into."""
+    """The operation history shared by all clients of a run."""
 
     operations: list[Operation] = field(default_factory=list)
     values: int = 0
@@ -90,27 +90,29 @@ class Journal:
     """Operations that took longer than any deadline allows."""
 
     moment: float = 0.0
-    """The last that anything was written down for."""
+    """Time of the most recently recorded event."""
 
     def after(self, now: float) -> float:
-        """`now`, or just after all that was written down: two things that the simulated clock has
-        at one time still came one after the other."""
+        """Return `now`, or a time just after the last recorded event if that is later.
+
+        This preserves the order of two events that have the same simulated time.
+        """
         self.moment = max(now, math.nextafter(self.moment, math.inf))
         return self.moment
 
     def value(self) -> int:
-        """One that was never written before."""
+        """Return a value that has never been written."""
         self.values += 1
         return self.values
 
 
 class Client:
-    """One client; several run at once."""
+    """One client. Several run concurrently."""
 
     def __init__(
         self, name: str, cluster: Cluster, bucket: Bucket, journal: Journal, home: int | None = None
     ) -> None:
-        """`home`: the only node it asks; None: any."""
+        """Create a client that only uses node `home`, or any node if `home` is None."""
         self.name = name
         self.random = random.Random(f"{cluster.seed} {name}")
         self.journal = journal
@@ -118,7 +120,7 @@ class Client:
         self._cluster = cluster
         self._home = home
 
-    # --- verbs
+    # --- object operations
 
     async def put(self, key: str, value: int | None = None) -> Operation:
         value = self.journal.value() if value is None else value
@@ -174,13 +176,17 @@ class Client:
         return operation
 
     async def listing(self, at: SimNode | None = None) -> Operation:
-        """All pages: the keys of the whole bucket."""
+        """List the keys of the whole bucket, reading all pages."""
         operation = self._begin(Kind.LIST, "")
         operation.found = await self._run(operation, self._all_keys, at)
         return operation
 
     async def copy(self, source: str, target: str) -> Operation:
-        """The value is known from the answer; without one it may be anything the source held."""
+        """Copy an object.
+
+        The response identifies the copied value. Without a response, it may be any value that the
+        source has had.
+        """
         operation = Operation(self.name, Kind.PUT, target, self._now(), note=f"copy of {source}")
 
         async def copy(node: Node) -> int:
@@ -204,7 +210,7 @@ class Client:
         return operation
 
     async def copy_by_parts(self, source: str, target: str) -> None:
-        """In two that meet anywhere."""
+        """Copy an object as two parts, split at a random offset."""
 
         async def parts(node: Node) -> tuple[int, CompleteRequest]:
             storage, key = node.storage, target.encode()
@@ -229,7 +235,7 @@ class Client:
     # --- tags
 
     async def put_tagged(self, key: str) -> None:
-        """An object whose one tag is its value."""
+        """Put an object with a single tag that holds the object's value."""
         value = self.journal.value()
 
         async def put(node: Node) -> None:
@@ -249,13 +255,13 @@ class Client:
     async def _with_tags(
         self, kind: Kind, key: str, value: int | None, work: Callable[[Node], Awaitable[None]]
     ) -> None:
-        """What changes an object and its tags at once: an operation on each."""
+        """Run a write that changes an object and its tags, and record an operation for each."""
         tags = self._begin(kind, tags_of(key), value)
         written = await self._write(kind, key, value, work)
         tags.end, tags.outcome = written.end, written.outcome
 
     async def tag(self, key: str, value: int | None) -> None:
-        """Set the one tag of what is there, or take it away."""
+        """Set the single tag of the current object, or remove it if `value` is None."""
 
         async def tag(node: Node) -> None:
             tags = None if value is None else document([Tag("value", str(value))])
@@ -265,7 +271,7 @@ class Client:
         await self._write(kind, tags_of(key), value, tag)
 
     async def head(self, key: str, at: SimNode | None = None) -> None:
-        """Reads which object is there, and its tag."""
+        """Read the value and the tag of the current object with a HEAD request."""
         content, tags = self._begin(Kind.GET, key), self._begin(Kind.GET, tags_of(key))
 
         async def read(node: Node) -> tuple[int | None, int | None]:
@@ -282,7 +288,7 @@ class Client:
     # --- multipart
 
     async def begin_upload(self, key: str, value: int) -> tuple[VersionId, str] | None:
-        """An upload with its one part; None when that did not work."""
+        """Create an upload with one part. Return its id and the part's ETag, or None on failure."""
 
         async def begin(node: Node) -> tuple[VersionId, str]:
             request = CreateUploadRequest(self.bucket, key.encode(), "GK")
@@ -327,7 +333,7 @@ class Client:
         return operation.outcome
 
     async def revoke(self, key: str) -> Outcome:
-        """Takes its rights on the bucket, or the key itself."""
+        """Revoke the key's permissions on the bucket or delete the key, at random."""
         whole = self.random.random() < 0.5
 
         async def revoke(node: Node) -> None:
@@ -341,7 +347,7 @@ class Client:
         return operation.outcome
 
     async def usable_keys(self) -> list[str]:
-        """The keys that this client's node would now let read the bucket."""
+        """Return the access keys that this client's node currently allows to read the bucket."""
 
         async def usable(node: Node) -> list[str]:
             await node.directory.ensure_fresh()
@@ -352,10 +358,10 @@ class Client:
         return await self._run(self._aside("use"), usable) or []
 
     def _aside(self, note: str) -> Operation:
-        """Something that no checker of objects looks at."""
+        """Return an operation that is not in the journal, so that the object checkers ignore it."""
         return Operation(self.name, Kind.LIST, "", self._now(), note=note)
 
-    # --- the rest
+    # --- internals
 
     def _putting(
         self, key: str, value: int, condition: WriteCondition | None
@@ -410,13 +416,15 @@ class Client:
         work: Callable[[Node], Awaitable[T]],
         at: SimNode | None = None,
     ) -> T | None:
-        """Do it at some node, and write down how it ended. What is no GarageLiteError is a bug
-        and raised."""
+        """Run `work` on a node, and record the outcome in `operation`.
+
+        An unexpected exception that is not a GarageLiteError indicates a bug, and propagates.
+        """
         node = at or self._somewhere()
         result = None
 
         async def once_ready(running: Node) -> T:
-            if not running.layout.ready:  # as the S3 door says
+            if not running.layout.ready:  # the S3 API makes the same check
                 raise Unavailable("there is no layout here yet")
             return await work(running)
 
@@ -439,14 +447,14 @@ class Client:
         return result
 
     def _somewhere(self) -> SimNode:
-        """A node that runs; if none does, one that does not answer."""
+        """Pick the home node or a random running one. If none is running, pick a stopped one."""
         if self._home is not None:
             return self._cluster.nodes[self._home]
         return self.random.choice(self._cluster.up() or self._cluster.nodes)
 
 
 async def content(node: Node, bucket: Bucket, key: bytes) -> bytes:
-    """The object's bytes. Raises NoSuchKey."""
+    """Return the object's content. Raises NoSuchKey."""
     version = await node.objects.head(bucket.id, key)
     stream = await node.objects.read(bucket.id, version, 0, version.size)
     return b"".join([piece async for piece in stream])

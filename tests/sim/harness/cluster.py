@@ -1,13 +1,14 @@
-"""A cluster of real nodes in one simulated world, and all that can happen to them.
+"""A simulated cluster of real nodes, with methods to inject faults.
 
     async def main(loop):
         cluster = Cluster(loop, seed=7, nodes=3, copies=3)
         await cluster.start()
-        await cluster.node(0).run(lambda node: node.objects.put(...))
-        cluster.crash(1)
-        await cluster.start_node(1)
+        await cluster.nodes[0].run(lambda node: node.objects.put(...))
+        cluster.nodes[1].kill(power=True)
+        await cluster.nodes[1].start()
 
-Everything of a node below its doors is real; its disk, clock, randomness and network are not.
+Everything in a node below its listeners is real. Its disk, clock, randomness and network are
+simulated.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ START_SECONDS: Final = 120.0
 
 
 class NodeDied(Exception):
-    """The node ended before it answered: whether the work was done is unknown."""
+    """The node stopped before it responded, so it is unknown whether the work was done."""
 
 
 @functools.cache
@@ -66,7 +67,7 @@ def key_of(number: int) -> NodeKey:
 
 @functools.cache
 def layout_of(numbers: tuple[int, ...], copies: int) -> LayoutHistory:
-    """Version 1 with these nodes, each in a zone of its own."""
+    """Return layout version 1 with the given nodes, each in its own zone."""
     history = LayoutHistory.fresh(Parameters(copies))
     for number in numbers:
         history = history.with_role(key_of(number).node, NodeRole(f"zone{number}", CAPACITY), 10)
@@ -89,7 +90,7 @@ def _ignore_node_error(task: asyncio.Task[Any]) -> None:
 
 
 class SimNode:
-    """One place in the cluster: a machine with a disk, on which the node runs or not."""
+    """One machine of the cluster, with its disk. Its node may be running or stopped."""
 
     def __init__(self, cluster: Cluster, number: int) -> None:
         self.number = number
@@ -99,12 +100,12 @@ class SimNode:
         self.process: Process | None = None
         self.running: Node | None = None
         self.peers: SimPeers | None = None
-        """Of the node that runs."""
+        """The `Peers` port of the running node."""
         self.feature_level = FEATURE_LEVEL
         """The level that the node advertises from its next start."""
         self.boots = 0
         self.was_killed = False
-        """Since the cluster began."""
+        """Whether the node has been killed since the cluster started."""
         self._cluster = cluster
         self._main: asyncio.Task[None] | None = None
         self._stopping = asyncio.Event()
@@ -119,7 +120,7 @@ class SimNode:
         return self.running is not None
 
     async def start(self) -> None:
-        """Start the node on what the disk holds; raises what its start raises."""
+        """Start the node on the current contents of the disk. Startup errors propagate."""
         assert self.process is None, "already running"
         loop = self._cluster.loop
         self.boots += 1
@@ -150,8 +151,10 @@ class SimNode:
             await self._stopping.wait()
 
     async def run(self, work: Callable[[Node], Awaitable[T]]) -> T:
-        """What `work` gives, done inside the node's process. NodeDied when it is killed
-        meanwhile or does not run."""
+        """Run `work` inside the node's process, and return its result.
+
+        Raises NodeDied if the node is not running, or is killed in the meantime.
+        """
         node, process, ended = self.running, self.process, self._ended
         if node is None or process is None or ended is None:
             raise NodeDied
@@ -160,7 +163,7 @@ class SimNode:
             return await work(node)
 
         loop = self._cluster.loop
-        # A context cannot be entered twice at once, but every task has a copy of its own.
+        # A context cannot be entered twice at once, so each task gets its own copy.
         task = loop.create_task(inside(), context=process.context.copy())
         try:
             await _first(task, ended)
@@ -176,7 +179,7 @@ class SimNode:
         raise NodeDied
 
     async def stop(self) -> None:
-        """A clean stop."""
+        """Shut the node down cleanly."""
         assert self._main is not None
         self._stopping.set()
         await self._main
@@ -184,9 +187,12 @@ class SimNode:
         self._gone()
 
     def kill(self, *, power: bool, keep: float = 0.5) -> None:
-        """End it at once. `power`: the machine's power is cut, so that of what was not synced
-        each sector is kept with the chance `keep`, and no peer is told. Whatever is left, the
-        doctor can repair: a copy of it, so that the node starts on what the cut has left."""
+        """Kill the node immediately.
+
+        With `power`, the machine loses power: each unsynced sector survives with probability
+        `keep`, and the peers are not notified. The doctor must be able to repair the resulting
+        disk. It runs on a copy, so that the node restarts on the disk as the power cut left it.
+        """
         if self.process is None:
             return
         self.process.kill()
@@ -206,7 +212,7 @@ class SimNode:
 
 
 class Cluster:
-    """See the module. Nodes are named by their number."""
+    """A simulated cluster, as described in the module docstring. Nodes are identified by number."""
 
     def __init__(
         self,
@@ -219,7 +225,7 @@ class Cluster:
         weather: Weather | None = None,
         block_bytes: int = 4096,
     ) -> None:
-        """`spare`: nodes more, without a role at first."""
+        """Create the machines. `spare` is the number of extra nodes that initially have no role."""
         self.loop = loop
         self.seed = seed
         self.copies = copies
@@ -229,23 +235,24 @@ class Cluster:
         self.nodes = [SimNode(self, number) for number in range(nodes + spare)]
         self._laid_out = nodes
 
-    # --- life
+    # --- lifecycle
 
     async def start(self) -> None:
-        """All nodes up, in a layout of all but the spare ones, connected."""
+        """Start all nodes, give all but the spares a role, and wait until they are connected."""
         for node in self.nodes:
             await node.start()
         await self.lay_out(range(self._laid_out))
         await self.until(self._all_connected)
 
     async def lay_out(self, numbers: Iterable[int]) -> None:
-        """The first layout, known to every node."""
+        """Install the first layout on every running node."""
         history = layout_of(tuple(numbers), self.copies)
         for node in self.up():
             await node.run(functools.partial(_merge, history))
 
     async def spread_layout(self) -> None:
-        """What one node knows of the layout all that are up know, and acknowledge."""
+        """Merge the layout histories of all running nodes, so that each knows and acknowledges all
+        versions."""
         for _ in range(2):
             known = functools.reduce(
                 LayoutHistory.merge, [node.history for node in self._running()]
@@ -254,7 +261,7 @@ class Cluster:
                 await node.run(functools.partial(_merge, known))
 
     async def change_layout(self, by: int, chosen: Collection[int]) -> None:
-        """A new layout of the chosen nodes, applied at one node; spreading is the nodes' matter."""
+        """Apply a layout of the `chosen` nodes on node `by`. The nodes propagate it themselves."""
 
         async def edit(node: Node) -> None:
             history = node.layout.history
@@ -266,7 +273,7 @@ class Cluster:
         await self.nodes[by].run(edit)
 
     async def reconfigure(self, copies: int) -> None:
-        """Another replication factor in every configuration file: takes a restart of each."""
+        """Change the replication factor in every node's configuration, and restart each node."""
         self.copies = copies
         for node in self.nodes:
             if node.is_up:
@@ -288,28 +295,28 @@ class Cluster:
         )
 
     async def until(self, holds: Callable[[], bool], seconds: float = START_SECONDS) -> None:
-        """Wait for a state of the world; TimeoutError if it does not come."""
+        """Wait until `holds()` is true. Raises TimeoutError after `seconds`."""
         async with asyncio.timeout(seconds):
             while not holds():  # noqa: ASYNC110 - what is waited for has no event
                 await asyncio.sleep(0.05)
 
-    # --- what befalls the nodes
+    # --- fault injection
 
     def ids(self, numbers: Iterable[int]) -> list[NodeId]:
         return [self.nodes[number].id for number in numbers]
 
     def isolate(self, numbers: Sequence[int]) -> None:
-        """A partition: these on one side, all others on the other."""
+        """Partition the network between the given nodes and all others."""
         inside = self.ids(numbers)
         self.network.isolate(inside, [node.id for node in self.nodes if node.id not in inside])
 
     def deafen(self, number: int) -> None:
-        """A one-way partition: the node sends and hears nothing."""
+        """Create a one-way partition in which the node can send but receives nothing."""
         others = [node.id for node in self.nodes if node.number != number]
         self.network.cut(others, [self.nodes[number].id])
 
     def freeze(self, number: int) -> None:
-        """SIGSTOP."""
+        """Suspend the node's process, as SIGSTOP does."""
         if self.nodes[number].is_up:
             self.network.freeze(self.nodes[number].id)
 
@@ -319,25 +326,25 @@ class Cluster:
                 node.process.thaw()
 
     def cut_power(self, keep: float = 0.5) -> None:
-        """Of all nodes at once."""
+        """Cut the power of all nodes at once."""
         for node in self.nodes:
             node.kill(power=True, keep=keep)
 
     def empty(self, number: int) -> None:
-        """The machine gets an empty disk and keeps its node's key, which its owner has saved."""
+        """Give the machine an empty disk. It keeps its node key, as if restored from a backup."""
         self.nodes[number].files = SimFiles()
 
     def restore(self, number: int, older: SimFiles) -> None:
-        """The machine gets its disk back as it was once."""
+        """Restore the machine's disk to an earlier state."""
         self.nodes[number].files = SimFiles(older.disk.copy(), older.capacity)
 
     def add_node(self) -> SimNode:
-        """Another machine, not started."""
+        """Add a machine without starting it."""
         self.nodes.append(SimNode(self, len(self.nodes)))
         return self.nodes[-1]
 
     async def mend(self) -> None:
-        """The end of all trouble: every link whole, every node up, every disk sound."""
+        """Clear all faults: heal the network, stop injecting disk errors, and start every node."""
         self.thaw()
         self.network.slowness.clear()
         self.network.weather = Weather()

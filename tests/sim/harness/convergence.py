@@ -1,4 +1,6 @@
-"""What must be true of the nodes' disks once all trouble is over and they had time."""
+"""Checks of the nodes' disks after all faults have ended and the cluster has had time to
+converge.
+"""
 
 from __future__ import annotations
 
@@ -32,16 +34,19 @@ if TYPE_CHECKING:
     from tests.sim.harness.simulation import Run
 
 SETTLE_SECONDS: Final = 900.0
-"""Long enough for a round of sync, and for what is to be deleted to be deleted."""
+"""Long enough for a round of anti-entropy, and for delayed deletions to happen."""
 LOOK_MS: Final = 600_000
-"""Within which what was left behind is looked for, where a workload lets that happen."""
+"""Time within which the nodes must check abandoned data, if a workload lets that become due."""
 PAUSE_SECONDS: Final = 5.0
 _LOCAL: Final = 0x80
 
 
 async def alike(run: Run) -> None:
-    """All nodes come to one layout, and all replicas to hold the same, count the same and have the
-    blocks they need: mostly at once, and never later than that."""
+    """Wait for the nodes to agree on the layout, the rows and the counters, and to have their
+    blocks.
+
+    This is usually immediate. Differences that remain after SETTLE_SECONDS are violations.
+    """
     until = run.cluster.loop.time() + SETTLE_SECONDS
     while wrong := await _differences(run):
         if run.cluster.loop.time() > until:
@@ -51,7 +56,7 @@ async def alike(run: Run) -> None:
 
 
 async def at_rest(run: Run) -> None:
-    """Give the cluster its time, then look at every disk."""
+    """Give the cluster time to settle, then check every disk."""
     for node in run.cluster.up():
         if node.was_killed:
             await node.run(_scrub)
@@ -73,7 +78,7 @@ async def _differences(run: Run) -> list[str]:
 
 
 def unsettled_layouts(run: Run) -> list[str]:
-    """Every change of the layout has ended, in the same version on all nodes."""
+    """Check that every layout change has finished, with the same version on all nodes."""
     active = {n.number: n.running.layout.history.active for n in run.cluster.up() if n.running}
     first = next(iter(active.values()))
     if len(first) == 1 and all(versions == first for versions in active.values()):
@@ -83,12 +88,13 @@ def unsettled_layouts(run: Run) -> list[str]:
 
 
 async def _scrub(node: Node) -> None:
-    """A file that was made right before a crash has no reference yet: this is what finds it."""
+    """Start a scrub, which finds block files that were written just before a crash and have no
+    reference."""
     await node.background.scrub.command("start")
 
 
 def budgets_given_back(run: Run) -> list[str]:
-    """No memory is lent out when nobody asks for anything."""
+    """Check that no memory is still reserved when no request is running."""
     return [
         f"node {node.number} has lent {budget.total - budget.free} bytes to nobody"
         for node in run.cluster.up()
@@ -107,8 +113,10 @@ def raw_rows(node: Node, start: bytes, end: bytes) -> dict[bytes, bytes]:
 
 
 def replicas_that_differ(run: Run) -> list[str]:
-    """Every replicated row is on all holders of its partition in the same bytes. Counters are
-    each replica's own."""
+    """Check that every replicated row is identical on all replicas of its partition.
+
+    Counters are excluded, because each replica keeps its own.
+    """
     nodes = {node.id: node.running for node in run.cluster.up() if node.running is not None}
     lookup = next(iter(nodes.values())).layout.lookup
     by_table = {
@@ -137,7 +145,7 @@ def replicas_that_differ(run: Run) -> list[str]:
 
 
 def miscounted(run: Run) -> list[str]:
-    """Each holder of the bucket's counters has counted what its own rows add up to."""
+    """Check that each replica's counters for the bucket match its own rows."""
     wrong = []
     for node in run.cluster.up():
         running, bucket = node.running, run.bucket.id
@@ -153,7 +161,7 @@ def miscounted(run: Run) -> list[str]:
 
 
 async def without_blocks(run: Run) -> list[str]:
-    """Blocks that are referred to, at nodes that should hold them and don't."""
+    """Report referenced blocks that are missing from nodes that should store them."""
     wrong: list[str] = []
     for node in run.cluster.up():
         if node.running is None:
@@ -170,11 +178,11 @@ async def without_blocks(run: Run) -> list[str]:
 async def block_files(node: Node) -> set[BlockHash]:
     store = node.background.store
     found = {copy.name.block async for copy in walk(store)}
-    return {block for block in found if store.files.has(block)}  # some went meanwhile
+    return {block for block in found if store.files.has(block)}  # some were deleted meanwhile
 
 
 async def orphans(node: Node) -> list[str]:
-    """Block files that nobody refers to and that are not queued to go."""
+    """Report block files that are neither referenced nor queued for deletion."""
     files = await block_files(node)
     referenced = set()
     queued = set()
@@ -189,9 +197,11 @@ async def orphans(node: Node) -> list[str]:
 
 
 def left_over(rows: Mapping[bytes, bytes], now_ms: int) -> list[str]:
-    """Of the rows of all nodes: what nobody will ever ask for and nobody will ever take away.
-    Data that may still be written is its writer's until its lease has run out, in a day; a
-    reference that came without its page is looked at then."""
+    """Report leaked rows, which will never be read or deleted, given the rows of all nodes.
+
+    Pending data belongs to its writer until its lease expires after a day. A block reference that
+    arrived without its page is checked at that time too.
+    """
     wrong: list[str] = []
     used: set[bytes] = set()
     for prefix, versions in _by_name(rows).items():
@@ -225,12 +235,12 @@ def left_over(rows: Mapping[bytes, bytes], now_ms: int) -> list[str]:
 
 
 def is_forgotten(pending: Pending, now_ms: int) -> bool:
-    """Whether somebody should have looked after it by now."""
+    """Return whether the pending data should have been cleaned up by now."""
     return pending.state < PendingState.DONE and now_ms > pending.lease_until_ms + LOOK_MS
 
 
 def _by_name(rows: Mapping[bytes, bytes]) -> dict[bytes, list[ObjectVersion]]:
-    """The versions of each object key, newest first."""
+    """Return the versions of each object key, newest first."""
     found: dict[bytes, list[ObjectVersion]] = defaultdict(list)
     for key in sorted(rows):
         if key[0] == Table.OBJECT:

@@ -1,11 +1,13 @@
-"""A disk in memory that knows what is durable and what is only remembered.
+"""An in-memory disk that distinguishes durable state from state that is only cached.
 
-It is a state machine over a journal of operations, so any moment of a run can be made again and
-cut there. What a cut leaves:
-  - of content written and not synced, any 512-byte sectors: none, all, some, in no order;
-  - of names made, moved or removed and whose directory was not synced, any of those changes,
-    each kept or lost by itself. A rename is one change; between two directories it may leave
-    both names, never neither.
+The disk is a state machine driven by a journal of operations, so any point of a run can be replayed
+and the power cut there. A power cut has these effects:
+
+- Of unsynced file content, any subset of the 512-byte sectors survives, regardless of the order of
+  the writes.
+- If a directory was not synced, each creation, rename or removal of an entry in it is kept or lost
+  independently. A rename is one change. A rename between two directories may leave both names, but
+  never neither.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ class Inode:
     content: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     pending: list[tuple[int, bytes] | int] = field(default_factory=list)
-    """Since the last sync: (offset, data) written, or a size truncated to."""
+    """Changes since the last sync: (offset, data) for a write, or the new size for a truncation."""
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Inode:
         return Inode(self.number, self.content.copy(), self.durable.copy(), self.pending.copy())
@@ -37,11 +39,11 @@ Names = dict[str, "Inode | Directory | None"]
 
 @dataclass(eq=False)
 class Change:
-    """Names that appear or (None) vanish together."""
+    """Directory entries that are added, or removed if None, in one atomic step."""
 
     names: Names
     only_after: tuple[Directory, Change] | None = None
-    """A move's other half: this one is never durable without it."""
+    """The other half of a rename. This change is never durable unless that one is."""
 
 
 @dataclass(eq=False)
@@ -86,14 +88,14 @@ def _apply_truncate(content: bytearray, size: int) -> None:
 
 
 class Disk:
-    """Apply operations; look at the result; cut the power."""
+    """A disk on which a test can apply operations, inspect the result and cut the power."""
 
     def __init__(self) -> None:
         self.root = Directory()
         self.inodes: dict[int, Inode] = {}
         self._next = 1
 
-    # --- looking
+    # --- lookups
 
     def node(self, path: str) -> Inode | Directory:
         found: Inode | Directory = self.root
@@ -124,7 +126,7 @@ class Disk:
         return self.directory(parent), name
 
     def paths(self, prefix: str = "", within: Directory | None = None) -> dict[str, Inode]:
-        """All files by path."""
+        """Return all files by path."""
         found: dict[str, Inode] = {}
         for name, node in (within or self.root).entries.items():
             if isinstance(node, Inode):
@@ -133,7 +135,7 @@ class Disk:
                 found.update(self.paths(f"{prefix}/{name}", node))
         return found
 
-    # --- operations; each has been checked to be possible
+    # --- operations, which the caller has already validated
 
     def apply(self, operation: Operation) -> Any:
         name, arguments = operation
@@ -167,7 +169,7 @@ class Disk:
         inode.pending.clear()
 
     def do_lose(self, number: int) -> None:
-        """A sync failed: what was pending is marked clean and never reaches the disk."""
+        """Model a failed sync: the pending writes are marked clean and never reach the disk."""
         self.inodes[number].pending.clear()
 
     def do_rename(self, source: str, target: str) -> None:
@@ -196,16 +198,19 @@ class Disk:
             directory.make_durable(change)
 
     def do_mark(self, _: Any) -> None:
-        """Nothing happens to the disk."""
+        """Do nothing. A mark exists only in the journal."""
 
-    # --- the power is cut
+    # --- power cuts
 
     def copy(self) -> Disk:
         return copy.deepcopy(self)
 
     def cut(self, chance: random.Random | None, keep: float) -> Disk:
-        """What is on the disk when it comes back: each unsynced sector and name change is kept
-        with probability `keep` (0: all lost, 1: all kept)."""
+        """Return the disk as it is after a power cut.
+
+        Each unsynced sector and directory change survives with probability `keep` (0 loses all, 1
+        keeps all).
+        """
         after = Disk()
         after._next = self._next
         made: dict[int, Inode] = {}
@@ -258,7 +263,7 @@ def _apply_sectors(
     chance: random.Random | None,
     keep: float = 1,
 ) -> None:
-    """Lay pending writes over `content`, sector by sector as chance has it."""
+    """Apply pending writes to `content`, keeping each sector with probability `keep`."""
     for change in pending:
         if isinstance(change, int):
             if _kept(chance, keep):

@@ -1,4 +1,4 @@
-"""The doctor at the disk of a simulated machine that is off, as `doctor --repair --blocks`."""
+"""Runs the equivalent of `doctor --repair --blocks` on the disk of a stopped simulated machine."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from garage_lite.system import SystemClock, SystemEntropy
 from tests.sim.harness.files import SimFiles
 
 MENDED: Final = frozenset({"log", "segment", "manifest", "counter", "row"})
-"""Checks that find nothing after a repair. What else is lost, the node fetches from others."""
+"""Checks that must find no damage after a repair. The node fetches other lost data from peers."""
 
 
 def treat(files: SimFiles) -> Findings:
-    """Repair a node's disk, which always succeeds and leaves nothing worse; what was found."""
+    """Repair a node's disk, and return the findings from before the repair.
+
+    Asserts that the repair succeeds and makes nothing worse.
+    """
     data = [DataDirectory("/node/data")]
     patient = OfflineNode(files, SystemClock(), SystemEntropy(), "/node/meta", data, verify=True)
     before, _, after = (examine_node(patient, mend) for mend in (False, True, False))

@@ -1,8 +1,8 @@
-"""What befalls a cluster while clients work: drawn by the seed, one trouble after another.
+"""Faults that are injected into a cluster while clients run, one at a time, as chosen by the seed.
 
-Whatever is done leaves a majority of every partition's replicas with what they acknowledged:
-machines lose power and what they had not synced, but at most one loses its disk, or comes back
-with an older one, and only once what it held is elsewhere.
+Every fault leaves a majority of each partition's replicas with the data that they acknowledged.
+Machines may lose power and unsynced writes. At most one machine loses its disk or returns with an
+older one, and only after its data is stored elsewhere.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Trouble = Callable[["Troublemaker"], Coroutine[Any, Any, None]]
 
 
 def weather(seed: int, *, fair: bool) -> Weather:
-    """Of a run: mostly fair, sometimes foul."""
+    """Return the network conditions of a run, which are usually good and sometimes unreliable."""
     chance = random.Random(f"weather {seed}")
     foul = chance.random() < 0.4 and not fair
     return Weather(
@@ -41,7 +41,7 @@ def weather(seed: int, *, fair: bool) -> Weather:
 
 @dataclass
 class Troublemaker:
-    """Makes trouble until it is `enough`."""
+    """A task that injects random faults until `enough` is set."""
 
     cluster: Cluster
     random: random.Random
@@ -49,9 +49,9 @@ class Troublemaker:
     pause: tuple[float, float] = (0.05, 1.5)
     enough: bool = False
     has_lost: bool = False
-    """Whether a disk was lost already."""
+    """Whether a disk has already been lost."""
     rotten: set[str] = field(default_factory=set)
-    """Blocks whose copies have rotted: their last one must not, too."""
+    """Blocks that already have corrupt copies. Their last good copy must not be corrupted."""
     made: list[str] = field(default_factory=list)
 
     async def work(self) -> None:
@@ -65,12 +65,12 @@ class Troublemaker:
         return self.random.randrange(len(self.cluster.nodes))
 
     def less_than_copies(self) -> list[SimNode]:
-        """One node or more, but not all that hold a row."""
+        """Pick at least one node, but not all replicas of a row."""
         most = max(1, self.cluster.copies - 1)
         return self.random.sample(self.cluster.nodes, self.random.randint(1, most))
 
     async def last(self) -> None:
-        """How long a trouble lasts: often shorter than a deadline, sometimes longer."""
+        """Sleep for the duration of a fault, often shorter than a deadline and sometimes longer."""
         await asyncio.sleep(self.random.choice((0.05, 0.5, 3.0, 12.0)) * self.random.random())
 
 
@@ -119,7 +119,7 @@ async def killed(maker: Troublemaker) -> None:
 
 
 async def power_cut(maker: Troublemaker) -> None:
-    """Of all at once; they come back one by one."""
+    """Cut the power of all nodes at once, then restart them one by one."""
     maker.cluster.cut_power(maker.random.choice((0.0, 0.5, 1.0)))
     for number in maker.random.sample(range(len(maker.cluster.nodes)), len(maker.cluster.nodes)):
         await asyncio.sleep(maker.random.uniform(0, 2))
@@ -135,13 +135,13 @@ async def restarted(maker: Troublemaker) -> None:
 
 
 async def clock_jump(maker: Troublemaker) -> None:
-    """By milliseconds to seconds; of one node."""
+    """Shift the clock of one node by milliseconds to seconds."""
     clock = maker.cluster.nodes[maker.some()].clock
     clock.skew_us += int(maker.random.choice((1e3, 1e5, 3e6, 6e7)) * maker.random.uniform(-1, 1))
 
 
 async def clock_leap(maker: Troublemaker) -> None:
-    """By a day, of one node, and back."""
+    """Shift the clock of one node by a day, then set it back."""
     clock = maker.cluster.nodes[maker.some()].clock
     before = clock.skew_us
     clock.skew_us += maker.random.choice((-DAY_US, DAY_US))
@@ -150,7 +150,7 @@ async def clock_leap(maker: Troublemaker) -> None:
 
 
 async def full_disk(maker: Troublemaker) -> None:
-    """No block can be written on some nodes."""
+    """Make block writes fail with ENOSPC on some nodes."""
 
     def fault(call: str, path: str) -> int:
         return errno.ENOSPC if call == "write" and "/data/" in path else 0
@@ -164,8 +164,10 @@ async def full_disk(maker: Troublemaker) -> None:
 
 
 async def failing_disk(maker: Troublemaker) -> None:
-    """One call fails on each of some nodes; those whose log it was stop themselves, and are started
-    again."""
+    """Make one write fail on each of some nodes, then restart them.
+
+    A node stops itself if the failed write was to its WAL.
+    """
     nodes = maker.less_than_copies()
     for node in nodes:
         node.files.fail_nth(maker.random.randrange(30), errno.EIO, only="write")
@@ -179,7 +181,7 @@ async def failing_disk(maker: Troublemaker) -> None:
 
 
 async def emptied(maker: Troublemaker) -> None:
-    """A machine loses its disk: one of the cluster's, once."""
+    """Wipe the disk of one machine. At most one disk is lost per run."""
     if maker.has_lost:
         return
     maker.has_lost = True
@@ -191,7 +193,7 @@ async def emptied(maker: Troublemaker) -> None:
 
 
 async def restored(maker: Troublemaker) -> None:
-    """A machine gets its disk back as it was a while ago: one of the cluster's, once."""
+    """Restore the disk of one machine to an earlier state. At most one disk is lost per run."""
     if maker.has_lost:
         return
     maker.has_lost = True
@@ -204,8 +206,7 @@ async def restored(maker: Troublemaker) -> None:
 
 
 async def damaged_metadata(maker: Troublemaker) -> None:
-    """Bits of the metadata's log and segments flip while a machine is off: one of the cluster's,
-    once."""
+    """Flip bits in the WAL and SSTables of a stopped machine. At most one disk is lost per run."""
     if maker.has_lost:
         return
     maker.has_lost = True
@@ -221,7 +222,7 @@ async def damaged_metadata(maker: Troublemaker) -> None:
 
 
 async def rotten_copies(maker: Troublemaker) -> None:
-    """The same block rots wherever it is, but on one node."""
+    """Corrupt one block on all of its replicas but one."""
     nodes = maker.random.sample(maker.cluster.nodes, len(maker.cluster.nodes))
     names = sorted({name for node in nodes for name in block_paths(node)} - maker.rotten)
     if not names:
@@ -235,14 +236,14 @@ async def rotten_copies(maker: Troublemaker) -> None:
 
 
 def block_paths(node: SimNode) -> dict[str, str]:
-    """Name of a block's file -> its path."""
+    """Return the paths of the node's block files, by file name."""
     files = node.files
     paths = [path for path in files.paths() if "/data/" in path and files.file_size(path)]
     return {name: path for path in paths if len(name := path.rsplit("/", 1)[1].split(".")[0]) >= 64}
 
 
 async def rotten_block(maker: Troublemaker) -> None:
-    """One bit of one block file flips, on one node."""
+    """Flip one bit of one block file on one node."""
     files = maker.cluster.nodes[0].files
     paths = [path for path in files.paths() if "/data/" in path and files.file_size(path)]
     blocks = [path for path in paths if len(path.rsplit("/", 1)[1]) >= 64]
@@ -252,7 +253,7 @@ async def rotten_block(maker: Troublemaker) -> None:
 
 
 async def new_layout(maker: Troublemaker) -> None:
-    """Nodes get a role or lose theirs, as many staying as there are copies to keep."""
+    """Add or remove roles at random, keeping at least as many nodes as the replication factor."""
     cluster = maker.cluster
     numbers = list(range(len(cluster.nodes)))
     chosen = set(maker.random.sample(numbers, maker.random.randint(cluster.copies, len(numbers))))
@@ -263,7 +264,7 @@ async def new_layout(maker: Troublemaker) -> None:
 
 
 async def one_copy_more(maker: Troublemaker) -> None:
-    """The replication factor grows: in every configuration, then in the layout."""
+    """Raise the replication factor, first in every configuration and then in the layout."""
     if maker.cluster.copies < 3:
         await maker.cluster.reconfigure(maker.cluster.copies + 1)
         await new_layout(maker)

@@ -1,8 +1,9 @@
-"""The simulated Files: a Disk behind the port, with a journal of all that was done to it.
+"""A simulated implementation of the `Files` port, backed by a `Disk`, that journals every
+operation.
 
-`fail_nth` makes a call fail, `capacity` makes it full, `rot` flips a bit, `crashes` yields what a
-power cut at any moment may leave. `mark` writes into the journal what the test wants to know was
-true before a moment, such as an acknowledgement.
+`fail_nth` makes a call fail, `capacity` limits the space, and `rot` flips a bit. `crashes` yields
+the states that a power cut at any point may leave. `mark` records an event such as an
+acknowledgement in the journal, so that a test can tell whether it preceded a crash.
 """
 
 from __future__ import annotations
@@ -18,17 +19,17 @@ from tests.sim.harness.disk import Directory, Disk, Inode, Operation
 
 PAGE_BYTES: Final = 4096
 Fault = Callable[[str, str], int]
-"""(call, path) -> errno, or 0: let it pass."""
+"""A function of (call, path) that returns an errno to inject, or 0 to let the call succeed."""
 
 
 @dataclass(frozen=True)
 class Crash:
-    """One state a power cut may leave."""
+    """One state that a power cut may leave."""
 
     point: int
-    """How many operations were done."""
+    """Number of operations applied before the power cut."""
     marks: list[Any]
-    """What was marked before."""
+    """Marks recorded before the power cut."""
     files: SimFiles
     kind: str
 
@@ -98,7 +99,7 @@ class SimFile:
 
 
 class SimFiles:
-    """See the module."""
+    """A simulated file system, as described in the module docstring."""
 
     def __init__(self, disk: Disk | None = None, capacity: int = 1 << 40) -> None:
         self.disk = disk or Disk()
@@ -109,17 +110,18 @@ class SimFiles:
         self._fault: Fault | None = None
         self._spoilt: list[tuple[int, int]] = []
 
-    # --- what the test does
+    # --- test controls
 
     def mark(self, value: Any) -> None:
         self.do("mark", value)
 
     def fail_if(self, fault: Fault | None) -> None:
-        """Ask `fault` before each call."""
+        """Consult `fault` before each call."""
         self._fault = fault
 
     def fail_nth(self, nth: int, error: int, *, forever: bool = False, only: str = "") -> None:
-        """Let the nth call from now on (0: the next; of kind `only`, if given) fail."""
+        """Make the nth call from now fail, where 0 is the next. If given, count only calls of kind
+        `only`."""
         seen = 0
 
         def fault(call: str, _: str) -> int:
@@ -139,7 +141,7 @@ class SimFiles:
         inode.pending.clear()
 
     def spoil(self, path: str, byte: int) -> None:
-        """The page with this byte of a file can't be read any more."""
+        """Make the page that contains the given byte of a file unreadable."""
         self._spoilt.append((self.disk.file(path).number, byte - byte % PAGE_BYTES))
 
     def is_spoilt(self, inode: Inode, offset: int, length: int) -> bool:
@@ -149,7 +151,7 @@ class SimFiles:
         )
 
     def crash(self, chance: random.Random, keep: float = 0.5, point: int | None = None) -> SimFiles:
-        """The disk after a power cut now, or after `point` operations."""
+        """Return the disk after a power cut, either now or after `point` operations."""
         disk = self.disk
         if point is not None and point < len(self.journal):
             disk = self._base.copy()
@@ -163,7 +165,11 @@ class SimFiles:
         return [arguments[0] for name, arguments in self.journal[:point] if name == "mark"]
 
     def crashes(self, seed: int, variants: int) -> Iterator[Crash]:
-        """After every operation: all that is unsynced lost, all kept, and `variants` mixtures."""
+        """Yield crash states after every operation.
+
+        Each operation gives one state with all unsynced changes lost, one with all kept, and
+        `variants` random mixtures.
+        """
         disk = self._base.copy()
         marks: list[Any] = []
         for point, operation in enumerate(self.journal, 1):
@@ -180,7 +186,7 @@ class SimFiles:
     def paths(self) -> list[str]:
         return sorted(self.disk.paths())
 
-    # --- what files do
+    # --- internals shared with SimFile
 
     def call(self, name: str, path: str) -> None:
         self.calls += 1
@@ -203,7 +209,7 @@ class SimFiles:
         if more and self.capacity < 1 << 40 and self.used_bytes() + more > self.capacity:
             raise OSError(errno.ENOSPC, "no space left", path)
 
-    # --- the port
+    # --- the Files port
 
     def open(self, path: str, mode: OpenMode) -> SimFile:
         self.call("open", path)
@@ -254,7 +260,7 @@ class SimFiles:
         self.do("rename", source, target)
 
     def uncache(self, path: str) -> None:
-        """Nothing is cached here."""
+        """Do nothing, because the simulation has no read cache to drop."""
 
     def link(self, source: str, target: str) -> None:
         self.call("link", source)

@@ -1,8 +1,8 @@
-"""What clients did and saw, as plain data.
+"""The history of client operations and their results, as plain data.
 
-A value is a number that names a content, or None for "no object". Times are the simulator's
-seconds. An operation whose outcome is unknown may have taken effect at any time after its
-beginning, or never.
+A value is a number that identifies a content, or None for "no object". Times are in simulated
+seconds. An operation with an unknown outcome may have taken effect at any time after it began, or
+never.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from typing import Any, Final
 class Outcome(Enum):
     OK = "ok"
     REFUSED = "refused"
-    """The condition did not hold: nothing was done, and the answer says something of the state."""
+    """The condition did not hold. The operation had no effect, but its response reveals state."""
     FAILED = "failed"
-    """Certainly nothing was done."""
+    """The operation definitely had no effect."""
     UNKNOWN = "unknown"
 
 
@@ -29,11 +29,11 @@ class Kind(Enum):
     DELETE = "delete"
     GET = "get"
     CREATE = "create"
-    """A write that asks that nothing be there."""
+    """A write on condition that the object does not exist."""
     SWAP = "swap"
-    """A write that asks for the value `expected`."""
+    """A write on condition that the current value is `expected`."""
     LIST = "list"
-    """`found` is the set of keys that were listed."""
+    """A listing. `found` is the set of listed keys."""
 
 
 READS: Final = (Kind.GET, Kind.LIST)
@@ -46,12 +46,12 @@ class Operation:
     key: str
     begin: float
     value: int | None = None
-    """What it writes."""
+    """The value written."""
     expected: int | None = None
     end: float = math.inf
     outcome: Outcome = Outcome.UNKNOWN
     found: Any = None
-    """What it read."""
+    """The result of a read."""
     note: str = ""
 
     def __str__(self) -> str:
@@ -66,7 +66,7 @@ class Operation:
 
 
 def by_key(operations: Iterable[Operation]) -> dict[str, list[Operation]]:
-    """Without listings, which have no one key."""
+    """Group operations by key. Listings are omitted, because they have no single key."""
     found: dict[str, list[Operation]] = defaultdict(list)
     for operation in operations:
         if operation.kind is not Kind.LIST:

@@ -1,12 +1,12 @@
-"""A deterministic event loop: virtual time, a seeded order, no threads, no sockets.
+"""A deterministic event loop with virtual time and seeded scheduling, and no threads or sockets.
 
-The same seed gives the same run. What is ready at one moment runs in a random order; an
-executor's job runs on the loop's own thread after a random virtual delay, and its result arrives
-after another, as from a thread. Jobs of one executor keep their order.
+The same seed gives the same run. Callbacks that are ready at the same time run in random order. An
+executor job runs on the loop's own thread after a random virtual delay, and its result arrives
+after a second delay, as it would from a thread. Jobs of one executor keep their order.
 
-Several simulated processes share the loop: what a process starts runs in its context, so it can
-be frozen (nothing of it runs until it is thawed) or killed (nothing of it ever runs again, not
-even what it would do at a clean end).
+Several simulated processes share the loop. Everything that a process starts runs in its context, so
+the process can be frozen or killed. A frozen process runs nothing until it is thawed. A killed
+process never runs again, not even its cleanup code.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from typing import Any, Final, TypeVar
 T = TypeVar("T")
 
 TURNS_MAX: Final = 2_000_000
-"""Ten times what the longest run takes."""
+"""Limit on event loop iterations, ten times what the longest run needs."""
 CLOCK_RESOLUTION_SECONDS: Final = 1e-9
 
 
@@ -36,19 +36,19 @@ class Stuck(RuntimeError):
 
 
 class Process:
-    """What one simulated process runs: everything that was started in its `context`."""
+    """A simulated process, which consists of everything started in its `context`."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.frozen = False
         self.dead = False
         self.held: list[_Handle] = []
-        """What would have run since it was frozen or killed."""
+        """Callbacks that became ready after the process was frozen or killed."""
         self.context = contextvars.Context()
         self.context.run(_PROCESS.set, self)
 
     def freeze(self) -> None:
-        """As SIGSTOP does."""
+        """Suspend the process, as SIGSTOP does."""
         self.frozen = True
         _loop().halted.append(self)
 
@@ -58,7 +58,7 @@ class Process:
             _loop().resume(self)
 
     def kill(self) -> None:
-        """As SIGKILL does."""
+        """Terminate the process, as SIGKILL does."""
         self.dead = True
         _loop().halted.append(self)
         _loop().unburied |= asyncio.all_tasks()
@@ -122,7 +122,7 @@ class _Task(asyncio.Task[T]):
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """See the module. `time()` is virtual seconds from 0."""
+    """The event loop described in the module docstring. `time()` is in virtual seconds from 0."""
 
     def __init__(self, seed: int) -> None:
         super().__init__()
@@ -138,20 +138,20 @@ class SimLoop(asyncio.BaseEventLoop):
         self._turns = 0
         self._task_numbers = itertools.count()
         self.turn_seconds = 0.0
-        """How long a turn takes, at most. Without that no message and no timer ever comes between
-        a callback and those that it sets off, as they do on a busy machine."""
+        """Maximum duration of one loop iteration. If it is 0, no message or timer ever comes
+        between a callback and the callbacks that it schedules, as they do on a busy machine."""
         self.job_seconds = 5e-4
-        """How long a job of an executor takes, at most."""
+        """Maximum duration of an executor job."""
         self._observer: Callable[[], None] = _nothing
         self._observe_every = 0
         self._observe_at = 0
         self.halted: list[Process] = []
         """Every process that was ever frozen or killed."""
         self.unforeseen: list[BaseException] = []
-        """What callbacks raised, which nobody can catch."""
+        """Exceptions raised by callbacks, which no caller can catch."""
         self.unburied: set[asyncio.Task[Any]] = set()
-        """Tasks of the killed, among others: nothing else holds them, and one that is collected
-        would run its `finally`."""
+        """References to tasks, including those of killed processes. Nothing else holds those, and a
+        task that is garbage-collected would run its `finally` blocks."""
 
     def time(self) -> float:
         return self._now
@@ -228,12 +228,12 @@ class SimLoop(asyncio.BaseEventLoop):
         else:
             self._free_at[executor] = begin
             jobs = self._jobs[executor]
-            jobs.append((future, func, args))  # several may be due in one turn
+            jobs.append((future, func, args))  # several may be due in one iteration
             self.call_at(begin, lambda: self._run_job(*jobs.popleft()))
         return future
 
     def busy(self, executor: Executor, seconds: float) -> None:
-        """It begins no other job for so long."""
+        """Keep `executor` from starting another job for `seconds`."""
         self._free_at[executor] = self._now + seconds
 
     def _run_job(self, future: asyncio.Future[T], func: Callable[..., T], args: Any) -> None:
@@ -261,7 +261,8 @@ class SimLoop(asyncio.BaseEventLoop):
         raise RuntimeError("a thread woke the loop: the run can't be repeated")
 
     def _asyncgen_finalizer_hook(self, agen: AsyncGenerator[Any, Any]) -> None:
-        """A generator that was left unfinished is closed; the loop's own way wakes by a pipe."""
+        """Close an unfinished async generator. The base class would wake the loop through a
+        pipe."""
         self._asyncgens.discard(agen)  # type: ignore[attr-defined]
         if not self.is_closed():
             self.create_task(agen.aclose())
@@ -270,7 +271,7 @@ class SimLoop(asyncio.BaseEventLoop):
         """Run turns until the loop is stopped. A turn runs all that is due, in a random order."""
         timers, soon, halted = self._timers, self._soon, self.halted
         draw = self.random.random
-        random_key = partial(next, iter(draw, None))  # several times as fast as shuffle()
+        random_key = partial(next, iter(draw, None))  # several times faster than shuffle()
         while True:
             self._turns += 1
             if self._turns > TURNS_MAX:
@@ -305,7 +306,7 @@ class SimLoop(asyncio.BaseEventLoop):
                     except (Exception, asyncio.CancelledError) as error:
                         self._callback_failed(handle, error)
             if self.turn_seconds:
-                self._now += self.turn_seconds * draw() ** 4  # most are short
+                self._now += self.turn_seconds * draw() ** 4  # most iterations are short
             if self._turns == self._observe_at:
                 self._observe_at += self._observe_every
                 self._observer()
@@ -326,12 +327,13 @@ class SimLoop(asyncio.BaseEventLoop):
         self._timers.clear()
 
     def resume(self, process: Process) -> None:
-        """What was held runs soon, in any order."""
+        """Schedule the held callbacks of `process`, which then run in random order."""
         self._soon.extend(process.held)
         process.held.clear()
 
     def bury(self) -> None:
-        """Let all run, so that all tasks can be cancelled: the simulation is over."""
+        """Resume all halted processes at the end of a simulation, so their tasks can be
+        cancelled."""
         for process in self.halted:
             self.resume(process)
         self.halted.clear()
@@ -356,7 +358,7 @@ def collecting_afterwards() -> Iterator[None]:
 
 
 def run(main: Coroutine[Any, Any, T], seed: int = 0) -> T:
-    """Run a coroutine to its end in a world of its own."""
+    """Run a coroutine to completion in a new simulated loop."""
     with collecting_afterwards():
         return _run(main, seed)
 
@@ -367,7 +369,7 @@ def _run(main: Coroutine[Any, Any, T], seed: int) -> T:
     try:
         return loop.run_until_complete(main)
     finally:
-        while pending := asyncio.all_tasks(loop):  # what ends may begin something else
+        while pending := asyncio.all_tasks(loop):  # a cancelled task may start new ones
             for task in pending:
                 task.cancel()
             loop.bury()
@@ -377,7 +379,7 @@ def _run(main: Coroutine[Any, Any, T], seed: int) -> T:
 
 
 class SimClock:
-    """The loop's time as a Clock. `skew_us` makes its wall clock wrong."""
+    """A `Clock` based on the loop's virtual time. `skew_us` offsets its wall clock."""
 
     def __init__(self, skew_us: int = 0) -> None:
         self.skew_us = skew_us
@@ -390,7 +392,7 @@ class SimClock:
 
 
 class SimEntropy:
-    """Repeatable tokens."""
+    """A seeded, reproducible source of random bytes."""
 
     def __init__(self, seed: int = 0) -> None:
         self._random = random.Random(seed)

@@ -1,15 +1,16 @@
-"""A simulated network: the real sessions of core/net/rpc/session.py over simulated connections.
+"""A simulated network that runs the real sessions of core/net/rpc/session.py.
 
-What travels are the frame bodies of real nodes, so calls, errors, credit and cancellation are the
-product's own, and nothing passes that could not be put in bytes. A connection behaves as TCP does:
-bodies of one direction keep their order; a lost packet is a delay; behind a partition (either
-direction alone may be cut) they wait and arrive when it heals, or the connection breaks after a
-while, with some of what was under way delivered or not. A node that is slow to begin or to answer
-calls makes them overtake each other.
+The simulated connections carry the frame bodies of real nodes. Calls, errors, flow control and
+cancellation therefore use the product's own code, and only serializable values can be sent.
 
-A link is an ordered, authenticated stream, so nothing arrives twice by itself. But who had no
-answer, or was refused by one of several nodes, may do the same call again, and either of the two
-may be the one that comes last: so some calls are carried out twice.
+A connection behaves like TCP. Bodies in one direction keep their order, and a lost packet causes a
+delay. A partition may affect one direction or both. Bodies wait behind it and arrive when it heals,
+or the connection breaks after a while, and those in flight may or may not have been delivered.
+Calls overtake each other if a node is slow to start them or to respond.
+
+A link is an ordered, authenticated stream, so it never duplicates a message. However, a caller may
+repeat a call if it got no response or if one of several nodes rejected it, and either attempt may
+arrive last. Some calls are therefore executed twice.
 """
 
 from __future__ import annotations
@@ -35,38 +36,38 @@ from garage_lite.core.wire.send_queue import NORMAL
 from tests.sim.harness.loop import Process, SimLoop
 
 Stops = Callable[[NodeId, str, RpcRequest], bool]
-"""(whom it is for, endpoint, call): whether a hold concerns it."""
+"""A predicate on (receiver, endpoint, request) that selects the calls that a `Hold` delays."""
 
 WRITE_BUFFER_BYTES: Final = 256 * 1024
 _WIRE: Final = contextvars.Context()
-"""What is on its way belongs to no process: it arrives even if its sender dies."""
+"""Context for data in flight. It belongs to no process, so data arrives even if its sender dies."""
 
 
 @dataclass
 class Weather:
-    """How the network is: seconds and chances, the same for every link."""
+    """Network conditions for all links, as times in seconds and probabilities."""
 
     delay: float = 0.002
-    """The least time one way."""
+    """Minimum one-way latency."""
     jitter: float = 0.002
-    """Mean of what comes on top."""
+    """Mean of the additional random latency."""
     retransmission: float = 0.0
-    """Chance that a body is lost and sent again after up to a second."""
+    """Probability that a body is lost and retransmitted after up to a second."""
     slow_call: float = 0.0
-    """Chance that a call waits before its handler, or its answer after it."""
+    """Probability that a call is delayed before its handler runs, or its response afterwards."""
     slow_seconds: float = 2.0
     lost_call: float = 0.0
-    """Chance that a call is never answered, whether it was carried out or not."""
+    """Probability that a call gets no response, whether or not it was executed."""
     repeated_call: float = 0.0
-    """Chance that a call is carried out twice, before or after it is answered."""
+    """Probability that a call is executed a second time, before or after its response."""
     patience: float = 8.0
-    """After about so long without news a connection is given up."""
+    """Approximate time after which a silent connection is closed."""
     reconnect: float = 0.5
     bytes_per_second: float = float("inf")
 
 
 class SimLink:
-    """One end of a connection: what Session needs of a Link."""
+    """One end of a connection. It implements the part of `Link` that `Session` uses."""
 
     def __init__(self, network: SimNetwork, here: SimPeers, there: SimPeers) -> None:
         self.peer = there.node
@@ -79,7 +80,7 @@ class SimLink:
         self.other: SimLink | None = None
         self.flying: deque[bytes] = deque()
         self.waiting: deque[bytes] = deque()
-        """Stopped by a cut; what comes after it waits, too."""
+        """Bodies that a partition has blocked. Later bodies queue behind them."""
         self.arrived: deque[bytes] = deque()
         self.under_way = 0
         self.last_arrival = 0.0
@@ -101,7 +102,7 @@ class SimLink:
         self._network.sever(self)
 
     def open(self, opener: bool) -> None:
-        """Runs in the process of this end."""
+        """Start the session. Runs in the process of this end."""
         if self.closed.done():
             return
         for listener in self.here.listeners:
@@ -111,7 +112,7 @@ class SimLink:
         self.receive()
 
     def receive(self) -> None:
-        """Read what has arrived, in its order. Runs in the process of this end."""
+        """Process the bodies that have arrived, in order. Runs in the process of this end."""
         while self.arrived and self.session is not None and not self.closed.done():
             body = self.arrived.popleft()
             try:
@@ -124,7 +125,7 @@ class SimLink:
                 self._network.loop.call_soon(self.other.sent, len(body), context=process.context)
 
     def sent(self, size: int) -> None:
-        """The other end's machine has taken `size` bytes. Runs in the process of this end."""
+        """Record that the peer has received `size` bytes. Runs in the process of this end."""
         self.under_way -= size
         if not self.writable and not self.closed.done():
             self.writable = self.under_way < WRITE_BUFFER_BYTES
@@ -132,7 +133,7 @@ class SimLink:
                 self.session.on_writable()
 
     def lose(self) -> None:
-        """The connection is gone. Runs in the process of this end."""
+        """Handle the loss of the connection. Runs in the process of this end."""
         if self.closed.done():
             return
         self.closed.set_result(None)
@@ -144,16 +145,16 @@ class SimLink:
 
 
 class Hold:
-    """Calls of some kind that are on their way, and do not arrive until they are let go."""
+    """A barrier that keeps matching calls in flight until it is released."""
 
     def __init__(self, stops: Stops) -> None:
         self.stops = stops
         self.met = asyncio.Event()
-        """One waits."""
+        """Set once a call is being held."""
         self._free = asyncio.Event()
 
     def let_go(self) -> None:
-        """What waits arrives, even if its sender has given it up; what comes later passes."""
+        """Deliver the held calls, even those that were cancelled, and stop holding new ones."""
         self._free.set()
 
     @property
@@ -166,7 +167,7 @@ class Hold:
 
 
 class _Shaken(Mapping[str, Handler]):
-    """A node's handlers, some of whose calls begin late, are answered late, or never."""
+    """A node's handlers, wrapped so that some calls start late, or get a late response or none."""
 
     def __init__(self, network: SimNetwork, node: NodeId, handlers: Mapping[str, Handler]) -> None:
         self._network = network
@@ -185,7 +186,7 @@ class _Shaken(Mapping[str, Handler]):
 
 
 class SimPeers:
-    """The Peers port of one run of one node."""
+    """The `Peers` port of one node, for the lifetime of one process."""
 
     def __init__(
         self, network: SimNetwork, process: Process, node: NodeId, endpoints: Endpoints
@@ -200,7 +201,7 @@ class SimPeers:
         """The level that this node advertises."""
         self.listeners: list[ConnectListener] = []
         self.calls = 0
-        """How many were made."""
+        """Number of calls made."""
 
     async def call(
         self,
@@ -235,25 +236,25 @@ class SimPeers:
 
 @dataclass
 class SimNetwork:
-    """All links of a cluster. Nodes come with `attach` and `join`, and go with `leave`."""
+    """All links of a cluster. Add a node with `attach` and `join`, and remove it with `leave`."""
 
     loop: SimLoop
     weather: Weather = field(default_factory=Weather)
     slowness: dict[NodeId, float] = field(default_factory=dict)
-    """Seconds added to each way of a node's links."""
+    """Extra one-way latency of a node's links, in seconds."""
     _nodes: dict[NodeId, SimPeers] = field(default_factory=dict)
     _cut: set[tuple[NodeId, NodeId]] = field(default_factory=set)
-    """(from, to): nothing passes this way."""
+    """Blocked directions, as (sender, receiver)."""
     _connecting: set[frozenset[NodeId]] = field(default_factory=set)
     running: list[asyncio.Task[Any]] = field(default_factory=list)
     holds: list[Hold] = field(default_factory=list)
     damaged: list[str] = field(default_factory=list)
-    """Connections that ended because one side sent what the protocol does not know."""
+    """Connections that were closed because one side violated the protocol."""
 
     # --- nodes
 
     def attach(self, process: Process, node: NodeId, endpoints: Endpoints) -> SimPeers:
-        """The door for a node that starts; nobody reaches it before it joins."""
+        """Return the `Peers` port for a starting node. The node is unreachable until `join`."""
         return SimPeers(self, process, node, endpoints)
 
     def join(self, peers: SimPeers) -> None:
@@ -267,7 +268,10 @@ class SimNetwork:
         return self._nodes.keys()
 
     def leave(self, node: NodeId, *, silently: bool) -> None:
-        """The node's process is gone; `silently`: its machine, too, so that nobody is told."""
+        """Remove a node whose process has ended.
+
+        With `silently`, its machine is down too, so the peers only notice by a timeout.
+        """
         peers = self._nodes.pop(node, None)
         if peers is None:
             return
@@ -277,10 +281,11 @@ class SimNetwork:
                 self._later(after, link.other, link.other.lose)
         peers.links.clear()
 
-    # --- what breaks
+    # --- fault injection
 
     def cut(self, senders: Collection[NodeId], receivers: Collection[NodeId]) -> None:
-        """Nothing passes from the one to the other any more; the way back is another cut."""
+        """Block all traffic from `senders` to `receivers`. The reverse direction is not
+        affected."""
         for sender in senders:
             for receiver in receivers:
                 if sender != receiver:
@@ -295,7 +300,7 @@ class SimNetwork:
         self.cut(others, nodes)
 
     def heal(self) -> None:
-        """All ways are open: what waited arrives, and what broke is connected again."""
+        """Remove all partitions, deliver the blocked data, and reconnect broken links."""
         self._cut.clear()
         for peers in self._nodes.values():
             for link in peers.links.values():
@@ -308,7 +313,7 @@ class SimNetwork:
                 self._connect_later(one, other)
 
     def freeze(self, node: NodeId) -> None:
-        """The node's process is stopped: its peers lose patience in time."""
+        """Suspend the node's process. Its connections time out if it stays suspended."""
         peers = self._nodes.get(node)
         if peers is None:
             return
@@ -317,13 +322,14 @@ class SimNetwork:
             self._watch(link, lambda: peers.process.frozen)
 
     def drop(self, one: NodeId, other: NodeId) -> None:
-        """The connection of the two breaks now, in the middle of whatever it carries."""
+        """Break the connection between two nodes now, regardless of the data in flight."""
         peers = self._nodes.get(one)
         if peers is not None and other in peers.links:
             self.sever(peers.links[other])
 
     def sever(self, link: SimLink) -> None:
-        """Each end notices by itself, soon; what arrives before still counts."""
+        """Break a connection. Each end notices after its own short delay, and receives until
+        then."""
         for end in (link, link.other):
             if end is not None:
                 self._later(self.loop.random.uniform(0, 0.02), end, end.lose)
@@ -333,7 +339,7 @@ class SimNetwork:
         return (one, other) in self._cut or (other, one) in self._cut
 
     def hold(self, stops: Stops) -> Hold:
-        """Let no call arrive that `stops` names, until it is let go."""
+        """Hold back the calls that match `stops` until the returned `Hold` is released."""
         self.holds.append(Hold(stops))
         return self.holds[-1]
 
@@ -343,7 +349,8 @@ class SimNetwork:
         return self.weather.delay + self.slowness.get(one, 0) + self.slowness.get(other, 0)
 
     def carry(self, link: SimLink, body: bytes) -> None:
-        """In order within the link, as late as the weather has it; a cut stops what arrives."""
+        """Deliver a body in order, with the configured latency. A partition blocks it on
+        arrival."""
         random, weather = self.loop.random, self.weather
         extra = 0.0
         if weather.retransmission and random.random() < weather.retransmission:
@@ -351,7 +358,7 @@ class SimNetwork:
         start = max(self.loop.time(), link.last_arrival - self._latency(link))
         arrival = start + len(body) / weather.bytes_per_second + self._latency(link) + extra
         link.last_arrival = arrival = max(arrival, link.last_arrival + 1e-6)
-        link.flying.append(body)  # several may be due in one turn
+        link.flying.append(body)  # several may be due in one iteration
         self.loop.call_at(arrival, self._arrive, link, context=_WIRE)
 
     def _arrive(self, link: SimLink) -> None:
@@ -375,14 +382,14 @@ class SimNetwork:
         return self.weather.patience * self.loop.random.uniform(0.5, 1.5)
 
     def _later(self, delay: float, end: SimLink, act: Callable[[], None]) -> None:
-        """In the process of `end`, after `delay`; the waiting itself is nobody's."""
+        """Run `act` in the process of `end` after `delay`. The timer belongs to no process."""
         context = end.here.process.context
         self.loop.call_later(
             delay, lambda: self.loop.call_soon(act, context=context), context=_WIRE
         )
 
     def _watch(self, link: SimLink, still: Callable[[], bool]) -> None:
-        """Sever a connection over which nothing passes when its ends lose patience."""
+        """Break the connection if `still()` reports that it is silent when its timeout expires."""
 
         def look() -> None:
             if still() and not link.closed.done():
@@ -410,7 +417,7 @@ class SimNetwork:
         for link, opener in ((first, True), (second, False)):
             self.loop.call_soon(link.open, opener, context=link.here.process.context)
 
-    # --- slow and silent nodes
+    # --- slow and unresponsive nodes
 
     def shaken(self, handler: Handler) -> Handler:
         weather, random = self.weather, self.loop.random
@@ -469,7 +476,7 @@ class SimNetwork:
         return handle
 
     async def _to_its_end(self, work: Awaitable[Any]) -> Any:
-        """A cancellation that comes too late: the work is done all the same."""
+        """Run `work` to completion even if cancelled, as when a cancellation arrives too late."""
         return await asyncio.shield(self._kept(work))
 
     def _kept(self, work: Awaitable[Any]) -> asyncio.Future[Any]:

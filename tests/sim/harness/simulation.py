@@ -1,4 +1,6 @@
-"""One run of one workload by one seed: a cluster, its clients, trouble, and the checks after it."""
+"""Runs one workload with one seed: starts a cluster and clients, injects faults, then runs
+checks.
+"""
 
 from __future__ import annotations
 
@@ -23,28 +25,28 @@ from tests.sim.harness.network import Weather
 
 BUCKET: Final = "photos"
 ALIKE_EVERY: Final = 4
-"""Of so many runs one waits for the replicas to be the same: that can take as long as the run."""
+"""One run in this many waits for the replicas to converge, which can take as long as the run."""
 
 
 class Violation(AssertionError):
-    """A promise of the cluster was broken."""
+    """A guarantee of the cluster was violated."""
 
 
 @dataclass
 class Run:
-    """What a workload works with."""
+    """The state of one run, which is passed to the workload."""
 
     cluster: Cluster
     bucket: Bucket
     journal: Journal
     random: random.Random
     wrong: list[str] = field(default_factory=list)
-    """What the workload itself found broken."""
+    """Violations that the workload itself found."""
     seen: list[str] = field(default_factory=list)
-    """What is worth telling in the story of a run."""
+    """Notable events to include in the failure report."""
     watch: Watch = field(init=False)
     weather: Weather = field(init=False)
-    """While the clients work; the network's own is fair again before the checks."""
+    """Network conditions while the clients run. The network is reset before the checks."""
 
     def __post_init__(self) -> None:
         self.weather = self.cluster.network.weather
@@ -55,7 +57,7 @@ class Run:
         return Client(name, self.cluster, self.bucket, self.journal, home)
 
     async def together(self, *works: Awaitable[object]) -> None:
-        """All at once; what one raises is raised."""
+        """Run all of `works` concurrently, and propagate the first exception."""
         tasks = [asyncio.ensure_future(work) for work in works]
         try:
             await asyncio.gather(*tasks)
@@ -66,28 +68,30 @@ class Run:
 
 @dataclass(frozen=True)
 class Workload:
-    """What clients do (`drive`), what befalls the nodes meanwhile, and what must hold."""
+    """Definition of a workload: what clients do (`drive`), the faults to inject, and the checks."""
 
     drive: Callable[[Run], Awaitable[None]]
     checks: Sequence[Callable[[Run], Sequence[str]]]
     troubles: Sequence[Trouble] = faults.ALL
     rest: Callable[[Run], Awaitable[None]] | None = None
-    """After the last trouble; writes what is broken into `run.wrong`."""
+    """Called after the last fault has ended. It appends violations to `run.wrong`."""
     nodes: tuple[int, ...] = (3, 3, 3, 3, 4, 5)
     copies: tuple[int, ...] = (3,)
     spare: int = 0
-    """Nodes without a role at first."""
+    """Number of extra nodes that initially have no role."""
     calm: float = 0.2
-    """Chance of a run without any trouble."""
+    """Probability of a run without any faults."""
     seeds: int = 200
-    """How many run in CI."""
+    """Number of seeds that CI runs."""
     turn_seconds: tuple[float, ...] = ()
-    """Of the loop, one for each run; none: the processors are infinitely fast."""
+    """Values for `SimLoop.turn_seconds`; each run picks one. If empty, CPUs are infinitely fast."""
 
 
 class _Slips(logging.Handler):
-    """Exceptions that a worker or the handler of a call did not foresee. A node logs them and goes
-    on, and a quorum or the next try hides them from every client."""
+    """A log handler that collects unexpected exceptions from workers and RPC handlers.
+
+    A node logs these and continues, and a quorum or a retry hides them from all clients.
+    """
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
@@ -153,7 +157,10 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemake
 
 
 def simulate(workload: Workload, seed: int) -> None:
-    """Raises Violation, with the history, or whatever broke in the nodes themselves."""
+    """Run `workload` with `seed`.
+
+    Raises Violation, which includes the history, or any unexpected exception from the nodes.
+    """
     with collecting_afterwards():
         _simulate(workload, seed)
 
@@ -170,7 +177,7 @@ def _simulate(workload: Workload, seed: int) -> None:
         try:
             await _work(workload, seed, runs)
         finally:
-            log.removeHandler(slips)  # before the killed are woken to be cancelled
+            log.removeHandler(slips)  # before killed processes are resumed for cancellation
 
     # An unexpected exception takes precedence, because any other failure may only be its effect.
     try:

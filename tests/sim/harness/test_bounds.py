@@ -1,4 +1,6 @@
-"""The watch over queues sees one that is too long, and that the nodes' own are never empty."""
+"""Tests that the limit monitor detects an overlong queue, and that it measures queues in real
+use.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,7 @@ def test_a_queue_over_its_limit_is_a_fault(over: int) -> None:
 
 
 def test_a_node_that_forgets_its_limit_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that lets any number of bytes linger, while a peer is frozen."""
+    """The node does not limit the bytes of lingering writes while a peer is frozen."""
     monkeypatch.setattr("garage_lite.core.cluster.quorum_calls.LINGERING_BYTES_MAX", 10**9)
     monkeypatch.setattr("tests.sim.harness.bounds.LINGERING_BYTES_MAX", 100)
     workload = replace(WORKLOADS["registers"], troubles=(faults.frozen,), calm=0.0)

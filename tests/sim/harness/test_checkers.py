@@ -1,4 +1,4 @@
-"""The checkers see: histories made by hand, right ones and wrong ones."""
+"""Tests of the checkers on fixed valid and invalid histories."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_keys_are_told_apart() -> None:
 
 
 def in_order(operations: list[Operation]) -> bool:
-    """Whether any order explains them, found by trying all: the checker's own checker."""
+    """Return whether any order explains the operations, by trying all. This is the test oracle."""
     certain = [op for op in operations if op.outcome is not UNKNOWN]
     unknown = [op for op in operations if op.outcome is UNKNOWN]
     for size in range(len(unknown) + 1):

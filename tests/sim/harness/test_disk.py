@@ -1,4 +1,6 @@
-"""The simulated disk loses what it should and keeps what it must; the loop repeats itself."""
+"""Tests that the simulated disk loses and keeps the right data, and that the loop is
+deterministic.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The simulated network itself: what TCP promises holds, and what it does not is broken."""
+"""Tests that the simulated network gives the guarantees of TCP, and no stronger ones."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ A, B, C = (NodeId(bytes((number,)) * 32) for number in (1, 2, 3))
 
 
 class Net:
-    """Three processes that note what they are asked and answer with it."""
+    """Three processes that record each request and echo it."""
 
     def __init__(self, weather: Weather | None = None) -> None:
         loop = asyncio.get_running_loop()
@@ -61,7 +61,7 @@ class Net:
         self.network.leave(node, silently=silently)
 
     async def call(self, sender: NodeId, to: NodeId, payload: Any, timeout: float = 5.0) -> Any:  # noqa: ASYNC109
-        """From inside the sender's process, as a node would."""
+        """Make a call from inside the sender's process, as a node would."""
         peers = self.peers[sender]
         task = self.loop.create_task(
             _payload(peers, to, payload, timeout), context=peers.process.context.copy()

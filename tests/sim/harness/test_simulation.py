@@ -1,4 +1,4 @@
-"""The simulation itself: the same seed is the same run, and what is wrong is told."""
+"""Tests that the simulator is deterministic and reports violations."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.sim.workloads.general import WORKLOADS
 
 
 def story(name: str, seed: int) -> str:
-    """All that the clients of a run did and saw, and when."""
+    """Run a workload, and return the history of its client operations with results and times."""
     told: list[str] = []
 
     def tell(run: Run) -> list[str]:
@@ -36,7 +36,8 @@ def test_the_same_seed_gives_the_same_run(name: str) -> None:
 
 
 def test_another_process_gives_the_same_run() -> None:
-    """Whatever order its sets have: else what fails in one could not be looked at in another."""
+    """A run must not depend on set ordering, or a failure could not be replayed in another
+    process."""
     code = "from tests.sim.harness.test_simulation import story; print(story('sets', 3))"
     told = {
         subprocess.run(
@@ -51,8 +52,8 @@ def test_another_process_gives_the_same_run() -> None:
 
 
 def test_a_set_of_tasks_has_the_same_order_in_every_run() -> None:
-    """Nodes cancel such sets as they stop."""
-    kept = []  # so that the second run's are elsewhere in memory
+    """Nodes cancel such sets of tasks when they stop."""
+    kept = []  # so that the tasks of the second run get different addresses
 
     async def order() -> list[int]:
         tasks = {asyncio.create_task(asyncio.sleep(0, number)) for number in range(50)}

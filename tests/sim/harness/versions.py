@@ -1,6 +1,6 @@
-"""Nodes of a newer version among others: their messages say more than the others know.
+"""Simulates nodes of a newer version, whose messages have fields that the other nodes do not know.
 
-As a workload they are upgraded one by one while clients write on conditions and without.
+The workload upgrades the nodes one by one while clients make conditional and unconditional writes.
 """
 
 from __future__ import annotations
@@ -21,15 +21,17 @@ from tests.sim.harness.network import SimPeers
 from tests.sim.harness.simulation import Run
 
 LISTS: Final = {HAS, NEED}
-"""Their questions are lists of any length and have no members."""
+"""Endpoints whose requests are variable-length lists rather than positional fields."""
 ANSWERS: Final = {ACCEPT, APPLIED, PREPARE, READ, RENEW}
-"""Their answers have members."""
+"""Endpoints whose responses have positional fields."""
 
 
 @contextlib.contextmanager
 def saying_more(newer: Collection[NodeId]) -> Iterator[set[str]]:
-    """Each question of these nodes, and each answer to it, has a member that is not known. Gives
-    the endpoints that they have called."""
+    """Append an unknown field to each request of the `newer` nodes, and to each response to them.
+
+    Yields the set of endpoints that these nodes have called.
+    """
     plain = SimPeers.call
     called: set[str] = set()
 
@@ -49,7 +51,10 @@ def saying_more(newer: Collection[NodeId]) -> Iterator[set[str]]:
 
 
 async def upgraded(run: Run) -> None:
-    """A third of what is done comes before the first upgrade, or after the last."""
+    """Upgrade the nodes during the run.
+
+    A third of the operations happen before the first upgrade or after the last.
+    """
     newer: set[NodeId] = set()
     left = run.random.sample(run.cluster.nodes, len(run.cluster.nodes))
 

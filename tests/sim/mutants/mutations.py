@@ -1,4 +1,4 @@
-"""The seeded faults: one rule of the protocol left out or bent, each by a small patch."""
+"""The list of mutants. Each is a small patch that omits or weakens one rule of the protocol."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _newest_only(original: Any) -> Any:
 
 
 def _not_asked(original: Any) -> Any:
-    """A replica leaves out what it believes to be deleted; the coordinator can't join it."""
+    """Make replicas omit tombstones from reads, so that the coordinator cannot merge them."""
 
     async def read(self: RowService, question: ReadOp, *arguments: Any) -> ReadResponse:
         answer: ReadResponse = await original(self, question, *arguments)
@@ -87,7 +87,7 @@ async def _unrepaired(*_: object) -> dict[bytes, bytes]:
 
 def _undurable(original: Any) -> Any:
     async def apply(self: Replica, changes: Any, *arguments: Any, **options: Any) -> None:
-        """Versions of objects are acknowledged before their record is on the disk."""
+        """Acknowledge object versions before their record is durable."""
         if all(change.key[0] != Table.OBJECT for change in changes):
             await original(self, changes, *arguments, **options)
             return
@@ -142,7 +142,7 @@ def _keep_all(versions: Any) -> list[ObjectVersion]:
 
 
 def _no_fence(change: Any, get: Any) -> None:
-    """Nothing was ever given up."""
+    """Never find a fence, as if nothing was ever aborted."""
 
 
 def _resurrected(self: BlockRef, other: BlockRef) -> BlockRef:
@@ -150,7 +150,7 @@ def _resurrected(self: BlockRef, other: BlockRef) -> BlockRef:
 
 
 def _earlier(kind: type[Upload] | type[Pending]) -> Patch:
-    """The merge prefers the state that is less far."""
+    """Return a patch that makes the merge prefer the earlier state."""
 
     def wrap(original: Any) -> Any:
         def merge(self: Any, other: Any) -> Any:
@@ -166,19 +166,22 @@ def _earlier(kind: type[Upload] | type[Pending]) -> Patch:
 
 
 def _unfenced(patching: MP) -> None:
-    """Replicas take what a fence stands against. It looks at the same rows as the checks of a
-    writer, NOT_ABORTED and UPLOAD_OPEN, so that each of them alone keeps a writer off."""
+    """Make replicas accept writes that a fence should reject.
+
+    The fence check reads the same rows as the writer's preconditions NOT_ABORTED and UPLOAD_OPEN,
+    so either mechanism is enough to stop a writer.
+    """
     for module in ("table.apply", "cluster.table.service", "cluster.table.paxos_acceptor"):
         patching.setattr(f"garage_lite.core.{module}.fence_against", _no_fence)
 
 
 def _all_sure(plan: Any, versions: Any) -> Any:
-    """What a version removes goes as soon as the version is met, at a quorum or not."""
+    """Prune superseded versions as soon as a newer one arrives, even if it has no quorum yet."""
     return versions
 
 
 async def _settled_here(tables: TableCoordinator, key: bytes) -> None:
-    """Whatever other replicas know."""
+    """Mark the superseding versions as confirmed locally, without consulting other replicas."""
     cause = tables.durable().get(key)
     if cause is None:
         return
@@ -261,7 +264,7 @@ def _deaf_to_writes(original: Any) -> Any:
 
 def _all_synced(original: Any) -> Any:
     def advanced(self: LayoutHistory, node: Any, oldest: int | None) -> LayoutHistory:
-        """Says at once that all its rows are with their new holders."""
+        """Report immediately that all of the node's rows are on their new replicas."""
         history: LayoutHistory = original(self, node, oldest)
         number = history.ack_floor()
         return replace(history, trackers=history.trackers.raised(Tracker.SYNC, node, number))
@@ -282,7 +285,7 @@ LAYOUTS: Final = (
     Mutant(
         "versions are acknowledged under writes",
         ("a write is slow", *LAYOUT),
-        both(  # a replica that has acknowledged refuses what is older, too
+        both(  # a replica that has acknowledged a version also rejects older ones
             around(ClusterLayout, "_advanced", _deaf_to_writes),
             setting(ClusterLayout, "refuse_stale", pass_over),
         ),
@@ -321,7 +324,7 @@ LAYOUTS: Final = (
     ),
 )
 
-# --- keeping replicas the same, and what was lost
+# --- anti-entropy and recovery
 
 
 def _all_alike(self: ShardDigest, other: ShardDigest) -> list[int]:
@@ -362,7 +365,7 @@ KEEPING: Final = (
     Mutant(
         "an emptied node knows what is newest",
         ("the newest is forgotten", *LOST),
-        both(  # a recovering node can't confirm the bucket's state either
+        both(  # a recovering node cannot confirm the bucket's state either
             setting(RecoveryTracker, "knows_newest", _always),
             named("garage_lite.core.cluster.table.service._NEED_COMPLETE_ROWS", ()),
         ),
@@ -386,7 +389,7 @@ KEEPING: Final = (
 
 def _unreferred(original: Any) -> Any:
     async def refer(self: BlockCoordinator, blocks: Any, rows: Any) -> list[Any]:
-        """No file is missed."""
+        """Never report a block file as missing."""
         await original(self, blocks, rows)
         return []
 
@@ -411,7 +414,7 @@ BLOCKS: Final = (
     Mutant(
         "blocks go at once",
         ("a reader is slow", *DATA),
-        both(  # the cascade waits for readers, too
+        both(  # the cascade also waits for readers
             named("garage_lite.core.block.resync.DELETE_DELAY_US", 1),
             named("garage_lite.core.table.write_batch.CASCADE_DELAY_MS", 0),
         ),

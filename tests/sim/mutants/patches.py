@@ -1,4 +1,4 @@
-"""Ways to leave out or bend one rule of the product while a run of the simulator lasts."""
+"""Patch constructors that omit or weaken one rule of the product during a simulator run."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ MP = pytest.MonkeyPatch
 
 
 def setting(target: object, name: str, value: object) -> Patch:
-    """A patch that puts `value` in the place of an attribute."""
+    """Return a patch that replaces an attribute with `value`."""
     return lambda patching: patching.setattr(target, name, value)
 
 
 def named(path: str, value: object) -> Patch:
-    """The same, by the dotted name of a module's attribute."""
+    """Return a patch that replaces the module attribute at the dotted `path` with `value`."""
     return lambda patching: patching.setattr(path, value)
 
 
 def around(target: Any, name: str, wrap: Callable[[Any], Any]) -> Patch:
-    """A patch that wraps what is there."""
+    """Return a patch that replaces an attribute with `wrap(original)`."""
 
     def patch(patching: MP) -> None:
         patching.setattr(target, name, wrap(getattr(target, name)))
@@ -32,7 +32,7 @@ def around(target: Any, name: str, wrap: Callable[[Any], Any]) -> Patch:
 
 
 def both(*patches: Patch) -> Patch:
-    """Where two rules keep off one fault, both are left out."""
+    """Combine patches, for a failure that two rules prevent independently."""
 
     def patch(patching: MP) -> None:
         for each in patches:
@@ -42,8 +42,8 @@ def both(*patches: Patch) -> Patch:
 
 
 async def nothing(*_: object, **__: object) -> None:
-    """In the place of something that should have been done."""
+    """Do nothing. This replaces an action that should have been performed."""
 
 
 def pass_over(*_: object, **__: object) -> None:
-    """In the place of a check."""
+    """Do nothing. This replaces a check."""

@@ -1,9 +1,11 @@
-"""Seeded faults of what is decided by ballot, beside writes without one (core/paxos.py and
-core/table/cas.py say the rules).
+"""Mutants of Paxos and of its interaction with writes that bypass it.
 
-Two rules are left out of the small model alone (tests/core/paxos_mutants.py), for here another one
-hides it: that a replacement names what it replaces (without versioning it removes that anyway), and
-that a chosen row brings its ballot along (who accepted it remembers that, too).
+core/paxos.py and core/table/cas.py state the rules. Two rules are mutated only in the small model
+(tests/core/paxos_mutants.py), because another mechanism masks their absence here:
+
+- A replacement names the version that it replaces. Without versioning, it removes that version
+  anyway.
+- A chosen row carries its ballot. The replicas that accepted it remember the ballot too.
 """
 
 from __future__ import annotations
@@ -42,12 +44,12 @@ OVERTAKEN: Final = ("a creator is overtaken", "beside blind")
 
 
 def _accepting(self: Acceptor, ballot: Ballot, proposal: Proposal, notes: Any) -> Acceptor:
-    """Whatever it has promised."""
+    """Accept a proposal regardless of any promise."""
     return replace(self, promised=ballot, accepted=ballot, proposal=proposal)
 
 
 def _promising(self: Acceptor, ballot: Ballot) -> Acceptor:
-    """And takes back what it promised to a higher one."""
+    """Promise any ballot, even if that withdraws a promise to a higher one."""
     return replace(self, promised=ballot)
 
 
@@ -68,7 +70,7 @@ def _none_undecided(slots: Any, rows: Any, merge: Any) -> tuple[None, None]:
 
 
 def _by_the_clock(versions: Any, id_: Any) -> VersionTimestamp:
-    """The successor's clock is that of nothing it was decided on."""
+    """Return a successor whose clock value is not that of any version that it was decided on."""
     newest = max(versions, default=VersionTimestamp(0, 0, id_))
     return VersionTimestamp(max(0, newest.clock - 10_000_000), newest.successor + 1, id_)
 
@@ -86,7 +88,7 @@ def _newest_votes(lookup: Lookup, register: bytes) -> Any:
 
 
 def _shown(original: Any) -> Any:
-    """What a replica accepts is among its rows at once, chosen or not."""
+    """Make a replica write an accepted proposal to its rows immediately, whether chosen or not."""
 
     async def accept(
         self: PaxosAcceptorService, register: bytes, request: Accept, *others: Any
@@ -101,7 +103,7 @@ def _shown(original: Any) -> Any:
 
 
 def _judging(change: Any) -> Any:
-    """Changes the verdicts of the judges that a function makes."""
+    """Return a wrapper that applies `change` to the results of a factory's change functions."""
 
     def wrap(make: Any) -> Any:
         def made(*arguments: Any) -> Any:
@@ -119,7 +121,7 @@ def _refusing_at_once(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
 
 
 def _never_voiding(original: Any) -> Any:
-    """Whoever is refused after a proposal of its own leaves that as it is."""
+    """Make a proposer that is rejected after its own proposal skip voiding that proposal."""
 
     def deciding(*arguments: Any) -> Any:
         steps = original(*arguments)
@@ -143,7 +145,7 @@ async def _hastily(
     clock: int,
     checks: Sequence[Any] = (),
 ) -> ObjectVersion:
-    """A late write is written again above what was met, without a ballot."""
+    """Rewrite a late write above the version that it encountered, without using Paxos."""
     stamp = VersionTimestamp(tables.next_timestamp(clock), 0, late.id)
     placed = late._replace(timestamp=stamp, replaces=late.timestamp)
     row = Update(object_row(prefix, stamp), placed.encode())
@@ -205,7 +207,7 @@ BALLOTS: Final = (
     Mutant(
         "a refused proposal is not voided",
         ("a creator is refused later",),
-        both(  # what settles the version that a refusal rests on voids, too
+        both(  # finalizing the version behind a rejection also voids the proposal
             around(version_changes, "conditional_write", _judging(_refusing_at_once)),
             around(paxos_registers, "decide_steps", _never_voiding),
         ),

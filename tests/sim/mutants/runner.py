@@ -1,11 +1,13 @@
-"""Seeded faults of the protocol: each must be caught by a workload.
+"""Runs the protocol mutants, each of which a workload must catch.
 
     python -m tests.sim.mutants.runner [--afresh] [--save] [NAME ...]
 
-Runs all of them, or those whose name holds a NAME; ends with 1 if one survives. What caught each
-last time (tests/sim/caught.json) is tried first, unless `--afresh`; `--save` writes what caught it
-now. A mutant is a patch of one rule, given back afterwards. A simulator that lets one live can't
-see that rule being broken. The list is tests/sim/mutants/mutations.py.
+This runs all mutants, or those whose name contains a NAME, and exits with 1 if any survives. The
+workload and seed that last caught a mutant (caught.json in this directory) are tried first, unless
+`--afresh` is given. `--save` records the ones that caught it in this run.
+
+A mutant is a temporary patch of one rule. If it survives, the simulator cannot detect a violation
+of that rule. The mutants are listed in tests/sim/mutants/mutations.py.
 """
 
 from __future__ import annotations
@@ -31,16 +33,16 @@ Patch = Callable[[pytest.MonkeyPatch], None]
 
 CAUGHT: Final = Path(__file__).with_name("caught.json")
 SECONDS: Final = 40.0
-"""Of the processor, for one mutant: all of them in less than half an hour."""
+"""CPU time limit per mutant, chosen so that all mutants take less than half an hour."""
 TURNS_MAX: Final = 500_000
-"""Of the event loop: a mutant that makes a run go on for ever is caught by that, sooner."""
+"""Reduced limit on event loop iterations, so that a mutant that never finishes is caught sooner."""
 
 
 @dataclass(frozen=True)
 class Mutant:
     name: str
     workloads: tuple[str, ...]
-    """Any of which should catch it, the likeliest first."""
+    """Workloads that should each catch the mutant, the most likely first."""
     patch: Patch
 
 
@@ -56,7 +58,7 @@ class Caught:
 
 
 def known() -> dict[str, Place]:
-    """By mutant: what caught it last time."""
+    """Return the workload and seed that last caught each mutant."""
     return {name: Place(*place) for name, place in json.loads(CAUGHT.read_text()).items()}
 
 
@@ -79,7 +81,7 @@ def hunt(mutant: Mutant, places: Iterable[Place], seconds: float) -> Caught | No
 
 
 def everywhere(mutant: Mutant) -> Iterable[Place]:
-    """All its workloads in turn, seed by seed."""
+    """Yield each of the mutant's workloads with seed 0, then with seed 1, and so on."""
     return (Place(name, seed) for seed in itertools.count() for name in mutant.workloads)
 
 

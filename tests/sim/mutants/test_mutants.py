@@ -1,6 +1,7 @@
-"""The simulator sees: each seeded fault is caught again where it was caught before.
+"""Tests that the simulator catches each mutant, trying the run that caught it before first.
 
-`python -m tests.sim.mutants.runner --save` looks for new places where the product has moved on.
+After the product has changed, `python -m tests.sim.mutants.runner --save` finds and records new
+runs.
 """
 
 from __future__ import annotations

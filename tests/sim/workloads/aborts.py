@@ -1,7 +1,7 @@
-"""Data and uploads that are given up while somebody makes them part of an object, and what is
-removed while somebody else needs it.
+"""Scenarios in which data or an upload is aborted while it is being committed to an object, or is
+removed while it is still needed.
 
-As tests/sim/workloads/directed.py: the trouble comes at the moment which a rule is there for.
+As in tests/sim/workloads/directed.py, each fault is timed to exercise one rule of the protocol.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from tests.sim.workloads.pairs import NODES, by_pairs, cut_links, forgetting, he
 
 LEASE_MS: Final = 3000
 LONG_BYTES: Final = 20 * 4096
-"""More blocks than a reader asks for ahead."""
+"""Size of an object with more blocks than a reader prefetches."""
 
 
 def big(run: Run) -> int:
-    """A value that has blocks."""
+    """Return a new value whose content is stored in blocks."""
     return of_size(run, 5)
 
 
 @contextlib.contextmanager
 def short_lease() -> Iterator[None]:
-    """Data belongs to its writer for seconds, and is looked after every second."""
+    """Shorten the lease on pending data to seconds, and check for abandoned writes every second."""
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr("garage_lite.core.store.objects.writer.PENDING_LEASE_MS", LEASE_MS)
         patching.setattr("garage_lite.core.store.objects.writer._RENEW_MS", LEASE_MS // 2)
@@ -52,7 +52,7 @@ def short_lease() -> Iterator[None]:
 
 
 def leader_of(run: Run) -> int:
-    """Who looks after what others left in the bucket."""
+    """Return the node that cleans up abandoned writes in the bucket."""
     running = run.cluster.nodes[0].running
     assert running is not None
     holders = running.layout.lookup.read_set(partition_of(run.bucket.id))
@@ -61,7 +61,7 @@ def leader_of(run: Run) -> int:
 
 
 async def restarted(run: Run) -> None:
-    """All nodes, with one time, so that their workers begin anew."""
+    """Restart all nodes with synchronized clocks, so that their workers start afresh."""
     for node in run.cluster.nodes:
         await node.stop()
         node.clock.skew_us = 0
@@ -71,7 +71,7 @@ async def restarted(run: Run) -> None:
 
 
 async def a_commit_comes_late(run: Run) -> None:
-    """Data is given up while the write that makes it an object is on its way to all others."""
+    """Abort pending data while the write that commits it is in flight to all other nodes."""
     with short_lease():
         await restarted(run)
         leader = leader_of(run)
@@ -87,8 +87,11 @@ async def a_commit_comes_late(run: Run) -> None:
 
 
 async def blocks_come_late(run: Run) -> None:
-    """Over long links, after the offer of the write that makes them an object, or never: their
-    writer is cut off. The other two can read what there is."""
+    """Delay an object's blocks on high-latency links until after its commit is offered.
+
+    The blocks may never arrive, because the writer is isolated. The other two nodes must still be
+    able to read the key.
+    """
     run.cluster.network.weather.delay = 0.1
     writer, *others = run.random.sample(NODES, 3)
     client = run.client("writer", writer)
@@ -111,7 +114,7 @@ async def blocks_come_late(run: Run) -> None:
 
 
 async def a_commit_is_missed(run: Run) -> None:
-    """By the node that looks after data whose writer is late."""
+    """Keep a commit from reaching the node that cleans up data with an expired lease."""
     with short_lease():
         await restarted(run)
         leader = leader_of(run)
@@ -126,8 +129,11 @@ async def a_commit_is_missed(run: Run) -> None:
 
 
 async def overwrites_are_given_up(run: Run) -> None:
-    """Two at once, each on its way to all but its own node, while no two nodes are linked for a
-    moment: what was there before stays."""
+    """Abort two concurrent overwrites, and check that the previous version survives.
+
+    Each overwrite has reached only its own node when all nodes are briefly disconnected from each
+    other.
+    """
     with short_lease():
         await restarted(run)
         leader = leader_of(run)
@@ -158,7 +164,7 @@ async def overwrites_are_given_up(run: Run) -> None:
 
 
 async def a_writer_is_gone(run: Run) -> None:
-    """For good, in the middle of a write; its lease runs out."""
+    """Kill a writer in the middle of a write, and keep it down until its lease has expired."""
     with short_lease():
         await restarted(run)
         writer = run.random.choice(NODES)
@@ -173,7 +179,7 @@ async def a_writer_is_gone(run: Run) -> None:
 
 
 async def an_abort_overtakes(run: Run) -> None:
-    """A completion that is on its way to all others."""
+    """Abort an upload while its completion is in flight to all other nodes."""
     writer, other, _ = run.random.sample(NODES, 3)
     client, value = run.client("writer", writer), big(run)
     begun = await client.begin_upload("key", value)
@@ -190,8 +196,8 @@ async def an_abort_overtakes(run: Run) -> None:
 
 
 async def an_abort_comes_late(run: Run) -> None:
-    """It has read that the upload is open, and is on its way to the others while that is completed
-    there."""
+    """Complete an upload on the other nodes while an abort that found it open is in flight to
+    them."""
     aborter, other, _ = run.random.sample(NODES, 3)
     client, value = run.client("other", other), big(run)
     begun = await client.begin_upload("key", value)
@@ -207,7 +213,7 @@ async def an_abort_comes_late(run: Run) -> None:
 
 
 async def an_old_write_comes_back(run: Run) -> None:
-    """To a replica, long after the key was overwritten and deleted."""
+    """Deliver an old write to a replica long after the key was overwritten and deleted."""
     writer, late_at, other = run.random.sample(NODES, 3)
     client = run.client("writer", writer)
     await client.put("key", small(run))
@@ -221,7 +227,7 @@ async def an_old_write_comes_back(run: Run) -> None:
 
 
 async def a_reader_is_slow(run: Run) -> None:
-    """What it reads of others is overwritten before it has come to its end."""
+    """Overwrite an object while a slow reader is still reading it from other nodes."""
     reader = outsider(run)
     content = run.random.randbytes(LONG_BYTES)
 
@@ -253,7 +259,8 @@ async def a_reader_is_slow(run: Run) -> None:
 
 
 async def a_copy_needs_blocks(run: Run) -> None:
-    """Of its source, which one of its two replicas lacks; the other one's rot."""
+    """Copy an object whose blocks one of the two reachable replicas lacks, then corrupt the other
+    replica's blocks."""
     lacks, copier, away = run.random.sample(NODES, 3)
     with small_and_late():
         run.cluster.isolate([lacks])
@@ -273,6 +280,6 @@ async def a_copy_needs_blocks(run: Run) -> None:
 
 
 async def rest(run: Run) -> None:
-    """All is read again, and nothing is left on the disks."""
+    """Check that no garbage remains on the disks, and read the key again."""
     await at_rest(run)
     await by_pairs(run, ask)

@@ -1,6 +1,7 @@
-"""A workload: several operators change the settings of one bucket at once, at different nodes.
+"""A workload in which operators on different nodes change one bucket's settings concurrently.
 
-Each setting is a register of its own in the journal: what one changes takes nothing from another.
+The journal treats each setting as a separate register, so a change to one must not undo a change to
+another.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ STEPS: Final = 8
 
 class Operator(Client):
     async def configure(self, names: list[Setting]) -> None:
-        """Together, as the Admin API's UpdateBucket does."""
+        """Change several settings in one operation, as the Admin API's UpdateBucket does."""
         value = self.journal.value()
         operations = [self._begin(Kind.PUT, name, value) for name in names]
 
@@ -65,7 +66,7 @@ async def drive(run: Run) -> None:
 
 
 async def rest(run: Run) -> None:
-    """At the end every node is asked."""
+    """Read the settings through every node at the end of the run."""
     for node in run.cluster.nodes:
         await _operator(run, "at rest").look(node)
 

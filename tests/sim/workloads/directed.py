@@ -1,7 +1,7 @@
-"""Troubles that come at the one moment which a rule of the protocol is there for.
+"""Directed scenarios, each of which times a fault to exercise one rule of the protocol.
 
-Each workload lets just that befall the cluster; when exactly, and whom, the seed says. Names of
-workloads in tests/sim/workloads/general.py.
+A scenario injects only its own fault. The seed determines the exact timing and the affected nodes.
+The scenarios are registered by name in tests/sim/workloads/scenarios.py.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MOVE_SECONDS: Final = 20.0
 SYNC: Final = "sync/"
 BALLOT: Final = "ballot/"
 ROWS: Final = "rows/"
-"""All their endpoints."""
+"""Prefixes that match all endpoints of a service."""
 
 
 def holding(
@@ -39,8 +39,11 @@ def holding(
     by: Collection[int] = (),
     table: Table | None = None,
 ) -> Hold:
-    """Calls of `endpoint` (or of those that begin so) to some nodes; `by`: from these alone;
-    `table`: writes of its rows alone."""
+    """Hold back calls to the nodes `to` whose endpoint starts with `endpoint`.
+
+    If `by` is given, hold only calls from those nodes. If `table` is given, hold only writes to
+    that table.
+    """
     receivers, senders = set(run.cluster.ids(to)), set(run.cluster.ids(by))
 
     def stops(node: NodeId, called: str, request: RpcRequest) -> bool:
@@ -58,18 +61,21 @@ def writes_to(table: Table, payload: Any) -> bool:
 
 
 async def met(hold: Hold, seconds: float = 10.0) -> None:
-    """Until a call waits; where none comes the run goes on without it."""
+    """Wait until a call is held. If none arrives within `seconds`, continue without it."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await hold.met.wait()
 
 
-# --- ballots
+# --- Paxos
 
 
 async def outbid(run: Run) -> None:
-    """Two create a key. The lower one's prepare comes to the third node after the higher one's,
-    whose accept comes last."""
+    """Race two creations of a key.
+
+    The third node receives the prepare of the higher ballot, then that of the lower ballot, and the
+    accept of the higher ballot last.
+    """
     high, low, third = run.random.sample(NODES, 3)
     run.cluster.nodes[high].clock.skew_us += 10_000_000
     apart = [holding(run, BALLOT, [one], [other]) for one, other in ((high, low), (low, high))]
@@ -88,8 +94,11 @@ async def outbid(run: Run) -> None:
 
 
 async def a_creator_is_overtaken(run: Run) -> None:
-    """What it proposes comes to one node. Another client finishes it, sees it and replaces it,
-    before the creator asks again."""
+    """Let a creator's proposal reach only one node.
+
+    Before the creator retries, another client completes the proposal, reads the object and replaces
+    it.
+    """
     creator, other, third = run.random.sample(NODES, 3)
     slow = holding(run, ACCEPT, [other, third], [creator])
     creating = asyncio.create_task(run.client("creator", creator).create("key"))
@@ -106,8 +115,11 @@ async def a_creator_is_overtaken(run: Run) -> None:
 
 
 async def a_late_write_is_met(run: Run) -> None:
-    """A write comes to one node after a deletion that was stamped higher, and is slow to another.
-    Before its writer knows that it was late, somebody else decides on it."""
+    """Let another client make a conditional write on top of a late write.
+
+    The late write reaches one node after a deletion with a higher timestamp, and is delayed to
+    another node. The conditional write happens before the writer learns that it was late.
+    """
     ahead, writer, other = run.random.sample(NODES, 3)
     value = small(run)
     with small_and_late():
@@ -135,8 +147,12 @@ async def a_late_write_is_met(run: Run) -> None:
 
 
 async def a_creator_is_refused_later(run: Run) -> None:
-    """It is outbid, so that one other node alone accepts what it proposed: the one that knows of a
-    deletion stamped higher than all. It asks the third and finds what was written meanwhile."""
+    """Reject a creator after one node has accepted its proposal.
+
+    The creator is outbid, so only one other node accepts the proposal. That node has a deletion
+    with the highest timestamp of all. The creator then retries with the third node, and finds an
+    object that was written in the meantime.
+    """
     alone, creator, other = run.random.sample(NODES, 3)
     with small_and_late():
         run.cluster.nodes[alone].clock.skew_us = 20_000_000
@@ -164,8 +180,10 @@ async def a_creator_is_refused_later(run: Run) -> None:
 
 
 async def a_refusal_rests_on_one(run: Run) -> None:
-    """Replica, who alone has what another client's write left: it is refused because of that, the
-    news of the refusal is slow, and then that replica is away."""
+    """Reject a conditional write because of another client's write that only one replica has.
+
+    The messages that announce the decision are delayed, and that replica then becomes unreachable.
+    """
     decider = outsider(run)
     alone, other, away = run.random.sample([n for n in range(4) if n != decider], 3)
     with small_and_late():
@@ -187,8 +205,11 @@ async def a_refusal_rests_on_one(run: Run) -> None:
 
 
 async def a_reader_is_first(run: Run) -> None:
-    """A write is on its way to two nodes when a reader finds it at the third and brings it there.
-    Another has replaced it by the time it comes: it is not written a second time."""
+    """Let read repair deliver a write to two nodes before the writer's own messages arrive.
+
+    The reader finds the write on the third node. Another write has replaced it by the time the
+    messages arrive, and it must not be written a second time.
+    """
     writer, reader, other = run.random.sample(NODES, 3)
     slow = holding(run, WRITE, [reader, other], [writer])
     writing = asyncio.create_task(run.client("writer", writer).put("key", small(run)))
@@ -201,7 +222,7 @@ async def a_reader_is_first(run: Run) -> None:
         await run.client("reader", number).get("key")
 
 
-# --- layouts that move
+# --- layout changes
 
 
 async def change(run: Run, chosen: Collection[int]) -> None:
@@ -213,7 +234,7 @@ async def change(run: Run, chosen: Collection[int]) -> None:
 
 
 async def a_gateway_is_behind(run: Run) -> None:
-    """A node without a role hears nothing of it while all roles go to other nodes."""
+    """Move all roles to other nodes while a node without a role receives no layout updates."""
     behind = 6
     client = run.client("behind", behind)
     for key in ("a", "b"):
@@ -226,7 +247,8 @@ async def a_gateway_is_behind(run: Run) -> None:
     await asyncio.sleep(MOVE_SECONDS + run.random.uniform(0, 3))
     for hold in hidden:
         hold.let_go()
-    # The first that is refused teaches it the layout; reads are refused for more than its age.
+    # The first rejected request makes the node fetch the layout. Write first, because reads are
+    # also rejected for reasons other than an outdated layout.
     await client.put("a", small(run))
     await client.get("b")
     for key in ("a", "b"):
@@ -234,7 +256,7 @@ async def a_gateway_is_behind(run: Run) -> None:
 
 
 def outsider(run: Run) -> int:
-    """Of the nodes with a role the one that holds nothing of the bucket."""
+    """Return the node that has a role but is not a replica of the bucket."""
     running = run.cluster.nodes[0].running
     assert running is not None
     holders = running.layout.lookup.write_sets(partition_of(run.bucket.id))[0].nodes
@@ -243,8 +265,8 @@ def outsider(run: Run) -> int:
 
 
 async def a_write_is_slow(run: Run) -> None:
-    """Of a node that holds nothing of the bucket: all roles go to other nodes while its write is
-    on its way."""
+    """Move all roles to other nodes while a write is in flight from a node that is not a
+    replica."""
     writer = outsider(run)
     owners = [n for n in range(4) if n != writer]
     client = run.client("slow", writer)
@@ -261,7 +283,7 @@ async def a_write_is_slow(run: Run) -> None:
 
 
 async def rows_come_late(run: Run) -> None:
-    """To the new holders of a layout, while clients read what is there and write more."""
+    """Delay the sync of rows to the replicas of a new layout while clients read and write."""
     client = run.client("old", 0)
     for key in ("a", "b", "c"):
         await client.put(key)
@@ -286,12 +308,15 @@ async def rows_come_late(run: Run) -> None:
     await asyncio.sleep(5)
 
 
-# --- what was lost
+# --- data loss
 
 
 async def the_newest_is_forgotten(run: Run) -> None:
-    """By a node whose disk is lost; the next writer's clock is behind, it has missed the last
-    write, and the third node is away."""
+    """Wipe the disk of a node that has the newest version, then write again.
+
+    The next writer has a slow clock and has missed the last write, and the third node is
+    unreachable.
+    """
     lost, behind, knows = run.random.sample(NODES, 3)
     run.cluster.nodes[knows].clock.skew_us = 600_000_000
     run.cluster.nodes[behind].clock.skew_us = -600_000_000
@@ -311,12 +336,12 @@ async def the_newest_is_forgotten(run: Run) -> None:
 
 
 def small(run: Run) -> int:
-    """A value that travels with its row."""
+    """Return a new value whose content is stored inline."""
     return of_size(run, 0)
 
 
 def of_size(run: Run, which: int) -> int:
-    """A new value whose content has that one of the sizes."""
+    """Return a new value whose content has the size `SIZES[which]`."""
     value = run.journal.value()
     while value % len(SIZES) != which:
         value = run.journal.value()
@@ -327,12 +352,15 @@ async def ask(client: Client) -> None:
     await client.get("key")
 
 
-# --- pages
+# --- pagination
 
 
 async def answers_end_apart(run: Run) -> None:
-    """One node has missed what comes first and what was deleted last: its page reaches further
-    than those of others."""
+    """List keys after one node has missed the writes of the first keys and the deletion of the
+    last.
+
+    That node's page therefore extends further than the pages of the others.
+    """
     missed, writer, _ = run.random.sample(NODES, 3)
     client = run.client("writer", writer)
     old = [f"k{number}" for number in range(run.random.randint(3, 6))]

@@ -1,4 +1,4 @@
-"""What clients do to a simulated cluster, and what must be true of it. By name in WORKLOADS."""
+"""The general workloads for a simulated cluster and their checks, listed by name in WORKLOADS."""
 
 from __future__ import annotations
 
@@ -23,15 +23,16 @@ from tests.sim.workloads import bucket_settings, pairs, races, tagging
 from tests.sim.workloads.k2v import Items
 
 PHASES_MAX: Final = 8
-"""Of a late write that is outbid once: write, ask, prepare, a pause of two, prepare, accept; and
-the lease of the settings before it."""
+"""Round trips of a late write that is outbid once: the settings lease, the write, the check of
+which write came first, a prepare, a pause of two round trips, another prepare and an accept."""
 PHASES_PER_OUTBID: Final = 4
 """Added each further time that a write is outbid: a pause of two, prepare and accept."""
 PATIENCE_SECONDS: Final = 0.5
-"""For the silent node, in all of those phases together, where the links take no time."""
+"""Total time allowed for waiting on the unresponsive node in those phases, excluding link
+latency."""
 K2V_ITEMS: Final = Items()
 OPERATIONS: Final = 10
-"""Of each client in a run."""
+"""Number of operations per client in a run."""
 CLIENTS: Final = 3
 
 
@@ -48,14 +49,14 @@ def listed(run: Run) -> Sequence[str]:
 
 
 async def pause(client: Client) -> None:
-    """Between two operations: none, or longer than a call takes."""
+    """Pause between two operations, either not at all or for longer than a call takes."""
     await asyncio.sleep(client.random.choice((0, 0.01, 0.3)) * client.random.random())
 
 
 async def each(
     run: Run, step: Callable[[Client], Awaitable[object]], count: int = OPERATIONS
 ) -> None:
-    """Clients that each take `count` steps."""
+    """Run CLIENTS concurrent clients that each call `step` `count` times."""
 
     async def work(client: Client) -> None:
         for _ in range(count):
@@ -66,7 +67,7 @@ async def each(
 
 
 async def look(run: Run) -> None:
-    """At the end every node is asked for all that was ever written, and for all there is."""
+    """Read every key that was ever written, and list the bucket, through every node."""
     client = run.client("at rest")
     keys = sorted({op.key for op in run.journal.operations if op.key})
     for node in run.cluster.nodes:
@@ -75,7 +76,7 @@ async def look(run: Run) -> None:
         await client.listing(node)
 
 
-# --- one object
+# --- single objects
 
 
 def keys_of(run: Run, count: int = 2) -> list[str]:
@@ -99,7 +100,7 @@ async def registers(run: Run) -> None:
 
 
 async def conditional(run: Run, blind: bool = False) -> None:
-    """Creations and swaps; `blind`: beside plain writes of the same keys."""
+    """Run creations and swaps. With `blind`, mix in unconditional writes of the same keys."""
     keys = keys_of(run)
 
     async def step(client: Client) -> None:
@@ -125,7 +126,7 @@ async def beside_blind(run: Run) -> None:
 
 
 async def racers(run: Run) -> None:
-    """Many ask at once that nothing be there."""
+    """Have many clients try to create the same keys concurrently."""
     names = [f"key {number}" for number in range(3)]
 
     async def race(client: Client) -> None:
@@ -139,7 +140,7 @@ async def racers(run: Run) -> None:
 
 
 async def sets(run: Run) -> None:
-    """Keys come and go, each in its own time; all pages are listed meanwhile."""
+    """Create and delete keys independently, while listing all pages of the bucket."""
 
     async def step(client: Client) -> None:
         mine = [op.key for op in run.journal.operations if op.client == client.name and op.key]
@@ -157,7 +158,7 @@ async def sets(run: Run) -> None:
 
 
 async def copies(run: Run, by_parts: bool = False) -> None:
-    """Copies whose source is overwritten and deleted meanwhile."""
+    """Copy objects while their sources are overwritten and deleted."""
     sources = keys_of(run)
 
     async def step(client: Client) -> None:
@@ -197,9 +198,10 @@ async def copies_onto_self(run: Run) -> None:
 
 
 async def deduplicated(run: Run) -> None:
-    """Few contents under many keys: what one key drops another still needs."""
+    """Store a few contents under many keys, so that one key drops blocks that another still
+    needs."""
     values = [run.journal.value() for _ in range(6)]
-    values = [value for value in values if value % 6 >= 3]  # the ones with blocks
+    values = [value for value in values if value % 6 >= 3]  # those stored in blocks
 
     async def step(client: Client) -> None:
         key = f"key {client.random.randrange(5)}"
@@ -218,7 +220,7 @@ async def deduplicated(run: Run) -> None:
 
 
 async def uploads(run: Run) -> None:
-    """Aborts race completions, at different nodes."""
+    """Race aborts against completions on different nodes."""
     completions: dict[str, Outcome] = {}
     aborts: dict[str, Outcome] = {}
 
@@ -252,11 +254,11 @@ async def uploads(run: Run) -> None:
     run.wrong += both_ended(completions, aborts)
 
 
-# --- troubles of their own
+# --- workloads that inject their own faults
 
 
 async def overwrite_without_quorum(run: Run) -> None:
-    """A node alone takes overwrites that can't be acknowledged; what was there stays."""
+    """Send an isolated node overwrites that cannot be acknowledged. The old value must survive."""
     keys = keys_of(run)
     first = run.client("first")
     for key in keys:
@@ -284,7 +286,7 @@ async def overwrite_without_quorum(run: Run) -> None:
 
 
 async def one_silent(run: Run) -> None:
-    """One node of three is frozen, cut off or dead from the beginning; nobody asks it."""
+    """Run with one of three nodes frozen, isolated or dead from the start. No client uses it."""
     silent = run.random.randrange(len(run.cluster.nodes))
     match run.random.randrange(3):
         case 0:
@@ -313,10 +315,12 @@ async def one_silent(run: Run) -> None:
 
 
 def prompt(run: Run) -> Sequence[str]:
-    """Every operation ended well, and took as long as its phases do over the links of this run:
-    nobody waited for a deadline."""
+    """Check that every operation succeeded within the time that its round trips need in this run.
+
+    This shows that no operation waited for a deadline.
+    """
     weather = run.weather
-    round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body waits for those before it, too
+    round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body also waits for earlier ones
     most = {}
     for node in run.cluster.nodes:
         outbids = node.running.tables.registers.steps[("pause",)] if node.running else 0
@@ -327,8 +331,11 @@ def prompt(run: Run) -> Sequence[str]:
 
 
 async def two_layouts(run: Run) -> None:
-    """Two operators apply different layouts at once: one of them becomes the next version. One may
-    be cut off; else, where there are enough nodes, no node stays in both."""
+    """Apply two different layouts concurrently. Only one may become the next version.
+
+    One operator's node may be isolated. Otherwise, if there are enough nodes, no current node stays
+    in both layouts.
+    """
     spare = len(run.cluster.nodes) - 1
 
     async def apply(by: int, chosen: list[int]) -> None:
@@ -352,7 +359,7 @@ async def two_layouts(run: Run) -> None:
 
 
 async def revocations(run: Run) -> None:
-    """Access keys get rights and lose them, while every node is asked what they may do."""
+    """Grant and revoke the permissions of access keys while polling every node for them."""
     revoked: dict[str, float] = {}
     uses: list[tuple[str, float]] = []
     now = run.cluster.loop.time
@@ -382,7 +389,7 @@ async def revocations(run: Run) -> None:
 
 
 def unhurt(run: Run) -> Sequence[str]:
-    """No operation of a run without trouble may fail."""
+    """Check that no operation failed, for a run without faults."""
     failed = [
         op
         for op in run.journal.operations

@@ -1,7 +1,7 @@
-"""K2V in a simulated cluster: what clients do, and what must be true of it whatever befalls it.
+"""The K2V workload for a simulated cluster, and the properties that must hold under any fault.
 
-A value is a number that was never written before, so whoever reads it knows by whom it was
-written. A write supersedes what the read before it has shown; nothing else may go.
+Each value is a number that was never written before, so a read identifies the write that it saw. A
+write supersedes the values that the preceding read returned. No other value may disappear.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ Values = frozenset[int | None]
 
 @dataclass
 class Done:
-    """One write or read of an item."""
+    """Record of one write or read of an item."""
 
     name: Name
     begin: float
     end: float = math.inf
     outcome: Outcome = Outcome.UNKNOWN
     value: int | None = None
-    """What was written; None deletes."""
+    """The value written, or None for a deletion."""
     replaces: Values = frozenset()
-    """What the writer had been shown."""
+    """The values that the writer had read before."""
     found: Values | None = None
-    """What was read."""
+    """The values that a read returned."""
     context: Context = field(default_factory=dict)
 
 
 @dataclass
 class Book:
-    """What all clients of a run did."""
+    """The history of all clients of a run."""
 
     writes: list[Done] = field(default_factory=list)
     reads: list[Done] = field(default_factory=list)
@@ -60,7 +60,7 @@ class Book:
 
 
 class K2vClient(Client):
-    """One client; it remembers what it has read."""
+    """A K2V client that remembers what it has read."""
 
     def __init__(self, run: Run, name: str, book: Book) -> None:
         super().__init__(name, run.cluster, run.bucket, run.journal)
@@ -68,7 +68,7 @@ class K2vClient(Client):
         self.known: dict[Name, tuple[Values, Context]] = {}
         self.marker: SeenMarker | None = None
         self.view: dict[bytes, Item] = {}
-        """What polls of the first partition key have told it."""
+        """The items that polls of the first partition key have returned to this client."""
 
     async def write(self, name: Name, *, aware: bool, delete: bool = False) -> None:
         shown, seen = self.known.get(name, (frozenset(), {})) if aware else (frozenset(), {})
@@ -96,7 +96,7 @@ class K2vClient(Client):
         return done
 
     async def page(self) -> None:
-        """All items of a partition key at once."""
+        """Read all items of a partition key in one request."""
         partition_key = self.random.choice(PARTITION_KEYS)
         begin, operation = self._now(), self._aside("page")
         backwards = self.random.random() < 0.3
@@ -120,7 +120,7 @@ class K2vClient(Client):
             self.book.reads.append(done)
 
     async def poll(self, name: Name) -> None:
-        """Wait a little for what is newer than what was read."""
+        """Poll briefly for an item that is newer than the one last read."""
         _, seen = self.known.get(name, (frozenset(), {}))
         done = Done(name, self._now())
 
@@ -134,7 +134,7 @@ class K2vClient(Client):
             self._noted(done, Outcome.OK, item)
 
     async def follow(self, seconds: float = 1.0, at: SimNode | None = None) -> bool:
-        """Ask what is new in the first partition key; whether that was answered."""
+        """Poll for changes in the first partition key. Return whether the poll succeeded."""
         marker = self.marker
         operation = self._aside("follow")
 
@@ -176,8 +176,10 @@ def values_of(item: Item) -> Values:
 
 
 class Items:
-    """The workload: clients insert, read, overwrite, delete and wait at any node. One run after
-    the other."""
+    """A workload in which clients insert, read, overwrite, delete and poll through any node.
+
+    An instance supports only one run at a time.
+    """
 
     def __init__(self) -> None:
         self._book = Book()
@@ -195,11 +197,12 @@ class Items:
         await run.together(*(work(client) for client in self._clients))
 
     async def rest(self, run: Run) -> None:
-        """Look at every node, then at all that was seen."""
+        """Read every item through every node, then check the whole history."""
         book = self._book
         last = K2vClient(run, "at rest", book)
         await run.cluster.until(lambda: all(map(_has_its_rows, run.cluster.up())), PATIENCE_SECONDS)
-        # A new owner is not read from before that, and may hold a failed write alone.
+        # Reads skip a new replica until the layout change ends, and it may be the only one that has
+        # a failed write.
         await run.cluster.until(lambda: not unsettled_layouts(run), SETTLE_SECONDS)
         for partition_key in PARTITION_KEYS:
             for sort_key in SORT_KEYS:
@@ -210,7 +213,11 @@ class Items:
 
 
 def _has_its_rows(node: SimNode) -> bool:
-    """Until then it answers by the others, and its own failed writes may show at any moment."""
+    """Return whether the node is running and has finished recovering.
+
+    Until then it serves reads from other replicas, and its own failed writes may appear at any
+    moment.
+    """
     if node.running is None:
         return False
     background = node.running.background
@@ -219,7 +226,10 @@ def _has_its_rows(node: SimNode) -> bool:
 
 
 async def _agree(run: Run, client: K2vClient, name: Name) -> None:
-    """Once every node was asked, so that what one knew alone is known, all say the same."""
+    """Check that all nodes return the same item.
+
+    A first round of reads through every node spreads the values that only one node had.
+    """
     for _ in range(2):
         found = [await _answered(client, name, node) for node in run.cluster.nodes]
     if len({(done.found, tuple(sorted(done.context.items()))) for done in found}) != 1:
@@ -227,7 +237,7 @@ async def _agree(run: Run, client: K2vClient, name: Name) -> None:
 
 
 async def _answered(client: K2vClient, name: Name, node: SimNode) -> Done:
-    """Also by a node that has to get back first what it has lost."""
+    """Read an item through `node`, retrying because the node may still be recovering."""
     for _ in range(PATIENCE_SECONDS):
         done = await client.read(name, node)
         if done.outcome is Outcome.OK:
@@ -237,7 +247,7 @@ async def _answered(client: K2vClient, name: Name, node: SimNode) -> Done:
 
 
 async def _caught_up(run: Run, client: K2vClient, last: K2vClient) -> None:
-    """What polls have told a client, all together, is what there is."""
+    """Check that the merged results of a client's polls equal the final items."""
     node = run.cluster.up()[0]
     while True:
         marker = client.marker
@@ -253,11 +263,12 @@ async def _caught_up(run: Run, client: K2vClient, last: K2vClient) -> None:
             run.wrong.append(f"{client.name} was told {told} of {sort_key!r}, there is {found}")
 
 
-# --- what must be true
+# --- invariants
 
 
 def lost(book: Book) -> list[str]:
-    """What was acknowledged is there, unless somebody who was shown it has written since."""
+    """Report acknowledged values that are gone although no writer that read them has written
+    since."""
     final = {done.name: done.found or frozenset() for done in book.reads}
     return [
         f"lost: {write}"
@@ -278,7 +289,7 @@ def _superseded(book: Book, write: Done, by: float) -> bool:
 
 
 def stale(book: Book) -> list[str]:
-    """A read shows what was acknowledged before it began, or what has superseded that."""
+    """Report reads that miss a value that was acknowledged before they began and not superseded."""
     return [
         f"stale: {read} after {write}"
         for read in book.reads
@@ -293,7 +304,7 @@ def stale(book: Book) -> list[str]:
 
 
 def gone_back(book: Book) -> list[str]:
-    """No read has seen less than one that had ended before it began."""
+    """Report reads that saw an older state than a read that ended before they began."""
     return [
         f"went back: {later} after {earlier}"
         for earlier in book.reads
@@ -305,7 +316,7 @@ def gone_back(book: Book) -> list[str]:
 
 
 def invented(book: Book) -> list[str]:
-    """What is read was written."""
+    """Report reads that returned a value that was never written."""
     written = {(write.name, write.value) for write in book.writes}
     return [
         f"invented: {read}"

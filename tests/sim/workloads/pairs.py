@@ -1,8 +1,8 @@
-"""What each two of three nodes know together, after writes that reached some of the nodes.
+"""Workloads that read from each pair of three nodes after writes that reached only some nodes.
 
-Random trouble seldom leaves replicas in all the states that they can be in; this makes them so: a
-write reaches one node, two of them or all, then each pair of nodes is asked while the third one is
-away. Names of workloads in tests/sim/workloads/general.py.
+Random faults rarely put replicas into all of their possible states, so these workloads do it
+deliberately. A write reaches one, two or all nodes. Each pair of nodes is then read while the third
+is unreachable. The workloads are registered by name in tests/sim/workloads/general.py.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from tests.sim.harness.clients import Client
 from tests.sim.harness.simulation import Run
 
 RECONNECT_SECONDS: Final = 2.0
-"""After a cut all are linked again."""
+"""Time for all nodes to reconnect after a partition heals."""
 ROUNDS: Final = 4
 SKEWS_US: Final = (0, 0, 20_000_000, -20_000_000, 600_000_000)
-"""Of a node's clock."""
+"""Possible skews of a node's clock."""
 NODES: Final = (0, 1, 2)
 PAGE_ROWS: Final = 3
 
@@ -38,8 +38,7 @@ async def healed(run: Run) -> None:
 
 
 async def roles_move(run: Run, told_by: Sequence[int], nodes: Sequence[int]) -> None:
-    """`nodes` are the cluster from now on: one of `told_by` says so, again and again if it must,
-    and then all can reach each other."""
+    """Apply a layout of `nodes` on one of `told_by`, retrying as needed, then heal the network."""
     for _ in range(APPLY_TRIES):
         try:
             await run.cluster.change_layout(run.random.choice(told_by), nodes)
@@ -52,7 +51,7 @@ async def roles_move(run: Run, told_by: Sequence[int], nodes: Sequence[int]) -> 
 
 
 async def partly(run: Run, write: Step) -> None:
-    """One write, or two at once, of which some nodes never hear by this way."""
+    """Run one write, or two concurrently, whose messages may never reach some of the nodes."""
     chance = run.random
     writers = chance.sample(NODES, chance.choice((1, 1, 2)))
     away = chance.choice([node for node in NODES if node != writers[0]])
@@ -61,9 +60,9 @@ async def partly(run: Run, write: Step) -> None:
             run.cluster.isolate([writers[0]])
         case 1 | 2 | 3 | 4:
             run.cluster.isolate([away])
-        case 5:  # hears all and says nothing
+        case 5:  # one node receives but cannot send
             run.cluster.network.cut(run.cluster.ids([away]), run.cluster.ids(NODES))
-        case 6:  # no two are linked
+        case 6:  # all nodes are isolated
             for node in NODES:
                 run.cluster.isolate([node])
         case _:
@@ -80,21 +79,21 @@ async def partly(run: Run, write: Step) -> None:
 
 
 def cut_links(run: Run) -> None:
-    """All of them, with what waits behind a cut."""
+    """Break all connections, which discards the data that a partition has blocked."""
     for one in NODES:
         for other in NODES[:one]:
             run.cluster.network.drop(*run.cluster.ids((one, other)))
 
 
 async def forgetting(run: Run) -> None:
-    """The end of a cut: what waits behind it is lost."""
+    """Heal a partition, discarding the data that it has blocked."""
     cut_links(run)
     await asyncio.sleep(0.1)
     await healed(run)
 
 
 async def one_away(run: Run, write: Step) -> None:
-    """A write that one node never hears of by this way."""
+    """Run a write whose messages never reach one node."""
     writer, away = run.random.sample(NODES, 2)
     run.cluster.isolate([away])
     await write(run.client(f"writer {run.random.random():.6f}", writer))
@@ -102,13 +101,13 @@ async def one_away(run: Run, write: Step) -> None:
 
 
 async def cut_off(run: Run) -> None:
-    """One node from the others, in the middle of what they do."""
+    """Isolate one node after a short delay, in the middle of an operation."""
     await asyncio.sleep(run.random.choice((0.002, 0.004, 0.006, 0.01, 0.03)))
     run.cluster.isolate([run.random.choice(NODES)])
 
 
 async def by_pairs(run: Run, ask: Step) -> None:
-    """Of each two nodes one is asked, the third being away."""
+    """Isolate each node in turn, and run `ask` through one of the other two."""
     for away in run.random.sample(NODES, 3):
         run.cluster.isolate([away])
         node = run.random.choice([node for node in NODES if node != away])
@@ -118,7 +117,7 @@ async def by_pairs(run: Run, ask: Step) -> None:
 
 @contextlib.contextmanager
 def small_and_late() -> Iterator[None]:
-    """Few rows a page, whatever a replica reads at once, and anti-entropy never comes in time."""
+    """Use small pages, make replicas read one row at a time, and disable anti-entropy."""
 
     def one_by_one(sources: Any) -> Iterator[Any]:
         for keys, values in live_rows(sources):
@@ -137,7 +136,7 @@ def wrong_clocks(run: Run) -> None:
 
 
 async def one_object(run: Run) -> None:
-    """Blind and conditional writes of one key; each pair reads it."""
+    """Make unconditional and conditional writes to one key, and read it from each pair."""
     wrong_clocks(run)
     known: list[int | None] = [None]
 
@@ -166,7 +165,7 @@ async def one_object(run: Run) -> None:
 
 
 async def many_keys(run: Run) -> None:
-    """Keys come and go; each pair lists them, in pages of few rows."""
+    """Create and delete keys, and list them from each pair in small pages."""
     wrong_clocks(run)
     new = [f"{number:02}" for number in range(100)]
     run.random.shuffle(new)
@@ -191,7 +190,7 @@ async def many_keys(run: Run) -> None:
 
 
 async def power_goes(run: Run) -> None:
-    """At the moment of an answer the power of all goes; the disks are slow."""
+    """Cut the power of all nodes as soon as a write is acknowledged, with slow disks."""
     run.cluster.loop.job_seconds = 0.1
     client = run.client("client")
     for _ in range(5):
@@ -208,11 +207,11 @@ async def power_goes(run: Run) -> None:
             await run.client(f"reader {number}", number).get(key)
 
 
-# --- writers that die, layouts that move
+# --- crashing writers and layout changes
 
 
 async def writers_die(run: Run) -> None:
-    """A writer ends in the middle, comes back and looks after what it left."""
+    """Kill a writer in the middle of a write, then restart it so that it cleans up."""
     client = run.client("client")
 
     async def ask(reader: Client) -> None:
@@ -223,7 +222,7 @@ async def writers_die(run: Run) -> None:
         node = run.cluster.nodes[number]
         writer = run.client(f"writer {number}", number)
         value = run.journal.value()
-        while value % 6 < 3:  # one with blocks
+        while value % 6 < 3:  # find one that is stored in blocks
             value = run.journal.value()
         write = asyncio.create_task(write_in_parts(writer, value, run.random.random() < 0.5))
         await asyncio.sleep(run.random.uniform(0, 0.06))
@@ -250,7 +249,7 @@ async def write_in_parts(client: Client, value: int, upload: bool) -> None:
 
 
 async def moves(run: Run) -> None:
-    """Every role goes to another node and back, while a few keys are written and read."""
+    """Move every role to another node and back, while clients write and read a few keys."""
     over = asyncio.Event()
     sides = ((0, 1, 2), (3, 4, 5))
 
@@ -274,8 +273,10 @@ async def moves(run: Run) -> None:
 
 
 async def a_disk_is_lost(run: Run) -> None:
-    """Of a node that some write has reached and another node may have missed, who must do without
-    the third one at first."""
+    """Wipe the disk of a node that has a write which a second node may have missed.
+
+    At first, these two nodes must serve requests without the third.
+    """
     wrong_clocks(run)
 
     async def write(client: Client) -> None:

@@ -1,7 +1,7 @@
-"""Writes of which one alone may win, while the nodes that vote on them change.
+"""A workload of competing writes, of which only one may win, while the set of acceptors changes.
 
-Objects are created, swapped and deleted on conditions; buckets take global names and give them
-back. Meanwhile roles move, be it to other nodes altogether, and some nodes hear of it late.
+Clients conditionally create, swap and delete objects, and buckets claim and release global aliases.
+Meanwhile roles move, possibly to entirely different nodes, and some nodes learn of that late.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ CLIENTS: Final = 3
 KEYS: Final = ("key 0", "key 1")
 NAMES: Final = ("name-0", "name-1")
 CHANGES: Final = 2
-"""Of the layout, in a run."""
+"""Number of layout changes in a run."""
 
 
 class Founder(Client):
-    """A client who makes buckets: of a name's register the value is which bucket it leads to."""
+    """A client that creates buckets. Each name is a register whose value identifies its bucket."""
 
     async def found(self, name: str) -> None:
         value = self.journal.value()
@@ -109,15 +109,17 @@ async def _on_condition(client: Founder, key: str) -> None:
 async def _by_name(client: Founder, name: str) -> None:
     known = (await client.look_up(name)).found
     asked = [op.expected for op in client.journal.operations if op.key == name]
-    if known is None or known in asked:  # of two who delete a bucket both may be told that it went
+    if known is None or known in asked:  # two deletions of one bucket may both succeed
         await client.found(name)
     else:
         await client.dissolve(name, known)
 
 
 async def _change(run: Run) -> None:
-    """Some nodes, none or all of whom had a role, are the cluster from now on. It is told by one
-    that may be cut off from the others right then."""
+    """Apply a layout of random nodes, any number of which had a role before.
+
+    The node that applies it may be isolated from the others at that moment.
+    """
     nodes = range(len(run.cluster.nodes))
     chosen = run.random.sample(nodes, run.random.choice((3, 3, 4)))
     await asyncio.sleep(run.random.uniform(0, 2))
@@ -127,7 +129,7 @@ async def _change(run: Run) -> None:
 
 
 async def look(run: Run) -> None:
-    """At the end every node is asked for every object and every name."""
+    """Read every object and look up every bucket name through every node at the end of the run."""
     client = Founder("at rest", run.cluster, run.bucket, run.journal)
     for node in run.cluster.nodes:
         for key in KEYS:
@@ -137,7 +139,11 @@ async def look(run: Run) -> None:
 
 
 def one_winner(run: Run) -> Sequence[str]:
-    """Objects are read as they are. A name may be unknown to who asks while it is being taken."""
+    """Check that objects and writes of bucket names are linearizable.
+
+    Lookups of names only need to be regular, because a lookup may miss a name while it is being
+    claimed.
+    """
     operations = run.journal.operations
     names = [op for op in operations if op.key in NAMES]
     writes = [op for op in names if op.kind is not Kind.GET]

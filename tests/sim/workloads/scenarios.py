@@ -1,6 +1,6 @@
 """Registers the directed scenarios (directed.py, aborts.py) and all other workloads by name.
 
-A few seeds of each are enough: the trouble comes in every run.
+A few seeds of each scenario are enough, because its fault occurs in every run.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, p
 
 
 def readable(run: Run) -> Sequence[str]:
-    """No read fails: who is asked has all it takes."""
+    """Check that no read failed, for scenarios in which the queried node can reach all that it
+    needs."""
     return [
         f"can't be read: {op}"
         for op in run.journal.operations

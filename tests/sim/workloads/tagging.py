@@ -1,7 +1,7 @@
-"""A workload: tags are set and taken away while their objects are replaced and deleted.
+"""A workload that sets and removes tags while their objects are replaced and deleted.
 
-What a client sees of an object's tags is a register of its own in the journal: whatever becomes of
-the object, a tag that was acknowledged is read until something takes its place.
+The journal treats an object's tags as a separate register. Whatever happens to the object, reads
+must return an acknowledged tag until a later write replaces it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from tests.sim.harness.simulation import Run
 KEYS: Final = ("key 0", "key 1")
 CLIENTS: Final = 3
 OPERATIONS: Final = 10
-"""Of each client in a run."""
+"""Number of operations per client in a run."""
 
 
 async def drive(run: Run) -> None:
@@ -45,7 +45,7 @@ async def _work(client: Client) -> None:
 
 
 async def rest(run: Run) -> None:
-    """At the end every node is asked for every object and its tags."""
+    """Read every object and its tags through every node at the end of the run."""
     client = run.client("at rest")
     for node in run.cluster.nodes:
         for key in KEYS:

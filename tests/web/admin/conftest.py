@@ -1,4 +1,4 @@
-"""A lone node's stores in a directory, as the operations see them."""
+"""Fixtures that provide a single node's stores in a directory, as admin operations see them."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ TOKEN = "s3cr3t-admin-token"
 
 @dataclass
 class Lone:
-    """The node, and short ways to use it."""
+    """A single node, with shorthands for calling its admin operations."""
 
     context: AdminContext
     disk: TablesOnDisk
@@ -60,7 +60,7 @@ class Lone:
         return await call(self.context, name, parameters)
 
     async def here(self, name: str, body: Any = None) -> Any:
-        """A per-node operation's answer from this node."""
+        """Call a per-node operation and return this node's result."""
         answer = await self.do(name, {"node": "self", "body": body})
         assert answer["error"] == {}
         return answer["success"][HERE.hex()]
@@ -71,7 +71,7 @@ class Lone:
         return caught.value
 
     async def bucket(self, name: str = "photos") -> str:
-        """The id of a new bucket."""
+        """Create a bucket and return its id."""
         made = await self.do("CreateBucket", {"globalAlias": name})
         return str(made["id"])
 

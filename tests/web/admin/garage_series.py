@@ -1,6 +1,6 @@
-"""Every series that Garage 2.5 shows at /metrics, with its type and labels.
+"""Every series that Garage 2.5 exposes at /metrics, with its type and labels.
 
-From its reference manual and sources. Read by the test of our own /metrics.
+The list comes from Garage's reference manual and sources. The test of our own /metrics reads it.
 """
 
 from __future__ import annotations
@@ -104,4 +104,4 @@ DASHBOARD: Final = (
     "web_error_counter",
     "web_request_counter",
 )
-"""The series that the queries of Garage's Grafana dashboard for Prometheus name."""
+"""The series used by the queries of Garage's Grafana dashboard for Prometheus."""

@@ -1,7 +1,7 @@
-"""Whether a JSON value is what a schema of the OpenAPI document says, and nothing more.
+"""Validates JSON values against the schemas of the OpenAPI document.
 
-Only the words of JSON Schema that the document uses. Stricter than JSON Schema: a member that is
-not described is a fault.
+It supports only the JSON Schema keywords that the document uses. It is stricter than JSON Schema:
+an undeclared member is an error.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Checker:
         self._schemas = document["components"]["schemas"]
 
     def faults(self, value: Any, schema: dict[str, Any], where: str = "") -> list[str]:
-        """What is wrong with `value`; empty if nothing is."""
+        """Return the validation errors of `value`. The list is empty if it is valid."""
         unknown = set(schema) - _WORDS
         assert not unknown, f"this checker does not know {unknown}"
         if "$ref" in schema:
@@ -77,7 +77,7 @@ class Checker:
         return faults
 
     def example(self, schema: dict[str, Any], depth: int = 4) -> Any:
-        """Some value with every member that the schema has."""
+        """Return an example value that has every member of the schema."""
         if "$ref" in schema:
             return self.example(self.resolved(schema), depth)
         if "oneOf" in schema:

@@ -1,4 +1,4 @@
-"""The admin port over HTTP: who gets what, and what a hostile client can't do."""
+"""Tests the admin listener over HTTP: access control, and resistance to hostile clients."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 
 class Port:
-    """An open admin port and a client of it."""
+    """A running admin listener and a client for it."""
 
     def __init__(self, lone: Lone, server: HttpPort, client: aiohttp.ClientSession) -> None:
         self.lone = lone
@@ -39,7 +39,7 @@ class Port:
     async def ask(
         self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> tuple[int, str, Any]:
-        """Status, body, headers; with the token unless headers are given."""
+        """Return status, body and headers. The token is sent unless `headers` is given."""
         data = body if isinstance(body, bytes | None) else json.dumps(body).encode()
         sent = BEARER if headers is None else headers
         async with self.client.request(
@@ -48,7 +48,7 @@ class Port:
             return response.status, await response.text(), response.headers
 
     async def refused(self, method: str, path: str, body: Any = None, **more: Any) -> Any:
-        """(status, code, message) of an error."""
+        """Send a request that fails, and return the error's (status, code, message)."""
         status, text, headers = await self.ask(method, path, body, **more)
         told = json.loads(text)
         assert set(told) == {"code", "message", "region", "path"}
@@ -57,7 +57,7 @@ class Port:
         return status, told["code"], told["message"]
 
     async def raw(self, sent: bytes) -> bytes:
-        """What comes back on a connection of its own until it closes."""
+        """Send bytes on a new connection, and return everything received until it closes."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port)
         writer.write(sent)
         received = await reader.read()
@@ -262,7 +262,7 @@ async def test_a_bug_of_ours_is_told_without_details(
     assert "RuntimeError: inside" in caplog.text
 
 
-# --- health and the page
+# --- health check and status page
 
 
 async def test_health_for_load_balancers(port: Port) -> None:

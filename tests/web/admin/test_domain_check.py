@@ -1,4 +1,4 @@
-"""Whether a domain is served here, as a proxy asks before it gets a certificate."""
+"""Tests the domain check that proxies call before they request a certificate."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Ask = tuple[str, aiohttp.ClientSession]
 
 @pytest_asyncio.fixture
 async def ask(lone: Lone) -> AsyncIterator[Ask]:
-    """Two buckets: `blog`, a website with a domain of its own, and `private`."""
+    """Serve two buckets: `blog`, a website with its own domain, and `private`."""
     blog = await lone.bucket("blog")
     await lone.bucket("private")
     await lone.do("AddBucketAlias", {"bucketId": blog, "globalAlias": "www.example.net"})

@@ -1,4 +1,4 @@
-"""Operations on several nodes: each answer by its node, whatever becomes of the others."""
+"""Tests that multi-node operations return each node's result, even if other nodes fail."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ROLE = {"zone": "a", "capacity": GB, "tags": []}
 
 
 class Street:
-    """This node, a peer that answers with what `said` makes of a call, and a dead one."""
+    """A cluster of this node, a peer that responds with `answer`, and a dead node."""
 
     def __init__(self, lone: Lone) -> None:
         self.hood = Neighbourhood()
@@ -100,6 +100,6 @@ async def test_a_variable_is_set_everywhere(lone: Lone) -> None:
 
 
 def test_limits_are_nested() -> None:
-    """Who asks waits longer than the node that it asks waits for another."""
+    """The client's timeout must be longer than the node's timeout for its peers."""
     assert operations.PEER_SECONDS < cli_context.CALL_SECONDS
     assert operations.SNAPSHOT_SECONDS < maintenance.SNAPSHOT_SECONDS

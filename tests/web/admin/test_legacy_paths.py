@@ -1,4 +1,4 @@
-"""The paths of versions 0 and 1, answered as Garage 2 does."""
+"""Tests that the paths of API versions 0 and 1 behave as in Garage 2."""
 
 from __future__ import annotations
 

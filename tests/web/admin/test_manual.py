@@ -1,4 +1,4 @@
-"""The manual as the admin port shows it: all pages, whose links all lead somewhere."""
+"""Tests that the admin listener serves every page of the manual, and that all links resolve."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from garage_lite.web.admin.manual import PATH, manual_page, pages, resolve_link
 
 
 def followed(start: str) -> dict[str, str]:
-    """Every page that links lead to, by its path."""
+    """Return every page that is reachable by links from `start`, keyed by path."""
     found: dict[str, str] = {}
     ahead = [start]
     while ahead:

@@ -1,4 +1,4 @@
-"""Markdown as HTML: each form that the manual uses, and text that would like to be markup."""
+"""Tests rendering Markdown as HTML: every construct in the manual, and escaping of markup."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from garage_lite.web.admin.markdown import anchor_of, title_of, to_html
 
 
 def shown(text: str) -> str:
-    """With links that lead to where they say, but for those to a `gone` place."""
+    """Render `text` with link targets unchanged, except that `gone` does not resolve."""
     return to_html(text, lambda target: None if target == "gone" else target)
 
 
@@ -47,7 +47,7 @@ def test_forms(text: str, html: str | None) -> None:
 
 
 class Tags(HTMLParser):
-    """Sees that elements are closed in the order in which they were opened."""
+    """An HTML parser that asserts that elements are properly nested."""
 
     def __init__(self) -> None:
         super().__init__()

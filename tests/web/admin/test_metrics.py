@@ -1,4 +1,4 @@
-"""/metrics of real nodes, read by a Prometheus client: all of Garage's series, with true values."""
+"""Tests with a Prometheus client that real nodes expose all of Garage's series correctly."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ ROOM = ("avail", "total")
 
 
 class Scraped:
-    """One answer of /metrics."""
+    """One parsed response from /metrics."""
 
     def __init__(self, text: str) -> None:
         self.families = {family.name: family for family in text_string_to_metric_families(text)}
 
     def value(self, name: str, **labels: str) -> float:
-        """The sum of the samples of a name that have these labels."""
-        wanted = (name, f"{name}_total")  # the client's parser adds this to every counter's
+        """Return the sum of the samples of `name` that have these labels."""
+        wanted = (name, f"{name}_total")  # the client's parser appends this to counter names
         return sum(
             sample.value
             for family in self.families.values()
@@ -47,7 +47,7 @@ class Scraped:
 
 
 def check_names(scraped: Scraped) -> None:
-    """Every series of Garage's is there, as Garage has it; every other one is marked as ours."""
+    """Assert that Garage's series have its types and labels, and all others have our prefix."""
     for name, (kind, labels) in SERIES.items():
         family = scraped.families.get(name)
         assert family is not None, name
@@ -60,7 +60,7 @@ def check_names(scraped: Scraped) -> None:
 
 
 class Node(NodeProcess):
-    """With all doors open."""
+    """A node with all listeners enabled."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -142,7 +142,7 @@ def test_real_traffic_moves_the_series_by_as_much(running: Node) -> None:
     disk = {name: after.value(f"garage_local_disk_{name}", volume="data") for name in ROOM}
     assert 0 < disk["avail"] <= disk["total"]
     while not scrape(running).value("garage_lite_event_loop_lag_count"):
-        time.sleep(0.1)  # the first look comes after a second
+        time.sleep(0.1)  # the first sample is taken after a second
     check_names(after)
     assert set(DASHBOARD) <= set(SERIES)
 

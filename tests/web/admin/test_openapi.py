@@ -1,4 +1,4 @@
-"""The OpenAPI document says what the operations take and answer."""
+"""Tests that the OpenAPI document matches the requests and responses of the operations."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def body_schema(name: str) -> dict[str, Any]:
 
 
 def objects(schema: Any) -> Iterator[dict[str, Any]]:
-    """Every schema inside one that has members."""
+    """Yield every nested schema that has properties."""
     if isinstance(schema, dict):
         if isinstance(schema.get("properties"), dict):
             yield schema
@@ -112,7 +112,8 @@ async def test_the_node_serves_it_to_anybody(port: Port) -> None:
 async def test_members_that_are_described_are_read(lone: Lone, name: str) -> None:
     example = CHECKER.example(body_schema(name))
     await _not_unknown(lone, name, example)
-    await _not_unknown(lone, name, dict.fromkeys(example))  # null, as some generated clients send
+    # all null, as some generated clients send
+    await _not_unknown(lone, name, dict.fromkeys(example))
 
 
 @pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is BodyForm.MEMBER])
@@ -135,7 +136,7 @@ async def _not_unknown(lone: Lone, name: str, parameters: Any) -> None:
 
 
 class Answers:
-    """Asks operations and holds their answers against the document."""
+    """Calls operations and validates their responses against the document."""
 
     def __init__(self, lone: Lone) -> None:
         self._lone = lone

@@ -1,4 +1,4 @@
-"""The text of /metrics says to a Prometheus client what the instruments hold."""
+"""Tests that a Prometheus client reads the instruments' values from the text of /metrics."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
 
 def read(page: Exposition) -> Samples:
-    """Without the suffix that the client's parser gives to every counter."""
+    """Parse the samples, and remove the suffix that the client's parser appends to counters."""
     families = text_string_to_metric_families(page.text)
     return {
         (sample.name.removesuffix("_total"), tuple(sorted(sample.labels.items()))): sample.value

@@ -1,4 +1,4 @@
-"""What others made is in the tree as they made it, with its licence."""
+"""Tests that vendored files are unmodified and come with their licenses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The wizard's rules: how it goes on, who may claim, what a layout survives, what to paste."""
+"""Tests the wizard's logic: resuming, who may claim, a layout's fault tolerance, and snippets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Archives that others can read."""
+"""Tests that streamed ZIP archives can be read by other implementations."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ WHEN_MS = 1_766_000_000_000
 
 
 def archive(files: list[tuple[str, bytes, int]]) -> bytes:
-    """`files`: name, content, and the size that is told before."""
+    """Return an archive of `files`, each given as (name, content, declared size)."""
     stream = ZipStream()
     out = bytearray()
     for name, content, size in files:

@@ -1,5 +1,7 @@
-"""What connection.py relies on inside aiohttp 3.14, pinned: when this fails after an upgrade, read
-that file again before touching the version."""
+"""Pins the internals of aiohttp 3.14 that web/http/connection.py relies on.
+
+If these tests fail after an upgrade, review that module before changing the pinned version.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ GET = b"GET /a%2F..//b?c HTTP/1.1\r\nHost: h\r\nX: \xff\r\n\r\n"
 
 
 class Transport(asyncio.Transport):
-    """Swallows what is written."""
+    """A transport that discards everything written to it."""
 
     def write(self, data: Any) -> None: ...
 
@@ -49,7 +51,7 @@ async def test_an_idle_connection_waits_for_its_waiter() -> None:
     waiter = protocol._waiter
     assert isinstance(waiter, asyncio.Future)
     assert not waiter.done()
-    # With the waiter out of sight, what arrives is parsed and queued, and nobody is woken.
+    # With the waiter removed, incoming data is parsed and queued, but no task is woken.
     protocol._waiter = None
     protocol.data_received(GET + GET[:10])
     assert not waiter.done()

@@ -1,4 +1,4 @@
-"""Connections: the short way and the long way, pipelining, 100 Continue, draining."""
+"""Tests for HTTP connections: fast and slow path, pipelining, 100 Continue, and draining."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def signed(w: S3World, method: str, path: str, body: bytes | None = None, **more
 
 
 async def test_both_ways_answer_alike(w: S3World) -> None:
-    """A request that arrives whole goes the short way, one in two pieces the long way."""
+    """A request that arrives whole takes the fast path. One in two pieces takes the slow path."""
     wire = await w.wire()
     for method, path, body in (
         ("PUT", "/bucket/k", b"content"),
@@ -210,7 +210,7 @@ async def until(holds: Callable[[], bool]) -> None:
 
 
 class Gate:
-    """Holds every request up until it is opened."""
+    """Blocks every request until `opened` is set."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.opened = asyncio.Event()
@@ -250,7 +250,7 @@ async def test_who_goes_away_is_not_worked_for(
         await cut.send(signed(w, "PUT", "/bucket/k", b"x" * 9)[:-3])
         await gate.until_entered(2)
         whole.writer.transport.abort()
-        # Whoever ends only his own side may wait for an answer: this one resets the connection.
+        # A half-closed client may still want a response, so reset the connection instead.
         reset = struct.pack("ii", 1, 0)
         cut.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, reset)
         cut.writer.transport.abort()
@@ -259,7 +259,10 @@ async def test_who_goes_away_is_not_worked_for(
 
 
 class Leaving(asyncio.Transport):
-    """Of a client that goes away at the first byte; asyncio warns of what is written later."""
+    """The transport of a client that disconnects after the first write.
+
+    asyncio logs a warning for any later write.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -272,7 +275,7 @@ class Leaving(asyncio.Transport):
         return self.writes > 0
 
     def abort(self) -> None:
-        """It has gone already."""
+        """Do nothing, because the client has already disconnected."""
 
 
 async def test_nothing_more_is_written_to_who_has_gone() -> None:
@@ -351,7 +354,7 @@ async def test_an_upload_under_way_is_taken_to_its_end(tmp_path: Path) -> None:
 
 
 async def test_whoever_gets_in_before_the_door_closes_is_answered(tmp_path: Path) -> None:
-    """Somebody connects in each turn of the loop, as on a busy node."""
+    """A client connects in every iteration of the event loop, as on a busy node."""
     loop, connected = asyncio.get_running_loop(), list[socket.socket]()
     async with S3World(tmp_path) as w:
         place = ("127.0.0.1", w.server.ports[0])

@@ -1,5 +1,8 @@
-"""A request is freed when it is answered. What only the collector of cycles finds piles up in a
-node by megabytes, and all requests wait while it is collected."""
+"""Tests that a request is freed as soon as its response is sent.
+
+Garbage that only the cycle collector can free accumulates by the megabyte, and all requests wait
+while it is collected.
+"""
 
 from __future__ import annotations
 

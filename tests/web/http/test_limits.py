@@ -1,4 +1,4 @@
-"""Many clients, or greedy ones: a port holds little for each, and the next good one is served."""
+"""Tests that a listener limits what many or greedy clients can hold, and still serves others."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def connect(w: S3World) -> AsyncIterator[Connect]:
 
 
 def begun_put(w: S3World) -> bytes:
-    """One byte is missing."""
+    """Return a signed PUT request without the last byte of its body."""
     return signed(w, "PUT", "/bucket/k", b"12")[:-1]
 
 

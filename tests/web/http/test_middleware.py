@@ -1,4 +1,4 @@
-"""What the log says of a request: enough to find it again, no secret, nothing a client forged."""
+"""Tests that the access log identifies each request, with no secrets and no forged content."""
 
 from __future__ import annotations
 

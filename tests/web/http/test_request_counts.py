@@ -1,4 +1,4 @@
-"""Each door counts what it has answered, by the operation that was asked for."""
+"""Tests that each listener counts its responses by the requested operation."""
 
 from __future__ import annotations
 

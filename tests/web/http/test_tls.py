@@ -1,4 +1,4 @@
-"""TLS on a door: real certificates, real clients, files that change and files that are broken."""
+"""Tests TLS listeners with real certificates and clients, and with changing or broken files."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Pair]:
 
 @pytest.fixture
 def pair(tmp_path: Path, made: dict[str, Pair]) -> Iterator[Pair]:
-    """Files in use, that begin as the first pair."""
+    """Provide the certificate and key files in use, initially a copy of the first pair."""
     used = tmp_path / "tls.crt", tmp_path / "tls.key"
     put(made["first"], used)
     yield used
 
 
 def put(new: Pair, used: Pair, only: tuple[bool, bool] = (True, True)) -> None:
-    """As tools do that renew: each file by a rename."""
+    """Replace each file by a rename, as certificate renewal tools do."""
     for source, target, wanted in zip(new, used, only, strict=True):
         if wanted:
             beside = target.with_suffix(".new")
@@ -60,7 +60,7 @@ async def served(w: S3World, certificate: Certificate) -> HttpListener:
 
 
 async def seen(port: int, **limits: Any) -> bytes:
-    """The certificate that a new connection is shown."""
+    """Return the certificate that is presented to a new connection."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     for name, value in limits.items():
@@ -203,7 +203,7 @@ def test_a_broken_pair_keeps_the_old_one_and_is_told_once(
     assert certificate._current is not before
 
 
-# --- files that are no good from the start
+# --- files that are invalid at startup
 
 
 def test_the_key_must_be_nobody_elses(pair: Pair) -> None:

@@ -1,4 +1,4 @@
-"""K2V as clients see it: Garage's paths, headers, statuses and JSON."""
+"""Tests the K2V API as clients see it: Garage's paths, headers, statuses and JSON."""
 
 from __future__ import annotations
 
@@ -323,7 +323,7 @@ async def test_limits(w: K2vWorld) -> None:
         assert (answer.status, answer.code) == (400, "KeyTooLongError")
 
 
-# --- who may
+# --- authentication and permissions
 
 
 async def test_digests(w: K2vWorld) -> None:

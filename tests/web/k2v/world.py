@@ -1,4 +1,4 @@
-"""A whole node with its K2V endpoint on a real socket, in this process, and a client of it.
+"""A complete in-process node with its K2V endpoint on a real socket, and a client for it.
 
 async with K2vWorld(tmp_path) as w:
     await w.call("PUT", "/bucket/pk", "sort_key=sk", b"value")
@@ -46,7 +46,7 @@ TOKEN = "x-garage-causality-token"
 class Answer:
     status: int
     headers: Mapping[str, str]
-    """Names in lower case."""
+    """Keyed by lower-case name."""
     body: bytes
 
     @property
@@ -59,7 +59,7 @@ class Answer:
 
     @property
     def code(self) -> str:
-        """Of an error."""
+        """The error code of an error response."""
         assert self.headers["content-type"] == "application/json"
         assert set(self.json) == {"code", "message", "region", "path"}
         return str(self.json["code"])
@@ -102,7 +102,7 @@ class K2vWorld:
             await self.node.buckets.allow(self.bucket_id, key.id, rights)
         return key
 
-    # --- as a client
+    # --- client
 
     def signed(
         self,
@@ -114,7 +114,7 @@ class K2vWorld:
         key: AccessKey | None = None,
         service: str = "k2v",
     ) -> AWSRequest:
-        """As botocore signs for any service but S3."""
+        """Return a request that is signed as botocore signs for services other than S3."""
         url = f"http://127.0.0.1:{self.door.ports[0]}{path}" + (f"?{query}" if query else "")
         request = AWSRequest(method, url, headers=dict(headers or {}), data=body)
         request.headers["X-Amz-Content-SHA256"] = hashlib.sha256(body).hexdigest()
@@ -132,7 +132,7 @@ class K2vWorld:
         key: AccessKey | None = None,
         service: str = "k2v",
     ) -> Answer:
-        """A signed request; `path` and `query` as they are sent."""
+        """Send a signed request. `path` and `query` are sent exactly as given."""
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         return await self.send(self.signed(method, path, query, data, headers, key, service))
 
@@ -148,7 +148,7 @@ class K2vWorld:
             names = {name.lower(): value for name, value in reply.headers.items()}
             return Answer(reply.status, names, await reply.read())
 
-    # --- verbs in short
+    # --- shorthands for operations
 
     async def put(self, sk: str, value: bytes, token: str | None = None) -> None:
         headers = {TOKEN: token} if token else None

@@ -1,5 +1,8 @@
-"""Hostile and broken requests: the error AWS documents, nothing stored, nothing leaked, and the
-next good request served."""
+"""Tests for hostile and malformed requests.
+
+Each must get the error that AWS documents, store nothing and leak nothing. The next valid request
+must succeed.
+"""
 
 from __future__ import annotations
 
@@ -146,7 +149,7 @@ async def test_a_silent_client_is_told(w: S3World, monkeypatch: pytest.MonkeyPat
 
 
 async def test_a_slow_client_is_not_silent(w: S3World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The alarm is set once for the body; what came meanwhile must put it off."""
+    """The timer is set once per body, so data that arrives meanwhile must extend it."""
     monkeypatch.setattr(web_body, "SILENCE_SECONDS_MAX", 0.4)
     wire = await w.wire()
     await wire.send(put_head(w, {"Content-Length": "6"}))

@@ -1,5 +1,7 @@
-"""When a block can't be had half way through an answer, the connection ends: nothing that is not
-the object's is ever sent as its bytes."""
+"""Tests that the connection is closed if a block is unavailable in the middle of a response.
+
+Nothing but the object's own bytes may ever be sent as its body.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ pytestmark = pytest.mark.usefixtures("http_handler")
 
 BLOCK = 256 * 1024
 BLOCKS = 6
-"""More than a node reads ahead before it sends the first byte."""
+"""More blocks than a node reads ahead before it sends the first byte."""
 CONTENT = pattern(BLOCKS * BLOCK)
 
 
@@ -46,7 +48,7 @@ def damage(w: S3World, number: int, replacement: bytes | None) -> None:
 
 
 async def all_bytes(w: S3World, path: str) -> tuple[bytes, bytes]:
-    """Head and body as they came, until the server hung up."""
+    """Send a GET and return the raw headers and body received until the server disconnects."""
     signed = w.signer().sign("GET", path, "", UNSIGNED)
     wire = await w.wire()
     await wire.send(request_bytes("GET", path, {**signed, "connection": "close"}))

@@ -1,4 +1,4 @@
-"""A part whose copy takes longer than its client waits in silence."""
+"""Tests a part copy that takes longer than the client's read timeout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the S3 door says of buckets and keys that were made, or changed, at another node."""
+"""Tests the S3 responses for buckets and keys that were created or changed on another node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.web.world import S3World
 
 
 class Elsewhere:
-    """Rows that this node learns of when it looks."""
+    """A fake settings lease, with catalog rows that this node learns only when it refreshes."""
 
     def __init__(self, world: S3World) -> None:
         self.looks = 0

@@ -1,5 +1,8 @@
-"""A disk that fills and empties again and again: what deletions free is there for new writes, and
-nothing of what was refused stays. Time is moved past the delay of deletions."""
+"""Tests a disk that is repeatedly filled and emptied.
+
+Space freed by deletions must be available to new writes, and rejected writes must leave nothing
+behind. The clock is advanced past the block deletion delay.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ OPTIONS = StoreOptions(block_bytes=64 * KIB, inline_bytes=3 * KIB, part_bytes_mi
 
 
 async def eat(w: S3World) -> None:
-    """Let all pass that follows a deletion, its delay too."""
+    """Run all garbage collection that follows a deletion, skipping the deletion delay."""
     await w.cascade()
     w.clock.offset_s += BLOCK_DELETE_DELAY_MS // 1000 + 1
     blocks = w.blocks
@@ -35,7 +38,7 @@ async def eat(w: S3World) -> None:
 
 
 async def fill(w: S3World, seed: int) -> int:
-    """How many objects fit; the next one is refused, at each door."""
+    """Fill the disk and return how many objects fit. Assert that PUT and UploadPart then fail."""
     for number in range(OBJECTS_MAX):
         content = pattern(OBJECT_BYTES, seed + number)
         answer = await w.call("PUT", f"/bucket/{number}", body=content)
@@ -65,6 +68,6 @@ async def test_deletions_make_room(tmp_path: Path) -> None:
                 await w.nothing_left()
                 await eat(w)
                 assert w.block_files() == []
-            # The log and its spare files take some megabytes while they grow.
+            # The WAL and its spare files take up a few megabytes as they grow.
             assert min(fitted) == pytest.approx(max(fitted), abs=5)
             assert min(fitted) > DISK_MIB // 2

@@ -1,4 +1,4 @@
-"""Which compressed form of a page a client takes."""
+"""Tests for which compressed encodings of a page a client accepts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which site a request is for: nothing doubtful reaches a bucket."""
+"""Tests for mapping a request to a site. No ambiguous request may reach a bucket."""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""A website as its owner makes it and visitors see it: the real program, curl, a client that
-follows redirects and unpacks as browsers do, a certificate that is renewed."""
+"""End-to-end test of publishing and visiting a website on the real program.
+
+It uses curl and a client that follows redirects and decompresses as browsers do, and it renews the
+certificate.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ bind_addr = "127.0.0.1:{}"
 
 
 class Site(NodeProcess):
-    """A node with a website and TLS on all its doors for HTTP."""
+    """A node that serves a website, with TLS on all of its HTTP listeners."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -74,7 +77,7 @@ class Site(NodeProcess):
         return f"https://{HOST}:{self.web_port}"
 
     def publish(self) -> None:
-        """By the CLI and an S3 client, as the manual says."""
+        """Publish the site with the CLI and an S3 client, as the manual describes."""
         key = self.create_key("owner")
         self.cli("bucket", "create", "blog")
         self.cli("bucket", "allow", "--read", "--write", "--owner", "blog", "--key", "owner")
@@ -101,7 +104,7 @@ class Site(NodeProcess):
         assert s3.get_bucket_website(Bucket="blog")["RoutingRules"] == [rule]
 
     def curl(self, *words: str) -> str:
-        """What curl writes, asked for the site by its name."""
+        """Run curl with the site's host name resolved to loopback, and return its output."""
         base = ["curl", "-sS", "--cacert", str(self.certificate)]
         for port in (self.web_port, self.admin_port, self.k2v_port):
             base += ["--resolve", f"{HOST}:{port}:127.0.0.1"]
@@ -110,7 +113,7 @@ class Site(NodeProcess):
         return done.stdout
 
     def shown(self) -> set[str]:
-        """The certificates that new connections get at all the doors, in PEM."""
+        """Return the PEM certificates that the listeners present to new connections."""
         ports = self.s3_port, self.web_port, self.admin_port, self.k2v_port, self.console_port
         return {ssl.get_server_certificate(("127.0.0.1", port), timeout=10) for port in ports}
 
@@ -126,7 +129,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 class Here(AbstractResolver):
-    """Every name is this machine's."""
+    """A resolver that maps every name to 127.0.0.1."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -141,7 +144,7 @@ class Here(AbstractResolver):
 
 
 async def browse(site: Site, path: str) -> tuple[int, str, bytes, Any]:
-    """Status, address in the end, content, headers."""
+    """Fetch `path` as a browser would. Return the status, final path, content and headers."""
     context = ssl.create_default_context(cafile=str(site.certificate))
     connector = aiohttp.TCPConnector(ssl=context, resolver=Here())
     headers = {"Accept-Encoding": "gzip, deflate", "User-Agent": "Mozilla/5.0 (a test)"}

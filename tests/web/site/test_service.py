@@ -1,4 +1,4 @@
-"""Websites on a real socket: pages, redirects, errors, and who sees nothing."""
+"""Tests websites on a real socket: pages, redirects, errors, and requests that must see nothing."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ async def test_what_only_its_customer_can_decrypt(w: SiteWorld) -> None:
     assert (await w.visit("/secret", method="HEAD")).status == 400
 
 
-# --- compressed forms
+# --- compressed variants
 
 
 async def test_compressed_forms(w: SiteWorld) -> None:
@@ -276,7 +276,7 @@ async def test_a_fault_of_the_node(w: SiteWorld, monkeypatch: pytest.MonkeyPatch
         assert b"x/y" not in answer.body
 
 
-# --- who sees nothing
+# --- requests that must see nothing
 
 
 async def test_a_bucket_that_is_no_website_is_as_one_that_is_not_there(w: SiteWorld) -> None:
@@ -370,7 +370,7 @@ async def test_the_log_names_the_host(w: SiteWorld, caplog: pytest.LogCaptureFix
     assert lines[1].startswith("GET / 400") and " host - request " in lines[1]
 
 
-# --- pages of other origins
+# --- cross-origin requests
 
 
 async def test_other_origins(w: SiteWorld) -> None:

@@ -1,4 +1,4 @@
-"""A node whose websites are served on a real socket, in this process.
+"""An in-process node that serves its websites on a real socket.
 
 async with SiteWorld(tmp_path) as w:
     await w.site("blog", {"index.html": b"<h1>hello</h1>"})
@@ -45,7 +45,7 @@ class SiteWorld(S3World):
         document: WebsiteDocument | None = None,
         **settings: Any,
     ) -> None:
-        """A bucket with these objects, shown as a website."""
+        """Create a bucket with these objects and serve it as a website."""
         assert (await self.call("PUT", f"/{name}")).status == 200
         for key, content in pages.items():
             await self.page(name, key, content)
@@ -54,7 +54,7 @@ class SiteWorld(S3World):
         await self.buckets.configure(bucket.id, {"website": {**shown, **settings}})
 
     async def page(self, bucket: str, key: str, content: bytes, **headers: str) -> Answer:
-        """Store an object; headers with `_` for `-`."""
+        """Store an object. Header names use `_` in place of `-`."""
         given = {name.replace("_", "-"): value for name, value in headers.items()}
         answer = await self.call("PUT", f"/{bucket}/{key}", body=content, headers=given)
         assert answer.status == 200, answer
@@ -68,7 +68,7 @@ class SiteWorld(S3World):
         method: str = "GET",
         **headers: str,
     ) -> Answer:
-        """One request of a visitor, on a connection of its own; headers with `_` for `-`."""
+        """Send a website request on a new connection. Header names use `_` in place of `-`."""
         given = {"Host": host} | {n.replace("_", "-"): value for n, value in headers.items()}
         return await self.send(request_bytes(method, target, given), method)
 

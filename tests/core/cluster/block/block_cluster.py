@@ -1,7 +1,7 @@
-"""Blocks of several real nodes in one simulated world: `run(scenario(), seed)`.
+"""A simulated cluster of real nodes for block tests. Run a test with `run(scenario(), seed)`.
 
-`delay` is one way of every link, seconds; everything else of the world is quick and steady, so
-that a test can count round trips.
+`delay` is the one-way latency of every link in seconds. Everything else in the simulation is fast
+and constant, so that a test can count round trips.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def data_id(number: int) -> DataId:
 
 
 def rows_of(block: BlockHash, size: int, number: int) -> list[Change]:
-    """What an object of one block writes: its page and its reference."""
+    """Return the rows of a single-block object: its block-list page and its block reference."""
     data = data_id(number)
     return [
         Update(page_row(BUCKET, data, end=size), encode_page([BlockEntry(size, block)])),
@@ -39,7 +39,7 @@ def rows_of(block: BlockHash, size: int, number: int) -> list[Change]:
 
 
 class BlockCluster:
-    """Nodes are named by their number."""
+    """Block operations on a simulated cluster. Nodes are identified by their number."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -51,7 +51,7 @@ class BlockCluster:
         return running
 
     async def put(self, by: int, plain: bytes, number: int) -> BlockHash:
-        """As the verbs do, without the rest of an object."""
+        """Store a block as the object operations do, but without the rest of an object."""
         block = named(plain)
 
         async def work(node: Node) -> None:
@@ -75,7 +75,7 @@ class BlockCluster:
         await self.cluster.nodes[by].run(lambda node: node.tables.write([row]))
 
     async def look(self, by: int, block: BlockHash) -> None:
-        """Have the resync worker of a node look at a block now."""
+        """Make a node's resync worker check a block now."""
 
         async def work(node: Node) -> None:
             await node.storage.blocks.store.queue_resync(block)
@@ -90,11 +90,11 @@ class BlockCluster:
         return self.node(number).storage.blocks.store.local_state(block)
 
     def holders(self, block: BlockHash) -> list[int]:
-        """Which of the nodes that are up have a file of it."""
+        """Return the running nodes that have a file for the block."""
         return [one.number for one in self.cluster.up() if self.has(one.number, block)]
 
     async def quiet(self) -> None:
-        """Until no block is on its way to a straggler."""
+        """Wait until no block is in flight to a straggler."""
         await self.cluster.until(
             lambda: all(
                 node.running is None or not node.running.storage.blocks.sender.stragglers.held
@@ -103,7 +103,7 @@ class BlockCluster:
         )
 
     def rot(self, number: int, block: BlockHash) -> None:
-        """Damage the file of a block on a node's disk."""
+        """Corrupt the file of a block on a node's disk."""
         files = self.cluster.nodes[number].files
         (path,) = (path for path in files.paths() if block.hex() in path)
         files.rot(path, 5)
@@ -119,7 +119,7 @@ async def block_cluster(
     bytes_per_second: float = float("inf"),
     seed: int = 0,
 ) -> AsyncIterator[BlockCluster]:
-    """Nodes that are up and connected; stopped at the end."""
+    """Yield a cluster whose nodes are running and connected, and stop them on exit."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, SimLoop)
     weather = Weather(delay=delay, jitter=0, bytes_per_second=bytes_per_second)

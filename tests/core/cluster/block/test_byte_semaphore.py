@@ -1,4 +1,4 @@
-"""Bytes that a kind of traffic may hold, and what a straggler may."""
+"""Tests of the byte limits for each kind of block traffic and for stragglers."""
 
 from __future__ import annotations
 

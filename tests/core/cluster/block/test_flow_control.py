@@ -1,4 +1,4 @@
-"""So many blocks go to a node at once as its line has shown that it carries."""
+"""Tests that the number of blocks in flight to a node follows the measured capacity of its link."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.sim.harness.loop import SimLoop
 
 
 async def most_at_once(sizes: list[int], mbps: float) -> int:
-    """Of the blocks of the last size, over a line of 200 ms."""
+    """Return the peak number of blocks of the last size in flight on a 200 ms link."""
     flight, line = SendWindow(), asyncio.Lock()
     flying: list[int] = []
 

@@ -1,4 +1,4 @@
-"""Blocks when the layout changes: they follow it, and are never fewer than a quorum on the way."""
+"""Tests that blocks move with the layout and stay on at least a quorum of nodes meanwhile."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ REFS = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
 
 
 async def sync_references(w: BlockCluster) -> None:
-    """What anti-entropy does: every reference to all who hold it now; and say so."""
+    """Emulate anti-entropy: copy every reference to its current replicas and report the sync."""
     rows: dict[bytes, bytes] = {}
     for one in w.cluster.up():
         for keys, values in w.node(one.number).tables.durable().scan(*REFS):
@@ -41,7 +41,7 @@ async def sync_references(w: BlockCluster) -> None:
 
 
 async def settle_layout(w: BlockCluster) -> None:
-    """Until one version is left everywhere."""
+    """Advance the layout change until every node has a single active version."""
     for _ in range(8):
         await w.cluster.spread_layout()
         await sync_references(w)
@@ -80,7 +80,7 @@ def test_blocks_follow_the_layout_and_are_never_too_few(seed: int) -> None:
 
 
 def test_a_block_is_found_after_more_changes_than_the_layout_remembers() -> None:
-    """It is big, the link is slow, and people change the layout again and again."""
+    """The block is large and the link is slow, so the layout changes many times before it moves."""
 
     async def scenario() -> None:
         async with block_cluster(1, 1, spare=1) as w:
@@ -97,7 +97,7 @@ def test_a_block_is_found_after_more_changes_than_the_layout_remembers() -> None
 
 
 def test_a_node_that_owned_blocks_for_a_moment_keeps_none() -> None:
-    """It gets a role and loses it before the first of the two layouts has settled."""
+    """The node gains a role and loses it again before the first layout change has finished."""
 
     async def scenario() -> None:
         async with block_cluster(4, 3, spare=1) as w:
@@ -120,7 +120,7 @@ def test_a_node_that_owned_blocks_for_a_moment_keeps_none() -> None:
 
 
 def unlisted(call: str, path: str) -> int:
-    """Folders of blocks can't be read."""
+    """Inject an I/O error whenever a block directory is listed."""
     is_folder = len(path.rpartition("/data/")[2]) == len("00/00")
     return errno.EIO if call == "names" and is_folder else 0
 

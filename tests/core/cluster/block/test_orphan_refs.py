@@ -1,4 +1,4 @@
-"""References that a crash in the middle of a write left, and those that only look like it."""
+"""Tests of block references orphaned by a crash during a write, and of those that only seem so."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SETTLED_SECONDS = 800
 
 @pytest.fixture(autouse=True)
 def short_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A day of simulated time takes long."""
+    """Shorten the lease on pending data, because simulating a whole day is slow."""
     for module in (block_service, orphan_refs):
         monkeypatch.setattr(module, "PENDING_LEASE_MS", LEASE_SECONDS * 1000)
 
@@ -43,14 +43,14 @@ def pending(w: BlockCluster, number: int, state: PendingState) -> Change:
 
 
 async def put(w: BlockCluster, rows: list[Change]) -> BlockHash:
-    """A block with the rows that got through before the writer died."""
+    """Store a block with only the rows that were written before the writer crashed."""
     block = named(A)
     await w.cluster.nodes[0].run(lambda node: node.storage.blocks.put(block, [A], rows))
     return block
 
 
 async def lose_page(w: BlockCluster) -> None:
-    """The page never reached its replicas."""
+    """Remove the block-list page, as if it had never reached its replicas."""
     key = page_row(BUCKET, data_id(1), end=len(A))
 
     async def lose(node: Node) -> None:
@@ -100,7 +100,7 @@ def test_a_reference_with_a_page_or_a_writer_stays(state: PendingState | None) -
 
 
 def test_a_page_that_only_others_have_counts() -> None:
-    """This owner of the block holds no metadata of the bucket's."""
+    """One replica of the block has none of the bucket's metadata, but must keep the block."""
 
     async def scenario() -> None:
         async with block_cluster() as w:

@@ -1,4 +1,4 @@
-"""Blocks on several nodes: what a put promises, whom a read asks, what slow and bad nodes do."""
+"""Tests of block replication: write guarantees, replica choice, and slow or faulty nodes."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_put_takes_one_round_trip_and_a_read_of_what_is_here_none() -> None:
 
 
 def test_a_node_without_room_is_asked_again() -> None:
-    """Where one is dead each of the others is needed: that it is busy must be no error."""
+    """With one node dead, both others are needed, so a busy node must not fail the write."""
 
     async def scenario() -> None:
         async with block_cluster() as w:
@@ -86,13 +86,14 @@ def kept_blocks() -> list[StoredBlock]:
 
 @pytest.mark.parametrize("trouble", ["given up", "cancelled", "failed"])
 def test_a_block_that_did_not_get_there_is_not_kept_in_memory(trouble: str) -> None:
-    """The errors of sends that failed refer to it in circles, which are found minutes later."""
+    """Errors of failed sends can hold the block in reference cycles, which the garbage collector
+    finds only minutes later."""
 
     async def scenario() -> None:
         async with block_cluster(delay=0.05) as w:
             gc.collect()
             gc.disable()
-            others = kept_blocks()  # of tests before this one
+            others = kept_blocks()  # left by earlier tests
             if trouble == "failed":
                 putting = asyncio.create_task(w.put(0, A, 1))
                 await asyncio.sleep(0.07)
@@ -120,7 +121,8 @@ def test_an_object_of_one_block_takes_two_round_trips_and_a_read_of_it_one() -> 
             bucket = Bucket(BUCKET, created_ms=0)
             row = Update(catalog_row(Table.BUCKET, BUCKET), bucket.encode())
             await w.cluster.nodes[0].run(lambda node: node.tables.write([row]))
-            await asyncio.sleep(5)  # who has just started does not know the settings of now
+            # a node that has just started does not know the current settings
+            await asyncio.sleep(5)
             start = w.loop.time()
             version = await w.cluster.nodes[0].run(
                 lambda node: node.objects.put(PutRequest(bucket, b"key", Bytes(A), (), None, None))
@@ -359,7 +361,8 @@ def test_a_reference_alone_counts_only_where_the_file_is() -> None:
 
 
 def test_a_reference_meets_a_deletion_and_is_kept_or_refused() -> None:
-    """Dedup while the last reference goes: acknowledged references have their file ever after."""
+    """Deduplication races with the removal of the last reference. An acknowledged reference must
+    keep its block file."""
 
     async def scenario(delay: float) -> bool:
         async with block_cluster(delay=0.002) as w:

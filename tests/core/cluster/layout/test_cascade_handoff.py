@@ -1,4 +1,4 @@
-"""Cascades at a node that has handed the rows of their bucket over to others."""
+"""Tests of cascades on a node that has handed off the rows of their bucket to other nodes."""
 
 from __future__ import annotations
 

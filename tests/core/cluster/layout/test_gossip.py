@@ -1,4 +1,4 @@
-"""Layouts reach every node; two that are applied at once become one."""
+"""Tests that layouts reach every node, and that two concurrent layouts resolve to one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.core.tables_on_disk import TablesOnDisk
 
 
 class Member:
-    """One node's layout, on a disk of its own."""
+    """The layout state of one node, on its own disk."""
 
     @classmethod
     async def open(cls, path: Path, number: int, street: Neighbourhood) -> Member:
@@ -47,7 +47,7 @@ class Member:
 
 
 class Street:
-    """Three nodes that know each other."""
+    """Three nodes that are connected to each other."""
 
     def __init__(self) -> None:
         self.hood = Neighbourhood()
@@ -122,7 +122,7 @@ async def test_two_who_apply_at_once_get_one_layout(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("at_once", [False, True])
 async def test_two_who_remove_each_other_get_one_layout(tmp_path: Path, at_once: bool) -> None:
-    """No node stays in both proposals, and neither proposer has heard of the other's."""
+    """The two proposals have no node in common, and neither proposer knows of the other's."""
     street = await Street.open(tmp_path)
     await street.stage_all()
     await street.members[0].layout.apply(1)

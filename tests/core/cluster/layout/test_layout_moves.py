@@ -1,4 +1,4 @@
-"""Rows move with the layout, and whatever was acknowledged is read all the time."""
+"""Tests that rows move with the layout, and that acknowledged writes stay readable throughout."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ PARTITIONS: Final = (7, 8, 100, 255)
 
 
 class Clients:
-    """Write and read keys of one object each through random nodes, and remember what they may
-    rely on."""
+    """Clients that write and read object keys through random nodes, and record which writes were
+    acknowledged."""
 
     def __init__(self, w: Syncing, nodes: list[int], seed: int) -> None:
         self.w = w
         self.nodes = nodes
         self.at = 0
         self.written: dict[tuple[int, str], bytes] = {}
-        """The newest row of each key that was acknowledged."""
+        """Newest acknowledged row of each key."""
         self.failed = 0
         self._random = random.Random(seed)
 
@@ -73,7 +73,7 @@ class Clients:
 
     @contextlib.asynccontextmanager
     async def busy(self) -> AsyncIterator[None]:
-        await asyncio.sleep(1)  # until all have greeted each other
+        await asyncio.sleep(1)  # wait until all nodes have exchanged hellos
         task = asyncio.create_task(self.work())
         try:
             yield
@@ -93,7 +93,7 @@ class Clients:
 
 
 def owned(w: Syncing, node: int) -> list[bytes]:
-    """The rows there that not every node holds."""
+    """Return the keys of the node's partitioned rows, which excludes the catalog."""
     return [key for key in w.rows(node) if key[0] >= Table.OBJECT]
 
 
@@ -226,7 +226,8 @@ def test_a_node_that_alone_has_a_write_gives_it_to_the_holders_before_it_drops_i
 
 
 def test_a_question_that_comes_after_the_rows_have_moved_is_asked_again() -> None:
-    """It was on its way for so long that all others read elsewhere, and the rows are gone here."""
+    """A read is retried if it arrives after the other nodes have switched to the new replicas and
+    the old replica has dropped the rows."""
 
     async def main() -> None:
         async with Replicas(6, copies=3, holding=3) as w:

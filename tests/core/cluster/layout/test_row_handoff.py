@@ -1,4 +1,4 @@
-"""A node that a layout takes its partitions from keeps their rows until those are elsewhere."""
+"""Tests that a node that loses partitions keeps their rows until the new replicas have them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PLACES = (7, 8, 100, 255)
 
 
 def owned(w: Syncing, node: int) -> dict[bytes, bytes]:
-    """The rows there that not every node holds."""
+    """Return the node's partitioned rows, which excludes the catalog."""
     return {key: value for key, value in w.rows(node).items() if key[0] >= Table.OBJECT}
 
 
@@ -48,7 +48,7 @@ def test_i25_rows_are_dropped_only_once_the_new_owners_hold_the_same_bytes() -> 
 
 
 def test_a_living_owner_hands_its_rows_over_though_the_layout_was_forced() -> None:
-    """Who was said to be dead, with `allow_missing_data`, comes back when all else is done."""
+    """A node that was declared dead with `allow_missing_data` returns after the layout change."""
 
     async def main() -> None:
         async with Syncing(2, copies=1, holding=1) as w:

@@ -1,4 +1,4 @@
-"""This node's copy of the layout: edits are durable, `--single-node` is careful."""
+"""Tests of a node's copy of the layout: durable edits and the safety checks of `--single-node`."""
 
 from __future__ import annotations
 

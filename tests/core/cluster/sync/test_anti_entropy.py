@@ -1,4 +1,4 @@
-"""Replicas that missed something come to hold the same bytes, by bounded messages."""
+"""Tests that replicas that missed writes converge to the same bytes, using bounded messages."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ def bucket(partition: int) -> BucketId:
 def version(
     key: str, at: int, *, where: int = 7, kind: VersionKind = VersionKind.INLINE
 ) -> list[Update]:
-    """An object of that key written at a time, with its bytes; DELETE_MARKER: its deletion."""
+    """Return the rows of an object version written at time `at`, including its inline data.
+
+    With `kind` DELETE_MARKER, return the row that deletes the key.
+    """
     stamp = VersionTimestamp(NOW_US + at, 0, ident(at))
     size = 3 if kind is VersionKind.INLINE else 0
     made = ObjectVersion(stamp, kind, 0, size=size, etag=bytes(16), supersedes=Supersedes.ALL)

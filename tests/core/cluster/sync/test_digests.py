@@ -1,4 +1,4 @@
-"""A node's digests always are those of the rows that its readers see."""
+"""Tests that a node's digests always match the rows that its readers see."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def plain(store: MetadataStore, place: Shard = PLACE) -> bytes:
 
 
 async def churn(store: MetadataStore, rng: random.Random, writes: int) -> None:
-    """Rows written, overwritten, deleted, many in one batch and one several times in it."""
+    """Write, overwrite and delete random rows in batches, repeating one key in each batch."""
     for _ in range(writes):
         keys = [
             key(rng.choice([Table.OBJECT, Table.PAGE, Table.COUNTER]), rng.randrange(300))

@@ -1,4 +1,4 @@
-"""A node that has lost rows is asked nothing before it has them again, and spreads nothing old."""
+"""Tests that a node that lost rows serves no reads until it recovers, and spreads no stale rows."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all(
 
 
 def test_an_emptied_node_that_was_alone_waits_for_the_word_of_who_comes() -> None:
-    """Long enough to answer on its own: as the last one of two would."""
+    """The node is isolated long enough to serve reads by itself, as the survivor of two would."""
 
     async def main() -> None:
         async with Syncing(3) as w:
@@ -76,7 +76,7 @@ def test_an_emptied_node_that_was_alone_waits_for_the_word_of_who_comes() -> Non
             await written(w, version("k", 1))
             await w.stop(2)
             w.cut(2)
-            await asyncio.sleep(1)  # until what was on its way to it is gone
+            await asyncio.sleep(1)  # wait until no calls to it are in flight
             await w.start(2, SimFiles())
             await asyncio.sleep(20)
             assert (await w[2].rows.read(ReadOp.PREFIX, PREFIX)).rows == {}
@@ -92,7 +92,7 @@ def test_an_emptied_node_that_was_alone_waits_for_the_word_of_who_comes() -> Non
 def test_a_peer_that_hangs_keeps_nobody_from_what_another_says(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Both wait for the answer of the one that hangs when they meet."""
+    """When the two nodes connect, both are still waiting for a response from the hung peer."""
 
     async def main() -> None:
         async with Syncing(3) as w:
@@ -141,7 +141,7 @@ def test_a_recovery_goes_on_after_a_restart() -> None:
 
 
 def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -> None:
-    """The deletion was forgotten meanwhile: nothing is left that says so."""
+    """The tombstone was collected in the meantime, so no record of the deletion remains."""
 
     async def main() -> None:
         async with Syncing(3) as w:
@@ -170,7 +170,7 @@ def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -
 
 
 def test_a_disk_that_lied_for_a_few_seconds_is_found_out() -> None:
-    """It said that rows were durable which a power cut has taken."""
+    """The disk reported rows as durable that a power cut then lost."""
 
     async def main() -> None:
         async with Syncing(3) as w:
@@ -211,7 +211,7 @@ def test_a_node_that_missed_the_end_of_tombstones_recovers() -> None:
 
 
 def test_rows_that_only_a_restored_node_has_stay_where_no_other_is_whole() -> None:
-    """All nodes were restored from states of different age."""
+    """All nodes were restored from backups of different ages."""
 
     async def main() -> None:
         async with Syncing(2) as w:
@@ -253,7 +253,8 @@ def test_a_write_that_meets_a_recovering_node_is_not_on_time_there() -> None:
 
 
 def test_a_recovering_node_does_not_say_that_a_version_was_given_up() -> None:
-    """It may have lost what says that it was not, and a reader would take the version for void."""
+    """The node may have lost the row that shows that the version was committed, and a reader would
+    then treat the version as aborted."""
 
     async def main() -> None:
         async with Syncing(3) as w:

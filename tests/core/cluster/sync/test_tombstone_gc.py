@@ -1,4 +1,6 @@
-"""Tombstones are forgotten when all owners hold them, and whatever they removed stays away."""
+"""Tests that tombstones are collected once all replicas have them, and deleted rows stay
+deleted.
+"""
 
 from __future__ import annotations
 

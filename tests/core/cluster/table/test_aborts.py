@@ -1,4 +1,4 @@
-"""Completions, aborts and what they remove, where replicas know different things."""
+"""Tests of completions, aborts and the rows that they remove, when replicas have diverged."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from tests.core.cluster.rows import (
 
 
 def multipart(number: int, key: bytes = KEY) -> list[Update]:
-    """A completion as it comes to a replica."""
+    """Return the rows that a replica receives when a multipart upload is completed."""
     made = version(number, kind=VersionKind.MULTIPART, key=key)
     done = CompletionResult(b"e", 1, b"d", None, 1, stamp(number))
     upload = Upload(UploadState.COMPLETED, 1, "GK", completed=done)
@@ -79,7 +79,7 @@ async def test_a_completion_that_one_replica_took_beside_an_abort_is_not_seen() 
 
 @simulated
 async def test_a_reader_does_not_take_a_void_version_for_one_that_it_repaired() -> None:
-    """Between its questions and its repairs the others came to know what it has met, as void."""
+    """Between the read and its read repair, the other replicas stored the version as aborted."""
     async with Replicas(3) as w:
         await w.members[0].plant(*multipart(2))
         for other in (1, 2):
@@ -95,7 +95,7 @@ async def test_a_reader_does_not_take_a_void_version_for_one_that_it_repaired() 
 
 @simulated
 async def test_what_can_not_be_told_is_not_answered() -> None:
-    """One replica completed the upload, one fenced it, the third is away."""
+    """One replica completed the upload, one fenced it, and the third is unreachable."""
     async with Replicas(3) as w:
         await w.members[0].plant(*multipart(2))
         await w.members[1].plant(aborted(2, UploadState.FENCED))
@@ -109,7 +109,8 @@ async def test_what_can_not_be_told_is_not_answered() -> None:
 @pytest.mark.parametrize("by_ballot", [False, True])
 @simulated
 async def test_one_that_knows_what_was_given_up_for_good_speaks_for_all(by_ballot: bool) -> None:
-    """A quorum had refused it before: the one that is away need not be asked."""
+    """A final abort implies that a quorum fenced the upload, so the unreachable replica is not
+    needed."""
     async with Replicas(3) as w:
         await w[0].write(small(1))
         await asyncio.sleep(1)
@@ -146,7 +147,8 @@ async def test_what_a_version_with_blocks_removes_stays_until_that_is_sure() -> 
 @pytest.mark.parametrize("end", [UploadState.FENCED, UploadState.REMOVED])
 @simulated
 async def test_a_void_version_takes_no_acknowledged_one_of_its_kind_away(end: UploadState) -> None:
-    """Who took it holds the acknowledged version with only one other, who is asked last."""
+    """The replica that stored the aborted version shares the acknowledged version with only one
+    other replica, which is queried last."""
     async with Replicas(3) as w:
         w.round_trips = {(0, 1): 1.0, (1, 2): 1.0}
         await w[0].write(multipart(1))
@@ -180,7 +182,7 @@ async def test_versions_with_blocks_on_each_other_go_once_the_newest_is_sure() -
 async def accepted(
     w: Replicas, rows: list[Update], *nodes: int, conditions: Sequence[Precondition] = ()
 ) -> None:
-    """As a proposer that dies after some have accepted."""
+    """Have `nodes` accept a proposal, as if the proposer crashed before completing it."""
     version, *riders = rows
     proposed = decoded([(version.key, version.value)])[0]._replace(order_final=True).encode()
     sent = [version.key[-TIMESTAMP_BYTES:], [[version.key, proposed], *map(list, riders)], []]
@@ -192,7 +194,8 @@ async def accepted(
 
 
 def given_up(number: int, rule: PreconditionKind) -> tuple[Update, Precondition]:
-    """What says that data, an upload or a part of it is given up, unless it became a version."""
+    """Return a fence for data, an upload or a part, and the precondition that it has not become a
+    version."""
     if rule is PreconditionKind.NOT_COMPLETED:
         fence = aborted(number, UploadState.FENCED)
         return fence, Precondition(rule, fence.key)
@@ -227,7 +230,7 @@ async def test_what_a_ballot_may_have_chosen_is_not_given_up(rule: PreconditionK
 async def test_nor_because_another_replica_tells_that_it_gave_it_up(
     rule: PreconditionKind, flags: WriteFlags
 ) -> None:
-    """Else that one's fence and this one's would void together what was acknowledged."""
+    """Otherwise the two replicas' fences together would abort an acknowledged write."""
     async with Replicas(3) as w:
         made = (
             multipart(2)
@@ -271,7 +274,7 @@ def part(number: int, at: int) -> Update:
 
 
 async def part_numbers(w: Replicas, reader: int) -> list[bytes]:
-    """Data of the parts, as a completion would take them."""
+    """Return the data ids of the parts that a completion would use."""
     prefix = parts_prefix(BUCKET, ident(2))
     found: dict[bytes, bytes] = {}
     async for keys, values in w[reader].scan(prefix, after_prefix(prefix)):
@@ -288,7 +291,7 @@ async def eat(w: Replicas) -> None:
 
 
 def data_of(at: int) -> tuple[Update, Update]:
-    """A page of a part's data; what says that this is given up."""
+    """Return a block-list page of a part's data, and the row that aborts that data."""
     pending = Pending(PendingState.REMOVED, 1, node_id(0), b"b").encode()
     page = Update(page_row(BUCKET, DataId(ident(at)), end=1), encode_page([]))
     return page, Update(pending_row(BUCKET, DataId(ident(at))), pending)
@@ -296,7 +299,8 @@ def data_of(at: int) -> tuple[Update, Update]:
 
 @simulated
 async def test_a_part_that_turns_out_void_takes_no_acknowledged_one_away() -> None:
-    """Who took it holds the acknowledged part with only one other, who is asked last."""
+    """The replica that stored the aborted part shares the acknowledged part with only one other
+    replica, which is queried last."""
     async with Replicas(3) as w:
         w.round_trips = {(0, 1): 1.0, (1, 2): 1.0}
         old, new = part(1, 50), part(1, 60)
@@ -334,8 +338,10 @@ async def test_a_replaced_part_goes_with_its_data_once_the_newer_is_at_a_quorum(
 @pytest.mark.parametrize("holders", [(0, 1), (1, 2), (0,), (0, 1, 2)])
 @simulated
 async def test_whoever_finishes_a_proposal_asks_for_its_conditions(holders: tuple[int]) -> None:
-    """Its conditions hold no more at `holders`: it is not chosen where a quorum of those had not
-    accepted it before."""
+    """The proposal's preconditions no longer hold on `holders`.
+
+    It must not be chosen if the holders that had not yet accepted it form a quorum.
+    """
     async with Replicas(3) as w:
         old, new = part(1, 50), part(1, 60)
         for member in w.members:
@@ -376,7 +382,10 @@ async def test_what_was_chosen_comes_to_a_replica_that_gave_it_up_alone() -> Non
 
 @simulated
 async def test_what_is_being_given_up_refuses_no_conditional_write() -> None:
-    """Neither while it can still turn out void, nor where a replica has not heard that it is."""
+    """A version that is being aborted must not fail a conditional write.
+
+    This holds both while the abort is undecided and when a replica has not learned of it.
+    """
     async with Replicas(3) as w:
         stale = version(2, kind=VersionKind.BLOCKS)
         fence, _ = given_up(2, PreconditionKind.NOT_DONE)

@@ -1,4 +1,4 @@
-"""Reads and writes of tables count under Garage's names; the answers are those of the tables."""
+"""Tests that table reads and writes are counted under Garage's names, with unchanged results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A read that has asked one node more than it needs, and is answered by all at nearly one time."""
+"""Tests of hedged reads, in which an extra replica is queried and all respond almost at once."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from tests.sim.harness.loop import run
 
 @pytest.mark.parametrize("turns", range(5))
 def test_an_answer_behind_the_quorum_does_not_disturb_the_repair(turns: int) -> None:
-    """It was not joined with the others, so its node must not pass for one that lacks nothing."""
+    """The late response was not merged with the others, so its replica must not count as up to
+    date."""
 
     async def read() -> None:
         async with Replicas(3) as w:
@@ -37,7 +38,7 @@ def test_an_answer_behind_the_quorum_does_not_disturb_the_repair(turns: int) -> 
 
 
 def test_who_gets_its_rows_back_costs_a_round_trip_only_now_and_then() -> None:
-    """Though it is the nearest, and takes writes all the while."""
+    """The recovering replica is the nearest one, and it keeps accepting writes throughout."""
 
     async def scenario() -> None:
         async with Replicas(3) as w:

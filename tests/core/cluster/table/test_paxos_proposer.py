@@ -1,4 +1,4 @@
-"""Who is heard before a register counts as settled."""
+"""Tests of which replicas must respond before a register counts as settled."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.core.cluster.table.test_paxos_registers import PREFIX, current, leave
 
 
 def slow_to_promise(w: Replicas, number: int) -> None:
-    """Its disk writes slowly: the others are a quorum before it has promised anything."""
+    """Delay a node's promises as a slow disk would, so that the others form a quorum first."""
     handlers = w.members[number].endpoints.handlers
     prepare = handlers[PREPARE]
 
@@ -29,7 +29,7 @@ def test_a_reader_hears_the_replica_that_told_it_of_something_undecided() -> Non
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, 2)
         slow_to_promise(w, 2)
-        w.round_trips[0, 2] = ROUND_TRIP / 2  # so it is asked, and not the third one
+        w.round_trips[0, 2] = ROUND_TRIP / 2  # so that node 2 is queried instead of node 1
         assert await current(w, 0) == 7
 
     run_on(test)

@@ -1,4 +1,4 @@
-"""Registers decided by real replicas: one winner, two round trips, whoever is slow or gone."""
+"""Tests of Paxos on real replicas: one winner in two round trips, despite slow or dead nodes."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ def accepted_at(w: Replicas, number: int) -> tuple[Ballot, Proposal]:
 
 
 async def leave_undecided(w: Replicas, number: int, *nodes: int) -> None:
-    """As a proposer that dies after some have accepted."""
+    """Have `nodes` accept a proposal, as if the proposer crashed before completing it."""
     ballot, proposal = accepted_at(w, number)
     sent = [proposal.name, [list(row) for row in proposal.rows], []]
     payload = [1, PREFIX, list(ballot), sent, [], [], []]
@@ -445,12 +445,12 @@ def test_a_replica_without_memory_recalls_before_it_votes() -> None:
 def test_of_two_replicas_the_one_without_memory_takes_over_what_the_other_knows(
     acceptors: tuple[int, ...],
 ) -> None:
-    """It can't be settled: that would take the promise of the one that may not make any yet. What
-    both had accepted is chosen, and stands."""
+    """The register cannot be settled, because that needs a promise from the recovering replica,
+    which may not vote yet. A proposal that both had accepted is chosen and must survive."""
 
     async def test(w: Replicas) -> None:
         await leave_undecided(w, 7, *acceptors)
-        await w.members[1].plant(Update(ballot_row(PREFIX), b""))  # it has forgotten
+        await w.members[1].plant(Update(ballot_row(PREFIX), b""))  # erase its acceptor state
         w[1].rows.can_serve = lambda key: False
         with pytest.raises(QuorumNotReached):
             await w[0].registers.settle(PREFIX)

@@ -1,4 +1,4 @@
-"""What comes along with the versions of an object, and how long it is kept."""
+"""Tests of which rows are prefetched with an object's versions, and how long they are cached."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Listings with a delimiter over real replicas: one question a page, and nothing missed."""
+"""Tests of delimited listings on real replicas: one request per page, and no missing entries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rows at quorums: what is acknowledged is read, by few messages, whoever is slow or gone."""
+"""Tests that acknowledged rows are readable with few messages, despite slow or dead nodes."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def listed(tables: TableCoordinator, table: Table = Table.OBJECT) -> dict[
     return rows
 
 
-# --- what it costs
+# --- cost
 
 
 @simulated
@@ -110,7 +110,7 @@ async def test_rows_of_several_partitions_are_written_at_once() -> None:
             assert [m.holds(row.key) for m in w.members] == [row.value] * 3
 
 
-# --- who is slow, or gone
+# --- slow and dead nodes
 
 
 @pytest.mark.parametrize(("copies", "lost"), [(1, 0), (2, 0), (3, 1), (5, 2)])
@@ -139,7 +139,7 @@ async def test_a_frozen_node_delays_a_write_not_at_all_and_a_read_by_the_hedge_o
         assert put.round_trips == 1.0
         with w.taken() as first:
             assert await w[0].versions(PREFIX) == [tuple(version(2))]
-        assert first.round_trips == 2.0  # twice the usual half round trip, then another node
+        assert first.round_trips == 2.0  # twice its usual 0.5 round trips, then another node
         with w.taken() as then:
             assert await w[0].versions(PREFIX) == [tuple(version(2))]
         assert then.round_trips == 1.0
@@ -206,7 +206,7 @@ async def test_a_full_disk_stops_no_write_while_two_have_room() -> None:
             await w[0].write(small(2))
 
 
-# --- repair
+# --- read repair
 
 
 @simulated
@@ -248,8 +248,8 @@ async def test_a_removal_known_to_one_replica_of_the_quorum_counts() -> None:
 
 @simulated
 async def test_versions_that_lie_deeper_at_one_replica_are_not_missed() -> None:
-    """The newest version is removed, which one replica alone knows; below it are some that only
-    the other has."""
+    """Only one replica knows that the newest version is removed, and only the other has some of the
+    older versions."""
     keep = Supersedes.NONE
     rows = [version(number, floor=keep, kind=VersionKind.BLOCKS) for number in range(30)]
     gone = [removed(row) for row in rows[20:]]
@@ -291,8 +291,11 @@ async def test_part_lists_come_with_the_version_that_a_read_repairs() -> None:
 def test_ranges_are_what_the_replicas_hold_together(
     rows: list[tuple[int, set[int], bool]], page: int, away: int | None
 ) -> None:
-    """Rows spread over replicas in any way, read in small pages: each is there that a replica of
-    the quorum holds, in order, unless one of them knows that it is gone."""
+    """Rows are distributed arbitrarily over the replicas and read in small pages.
+
+    The scan returns, in order, every row that a replica of the quorum has, unless one of them has
+    its tombstone.
+    """
 
     async def main() -> None:
         async with Replicas(3) as w:
@@ -338,7 +341,7 @@ async def test_a_thousand_rows_are_one_page() -> None:
         assert (cost.round_trips, len(cost.calls)) == (1.0, 1)
 
 
-# --- checks and lateness
+# --- preconditions and late writes
 
 
 @simulated
@@ -363,7 +366,7 @@ async def test_a_check_that_a_quorum_refuses_fails_the_write() -> None:
 async def test_a_write_that_is_late_at_too_many_replicas_says_so() -> None:
     async with Replicas(3) as w:
         await w.members[1].plant(*small(9))
-        await w[0].write(small(5))  # late at one
+        await w[0].write(small(5))  # late on one replica
         await w.members[2].plant(*small(9))
         with pytest.raises(WrittenLate) as late:
             await w[0].write(small(6))
@@ -385,13 +388,13 @@ async def test_a_late_write_waits_for_a_silent_replica_no_longer_than_it_usually
         assert 0.2 <= cost.seconds < 0.3
         for number, seconds in ((7, 0.09), (8, 0.15)):
             asyncio.get_running_loop().call_later(seconds, w.thaw, 2)
-            await w[0].write(small(number))  # on time at two, after all
+            await w[0].write(small(number))  # on time on two replicas after all
             w.freeze(2)
 
 
 @simulated
 async def test_a_write_that_a_reader_brought_in_time_stands_however_slow_it_was() -> None:
-    """Its own message comes to the reader's node after what replaced it."""
+    """The writer's own message reaches the reader's node after the write that replaced it."""
     async with Replicas(3) as w:
         w.freeze(2)
         w.round_trips[0, 1] = 1.0
@@ -427,7 +430,7 @@ async def test_a_counter_is_the_highest_of_its_owners() -> None:
         assert counted is not None and Counters.decode(counted).objects == 2
 
 
-# --- modes and layouts
+# --- consistency modes and layouts
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Settings that every node reads by itself: never stale, at the price of few messages."""
+"""Tests that settings read locally under a lease are never stale and cost few messages."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ GRANT_SECONDS = GRANT_US / 1_000_000
 
 
 class Office:
-    """The verbs at one node."""
+    """The bucket and access key operations of one node."""
 
     def __init__(self, w: Replicas, number: int, directory: CatalogCache) -> None:
         tables, clock, entropy = w[number], w.members[number].clock, w.members[number].entropy
@@ -61,7 +61,11 @@ def play(
     mode: Consistency = Consistency.CONSISTENT,
     holding: int | None = None,
 ) -> None:
-    """`keep`: every node renews its lease, and did so long enough that all is quiet."""
+    """Run `scene` on a set of replicas.
+
+    With `keep`, every node renews its lease, and the scene starts once the leases are in a steady
+    state.
+    """
 
     async def main() -> None:
         async with Replicas(nodes, holding, mode, holding) as w:
@@ -77,7 +81,7 @@ def play(
 
 
 async def opened(one: Office) -> tuple[BucketId, str]:
-    """A bucket, and a key that may read it."""
+    """Create a bucket and an access key that may read it."""
     bucket, key = await one.buckets.create(global_alias="photos"), await one.keys.create("phone")
     await one.buckets.allow(bucket, key.id, Permission.READ)
     return bucket, key.id
@@ -331,7 +335,8 @@ def test_who_may_have_lost_settings_counts_for_nobody() -> None:
 
 
 def test_a_layout_that_moves_on_while_all_settings_are_fetched_is_caught_up_with() -> None:
-    """The lease was granted by the layout before, and the rows are refused by the one after."""
+    """The lease was granted under the old layout, and the row reads are rejected under the new
+    one."""
 
     async def scene(w: Replicas, offices: list[Office]) -> None:
         ask = w[0].settings._quorum.read_responses
@@ -431,7 +436,7 @@ def test_who_does_not_say_what_he_has_granted_is_waited_for() -> None:
 
 
 def test_a_node_without_a_role_knows_at_once_what_was_made_on_it() -> None:
-    """Its rows are no part of any quorum, but a command that made a key shows it."""
+    """The node's rows count in no quorum, but a command that creates a key also displays it."""
 
     async def scene(w: Replicas, offices: list[Office]) -> None:
         spare = offices[3]

@@ -1,4 +1,4 @@
-"""Admin tokens in a cluster: made at one node, they open all; deleted at one, they open none."""
+"""Tests that creating or deleting an admin token on one node takes effect on all nodes."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ T = TypeVar("T")
 
 
 class AtOnce(PasswordHasher):
-    """Hashes without a thread, which virtual time would not wait for."""
+    """A hasher that runs inline, because virtual time would not wait for a thread."""
 
     async def _run_queued(self, work: Callable[[], T]) -> T:
         return work()
 
 
 async def opens(tokens: AdminTokens, text: str) -> bool:
-    """As the door asks."""
+    """Return whether the token is accepted, checking it as the Admin API does."""
     await tokens.ensure_fresh()
     await tokens.fetch_if_unknown(text)
     return await tokens.verify(text) is not None

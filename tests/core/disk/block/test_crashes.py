@@ -1,4 +1,4 @@
-"""The power cut at every moment of puts, deletions and moves: what was acknowledged stays."""
+"""Tests that acknowledged blocks survive a power failure during puts, deletes and moves."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(seed: int) -> None
 
 
 async def _goes_on_after(seed: int) -> int:
-    """A node that comes back from a crash is a whole node: it runs the rest of its script."""
+    """Check that a node that restarts after a crash can run the whole workload without errors."""
     world = World.new(seed)
     await world.script()
     chance = random.Random(seed)
@@ -59,7 +59,7 @@ def test_a_crashed_node_goes_on() -> None:
 @pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC])
 @pytest.mark.parametrize("forever", [False, True])
 def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> None:
-    """Each call in turn fails, once or from then on; then all that was not synced is lost."""
+    """Each call in turn fails, once or permanently, and then all unsynced data is lost."""
 
     async def one(nth: int) -> tuple[int, int]:
         world = World.new(nth)
@@ -84,7 +84,7 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         tried += 1
         nth += 5 if forever else 2
     assert tried > 50
-    # The others fail calls whose answer is found elsewhere too.
+    # In the other runs, the result of the failed call was also available another way.
     assert refused > tried // 2
 
 
@@ -130,7 +130,7 @@ def test_a_directory_whose_sync_failed_takes_no_more_blocks() -> None:
         await world.put(CONTENTS[0])
         world.files.fail_if(None)
         await world.put(CONTENTS[1])
-        # Also not the block whose file is there: its name may not be durable.
+        # A block whose file exists is also rejected, because its name may not be durable.
         await world.put(CONTENTS[0])
         assert world.refused == 3
         assert await store.get(named(CONTENTS[0])) == CONTENTS[0]

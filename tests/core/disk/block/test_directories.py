@@ -1,4 +1,4 @@
-"""Data directories opened, made and refused on a real file system."""
+"""Tests for opening, creating and rejecting data directories on a real file system."""
 
 from __future__ import annotations
 

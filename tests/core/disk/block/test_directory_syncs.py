@@ -1,4 +1,4 @@
-"""Directory syncs share rounds, fail each for itself, and survive a waiter's going."""
+"""Tests that directory syncs are batched, fail independently, and survive a cancelled waiter."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.sim.harness.loop import run
 
 
 class Counted(SimFiles):
-    """Counts the syncs of each directory; /bad fails."""
+    """Records each directory sync. Syncing /bad fails."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ def test_what_comes_during_a_round_shares_the_next() -> None:
             syncs.sync(["/c", "/d"]),
             syncs.sync([]),
         )
-        # Whoever came first began the first round; all the others are in the second.
+        # The first caller starts the first round. All other callers share the second.
         assert len(files.synced) <= 2 + 4
         assert set(files.synced) == {"/a", "/b", "/c", "/d"}
         await syncs.sync(["/a"])
@@ -85,7 +85,7 @@ def test_a_cancelled_waiter_stops_nobody_else() -> None:
         one = asyncio.create_task(syncs.sync(["/a"]))
         two = asyncio.create_task(syncs.sync(["/b"]))
         three = asyncio.create_task(syncs.sync(["/c"]))
-        await asyncio.sleep(1e-7)  # all wait now, and the first round has not begun
+        await asyncio.sleep(1e-7)  # all three are now waiting, and the first round has not started
         one.cancel()
         two.cancel()
         await three

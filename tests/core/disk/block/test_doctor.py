@@ -1,4 +1,4 @@
-"""The doctor on data directories that a power cut or rotten bits have left."""
+"""Tests for the doctor on data directories after a power failure or bit rot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The block store on a real file system."""
+"""Tests for the block store on a real file system."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def test_a_block_is_read_back_whole_and_in_ranges(tmp_path: Path) -> None:
 
 
 async def test_threads_of_its_own(tmp_path: Path) -> None:
-    """As a node runs it: real threads, many blocks at once, and a close that waits."""
+    """The store works as in a node: real threads, concurrent blocks, and a close that waits."""
     blocks = await BlockFiles.open(
         LocalFiles(), [DataDirectory(f"{tmp_path}/d")], MemoryState(), SeededEntropy()
     )
@@ -161,7 +161,7 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
 
 
 async def test_a_put_over_a_rotten_file_replaces_it(tmp_path: Path) -> None:
-    """A put is acknowledged for what can be read, not for a name that is there."""
+    """A put is acknowledged only if the block is readable, not merely because its file exists."""
     blocks = await open_blocks(tmp_path, MemoryState())
     block = await put(blocks, A)
     find(tmp_path, block.hex()).write_bytes(A[:-1])
@@ -282,11 +282,11 @@ async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     (aside,) = await copies(blocks)
     assert aside.name.corrupted
     assert await blocks.check(aside) is FileCheckResult.QUARANTINED
-    # The bytes were good all along (the memory or the cable was not): taken back.
+    # The file was intact all along (the RAM or a cable was at fault), so it is restored.
     path.with_name(path.name + ".corrupted").write_bytes(A)
     assert await blocks.check(aside) is FileCheckResult.HEALED
     assert await blocks.get(block) == A
-    # Healed by a new copy: what was set aside is needless.
+    # A new copy has repaired the block, so the quarantined file is no longer needed.
     path.with_name(path.name + ".corrupted").write_bytes(b"rot")
     assert await blocks.check(aside) is FileCheckResult.HEALED
     assert files_of(tmp_path) == {block.hex(): A}

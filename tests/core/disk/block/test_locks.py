@@ -1,4 +1,4 @@
-"""Locks and leases of blocks."""
+"""Tests for block locks and leases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Small blocks in memory: within the bound, the last ones read, and none whose file is gone."""
+"""Tests that the small-block cache is bounded, keeps recent reads, and drops deleted blocks."""
 
 from __future__ import annotations
 

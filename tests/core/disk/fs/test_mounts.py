@@ -1,4 +1,4 @@
-"""What /proc/self/mountinfo tells of the disks."""
+"""Tests for parsing the mounted disks from /proc/self/mountinfo."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_each_disk_is_there_once() -> None:
 
 
 def test_a_disk_that_is_writable_somewhere_is_no_read_only_disk() -> None:
-    """As systemd's ProtectSystem=strict shows it to a service."""
+    """This is how a service sees its disk under systemd's ProtectSystem=strict."""
     assert parse_mounts(SHUT_IN) == [
         Mount("/", "ext4", "vda", False),
         Mount("/media/old", "ext4", "sdc", True),

@@ -1,4 +1,4 @@
-"""A small metadata store on a simulated disk, for the tests of the engine."""
+"""A small metadata store on a simulated disk, for tests of the LSM engine."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.sim.harness.loop import SimClock, SimEntropy
 
 DIRECTORY = "/var/meta"
 SUFFIXED = 0x10
-"""A table whose bloom filters leave out four bytes."""
+"""A table whose bloom filters ignore the last four bytes of each key."""
 
 SMALL = MetadataOptions(
     suffix_bytes={SUFFIXED: 4},
@@ -22,7 +22,7 @@ SMALL = MetadataOptions(
     block_cache_bytes=20_000,
     index_cache_bytes=5_000,
 )
-"""So small that a few dozen rows flush, merge, cut runs into segments and recycle log files."""
+"""Limits so small that a few dozen rows cause flushes, compactions, run splits and WAL reuse."""
 
 Model = dict[bytes, bytes]
 Rows = list[tuple[bytes, bytes | None]]
@@ -35,7 +35,7 @@ async def open_store(
 
 
 def everything(store: MetadataStore, *, latest: bool = False) -> Model:
-    """All rows by a scan; also checks that it ascends."""
+    """Return all rows from a full scan, and assert that the keys ascend."""
     keys: list[bytes] = []
     values: list[bytes] = []
     for some_keys, some_values in store.scan(b"", b"\xff" * 40, latest=latest):
@@ -59,7 +59,7 @@ def drop(model: Model, start: bytes, end: bytes) -> None:
 
 
 def check_reads(store: MetadataStore, model: Model, absent: Iterable[bytes] = ()) -> None:
-    """Every way to read agrees with the model."""
+    """Assert that every read method agrees with the model."""
     assert everything(store) == model
     for key, value in model.items():
         assert store.get(key) == value

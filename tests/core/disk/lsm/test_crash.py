@@ -1,9 +1,8 @@
-"""The power is cut after every single operation of a run, in several ways each.
+"""Simulates a power failure after every operation of a workload, in several variants each.
 
-What must hold of every state: the store opens; every acknowledged record is there; what else is
-there is a whole number of further records, in order (no record without those before it); it can
-be written to and opened once more. The run flushes, merges, recycles log files, drops ranges,
-takes snapshots and restores one.
+In every crash state, the store must open and contain every acknowledged record. Any further records
+must be complete and in order, with no gaps. The store must then accept writes and open again. The
+workload flushes, compacts, recycles WAL files, drops ranges, takes snapshots and restores one.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ def random_rows(chance: random.Random) -> Rows:
 
 
 async def workload(files: SimFiles, chance: random.Random, steps: list[Step], count: int) -> None:
-    """Write `count` records, some together; marks the number of records acknowledged."""
+    """Write `count` records, some concurrently, and mark how many have been acknowledged."""
     store = await open_store(files)
     acknowledged = 0
     waiting: list[asyncio.Future[None]] = []
@@ -77,7 +76,7 @@ async def workload(files: SimFiles, chance: random.Random, steps: list[Step], co
 
 
 def histories(steps: list[Step]) -> list[Model]:
-    """The model after 0, 1, 2, ... steps."""
+    """Return the state of the model after 0, 1, 2, ... steps."""
     model: Model = {}
     states = [dict(model)]
     for kind, rows in steps:
@@ -114,7 +113,7 @@ async def check_crash(crash: Crash, states: list[Model]) -> None:
 
 
 def crash_states(seed: int, count: int, variants: int) -> int:
-    """Run, cut everywhere, check; returns how many states were checked."""
+    """Run the workload, check every crash state, and return the number of states checked."""
     files = SimFiles()
     steps: list[Step] = []
     run(workload(files, random.Random(seed), steps, count), seed)

@@ -1,8 +1,8 @@
-"""The doctor on metadata that a power cut or rotten bits have left.
+"""Tests for the doctor on metadata after a power failure or bit rot.
 
-After a power cut nothing is damaged, so it finds nothing and touches nothing. After damage: what a
-store could read before a repair it reads after it, a second repair finds nothing to do, and a
-repair cut at any point can be begun again.
+A power failure damages nothing, so the doctor must find nothing and change nothing. After real
+damage, every row that was readable before a repair must be readable after it. A second repair must
+find nothing to do, and a repair that is interrupted at any point can be restarted.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def test_a_power_cut_at_any_moment_leaves_nothing_to_repair(seed: int) -> None:
 
 
 def a_store(seed: int = 1, records: int = 90) -> SimFiles:
-    """A stopped store of several runs, some rows in its log."""
+    """Return the files of a closed store that has several runs and some rows in its WAL."""
 
     async def write() -> None:
         chance = random.Random(seed)
@@ -96,7 +96,7 @@ Answers = dict[bytes, bytes | None]
 
 
 def answers(files: SimFiles) -> Answers | None:
-    """What a store answers, for the keys for which it does; None: it doesn't open."""
+    """Return the result of `get` for every readable key, or None if the store does not open."""
 
     async def ask() -> Answers | None:
         try:
@@ -120,7 +120,7 @@ def copied(files: SimFiles) -> SimFiles:
 
 
 def check_repair(files: SimFiles) -> tuple[list[str], Findings]:
-    """Repair; nothing that could be read before is lost, nor is there anything left to do."""
+    """Repair the store, and assert that no readable row is lost and nothing is left to repair."""
     before = answers(copied(files))
     paths = set(files.paths())
     contents = [bytes(files.disk.file(path).content) for path in paths if "manifest" not in path]

@@ -1,4 +1,4 @@
-"""The disk refuses: EIO and ENOSPC at each single call, a disk that stays full, rotten bits."""
+"""Tests for disk faults: EIO and ENOSPC at each call, a disk that stays full, and bit rot."""
 
 from __future__ import annotations
 
@@ -46,8 +46,11 @@ def some_rows(chance: random.Random) -> Rows:
 
 
 async def write_through(files: SimFiles, chance: random.Random, count: int) -> list[Model]:
-    """Write while the disk may refuse; returns the states that may be found afterwards: the first
-    is what was acknowledged, each further one has one more record whose fate is unknown."""
+    """Write while the disk may fail, and return the states that are valid afterwards.
+
+    The first state holds the acknowledged records. Each later state adds one record whose outcome
+    is unknown.
+    """
     acknowledged: Model = {}
     unknown: list[Rows] = []
     store = await open_store(files)
@@ -104,7 +107,7 @@ def test_whichever_call_fails_nothing_acknowledged_is_lost(error: int, forever: 
         try:
             states = run(write_through(files, random.Random(3), count), 3)
         except (StorageFailed, DataDirError, DiskFull):
-            states = [{}]  # it did not even open
+            states = [{}]  # the store did not open
             refused += 1
         files.fail_if(None)
         files = files.crash(random.Random(nth), (nth % 3) / 2)
@@ -189,7 +192,7 @@ def test_a_rotten_bit_in_a_segment_is_never_answered_with_something_else() -> No
             unknown += 1
         if unknown:
             assert store.status().damage, "damage is told"
-        for _ in range(30):  # writing, flushing and merging around the damage goes on
+        for _ in range(30):  # writes, flushes and compactions continue despite the damage
             rows = some_rows(chance)
             apply(model, rows)
             await store.room()
@@ -233,7 +236,10 @@ def test_a_rotten_log_is_reported_and_the_rest_of_it_kept() -> None:
 
 
 def rotten_log(files: SimFiles, use: int, *, of: bytes) -> bytes:
-    """Break the record that holds `of` in the log file that is `use`-th by name; the file."""
+    """Corrupt the record that contains `of`, and return the new content of its WAL file.
+
+    `use` is the index of the file among the WAL files, sorted by name.
+    """
     paths = [
         path
         for path in sorted(files.paths())
@@ -322,7 +328,7 @@ def test_a_bad_sector_matters_only_where_something_was_written() -> None:
     async def scenario() -> None:
         files, options = SimFiles(), replace(SMALL, log_file_bytes=8 * PAGE_BYTES)
         store = await open_store(files, options)
-        for number in range(3):  # a page of the log each
+        for number in range(3):  # one WAL page each
             await store.commit([(b"\x20\x00%d" % number, b"1")])
         await store.close()
         (log,) = [path for path in files.paths() if LOG in path]

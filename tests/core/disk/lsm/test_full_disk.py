@@ -1,4 +1,4 @@
-"""A disk without room for the metadata: what is refused, what goes on, what comes back."""
+"""Tests for a full metadata disk: what is rejected, what keeps working, and what recovers."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_full_disk_refuses_writes_but_takes_deletions_and_reads_go_on() -> Non
 
 
 def test_a_full_disk_can_be_emptied() -> None:
-    """Deletions take room themselves, and find it; who goes on writing takes none of it."""
+    """Deletions need space too and get it from a reserve, which ordinary writes cannot use."""
 
     async def scenario() -> None:
         files = SimFiles()
@@ -77,8 +77,10 @@ def test_a_full_disk_can_be_emptied() -> None:
 
 
 def test_starts_eat_no_room() -> None:
-    """Each begins a new log file. Where there is no room for another, the old ones are used; where
-    there is none at all, deletions go on."""
+    """Each start opens a new WAL file, but reuses an old one if there is no space for another.
+
+    Deletions still work when there is no free space at all.
+    """
     options = replace(SMALL, log_files_max=9)
 
     async def scenario() -> None:
@@ -104,7 +106,7 @@ def test_starts_eat_no_room() -> None:
 
 
 def test_a_disk_that_stays_full_is_hardly_written_to() -> None:
-    """An attempt each second would wear out an SD card."""
+    """Retrying every second would wear out an SD card."""
 
     async def scenario() -> None:
         files = SimFiles()

@@ -1,5 +1,7 @@
-"""Ten times the rows make a read no dearer: it decodes a block or two, and what is not there
-costs next to nothing."""
+"""Tests that reads cost no more with ten times as many rows.
+
+A hit decodes one or two blocks, and a miss costs almost nothing.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ def key(number: int) -> bytes:
 
 
 async def filled(count: int) -> MetadataStore:
-    """Even numbers, in an order that leaves no segment a range of its own."""
+    """Return a store with even-numbered keys, shuffled so that all SSTable key ranges overlap."""
     store = await open_store(SimFiles(), OPTIONS)
     numbers = list(range(0, 2 * count, 2))
     random.Random(count).shuffle(numbers)
@@ -46,7 +48,7 @@ async def filled(count: int) -> MetadataStore:
 
 
 def cost(store: MetadataStore, numbers: list[int], present: bool) -> float:
-    """Blocks decoded for each read."""
+    """Return the average number of blocks decoded per read."""
     with patch.object(sstable_files, "decode_block", wraps=decode_block) as decoded:
         for number in numbers:
             assert store.get(key(number)) == (b"%d" % number * 3 if present else None)

@@ -1,7 +1,8 @@
-"""The metadata store against a dict, under random commits, flushes, drops, snapshots and crashes.
+"""Tests the metadata store against a dict under random commits, flushes, drops, snapshots, crashes.
 
-What is acknowledged must be there after any crash; what is not is there wholly or not at all, and
-never without what was committed before it. Hypothesis shrinks what fails to a short history.
+An acknowledged record must survive any crash. An unacknowledged record is either complete or
+absent, and is never present without the records committed before it. Hypothesis shrinks a failure
+to a short history.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ rows = st.lists(st.tuples(keys, st.none() | st.binary(max_size=150)), max_size=1
 
 
 class Engine(RuleBasedStateMachine):
-    """`states[0]` is acknowledged; the others follow, one for each record on its way."""
+    """`states[0]` is the acknowledged state. Each later state adds one in-flight record."""
 
     @initialize(seed=st.integers(0, 1 << 16))
     def start(self, seed: int) -> None:
@@ -59,7 +60,7 @@ class Engine(RuleBasedStateMachine):
         return self.loop.run_until_complete(coroutine)
 
     def on_loop(self, call: Any) -> Any:
-        """Call a synchronous method as if from the loop."""
+        """Call a synchronous function inside the event loop."""
 
         async def calling() -> Any:
             return call()
@@ -156,7 +157,7 @@ class Engine(RuleBasedStateMachine):
 
     @rule(keep=st.sampled_from((0.0, 0.3, 0.8, 1.0)))
     def crash(self, keep: float) -> None:
-        """The power goes now; a new process opens what is left."""
+        """Simulate a power failure, then open the store as a new process would."""
         self.abandon()
         self.files = self.files.crash(self.chance, keep)
         self.store = self.do(open_store(self.files))
@@ -171,7 +172,7 @@ class Engine(RuleBasedStateMachine):
         }
 
     def abandon(self) -> None:
-        """Forget the process: its loop, its store, what it waited for."""
+        """Discard the simulated process: its event loop, its store and its pending commits."""
         self.scans = []
         self.waiting = []
         for task in asyncio.all_tasks(self.loop):
@@ -205,7 +206,7 @@ class Engine(RuleBasedStateMachine):
 
     @rule()
     def finish_scan(self) -> None:
-        """All rows that nobody touched meanwhile were met, none twice."""
+        """The scan must return every row that was not modified while it ran, and no row twice."""
         if not self.scans:
             return
         scan, seen, rows, touched = self.scans.pop(0)

@@ -1,4 +1,4 @@
-"""Faults put into the engine on purpose: the crash test must see each of them."""
+"""Mutation tests: the crash test must detect each bug that is injected into the engine."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def sync_nothing_of(prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def mutate_journal(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Records are written but not synced."""
+    """WAL records are written but not synced."""
     whole = wal_writer.WalWriter.__init__
 
     def careless(self: wal_writer.WalWriter, *args: Any, **options: Any) -> None:
@@ -37,7 +37,7 @@ def mutate_journal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def mutate_segments(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Segments are not synced before the manifest names them."""
+    """SSTables are not synced before the manifest refers to them."""
     sync_nothing_of("segment-", monkeypatch)
 
 
@@ -47,12 +47,12 @@ def mutate_manifest(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def mutate_directories(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Names are never made durable."""
+    """Directory entries are never synced."""
     monkeypatch.setattr(SimFiles, "sync_directory", lambda self, path: None)
 
 
 def mutate_recycling(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Log files are recycled before the manifest is durable."""
+    """WAL files are recycled before the manifest is durable."""
 
     def write(self: live_files.LiveFiles, manifest: LsmManifest, then: Callable[[], None]) -> None:
         then()
@@ -62,7 +62,7 @@ def mutate_recycling(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def mutate_use(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What an earlier use of a file left is taken for its own."""
+    """Stale records in a recycled WAL file are accepted as current."""
     whole = wal.read_record
 
     def read_any(data: Buffer, offset: int, use: int) -> wal.WalRecord | None:
@@ -76,7 +76,7 @@ def mutate_use(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def mutate_drops(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A replayed range drop spares the segments."""
+    """A range drop that is replayed from the WAL is not applied to the SSTables."""
     monkeypatch.setattr(recovery, "with_drop", lambda segments, dropped: segments)
 
 

@@ -1,4 +1,4 @@
-"""The estimate of rows by table: exact in memory, about right in segments, never negative."""
+"""Tests that row estimates are exact in memtables, approximate in SSTables, and never negative."""
 
 from __future__ import annotations
 

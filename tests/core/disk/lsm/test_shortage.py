@@ -1,4 +1,4 @@
-"""When a job that found no room may try again."""
+"""Tests for when a background job that ran out of disk space may retry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The metadata store's face: what each call promises, on the real and the simulated disk."""
+"""Tests the contract of each metadata store method, on the real and the simulated disk."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def segments(directory: str) -> list[Path]:
 async def test_a_full_disk_that_wants_room_even_for_what_is_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As btrfs does, which overwrites nothing in its place."""
+    """Overwrites can fail with ENOSPC on a copy-on-write file system such as btrfs."""
     store = await open_real(tmp_path)
     await store.commit([(b"\x20\x00before", b"1")])
 

@@ -1,4 +1,4 @@
-"""Two processes' worth of multicast DNS over loopback, on a port of their own."""
+"""Tests multicast DNS between two responders over loopback, on a dedicated port."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
 
 
 async def test_what_another_program_here_says_takes_no_name() -> None:
-    """avahi has the machine's name as well, with addresses that the node has not seen yet."""
+    """avahi announces the same host name, with addresses that the node has not seen yet."""
     (port,) = free_ports(1)
     one = node("one", "127.0.0.2", port)
     claim = address_record(("garage", "local"), "fe80::1", 120)
@@ -54,7 +54,7 @@ async def test_what_another_program_here_says_takes_no_name() -> None:
 
 
 async def test_a_new_address_of_the_machine_takes_no_name() -> None:
-    """A router gave another one, or Wi-Fi came up beside the cable: avahi tells it at once."""
+    """avahi announces a new address at once, e.g. after a DHCP change or when Wi-Fi comes up."""
     (port,) = free_ports(1)
     hosts = ["127.0.0.2"]
     one = MdnsResponder(

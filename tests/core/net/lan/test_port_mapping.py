@@ -1,4 +1,4 @@
-"""A simulated gateway that speaks PCP, NAT-PMP or neither."""
+"""Tests port mapping against a simulated gateway that supports PCP, NAT-PMP or neither."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ MAPPED = bytes(10) + b"\xff\xff"
 
 
 class Gateway(asyncio.DatagramProtocol):
-    """Written from the RFCs, not from the code under test."""
+    """A fake gateway, written from the RFCs and independently of the code under test."""
 
     def __init__(self, pcp: bool, result: int = 0) -> None:
         self.pcp, self.result = pcp, result
         self.open: dict[int, int] = {}
-        """Port -> seconds."""
+        """Lifetime in seconds of each mapped port."""
         self.transport: asyncio.DatagramTransport | None = None
         self.deaf = 0
-        """So many requests get lost."""
+        """Number of upcoming requests to drop."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.DatagramTransport, transport)

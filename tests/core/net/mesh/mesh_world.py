@@ -1,4 +1,4 @@
-"""Meshes in one process over real sockets, on ports that the system chooses."""
+"""Runs several mesh nodes in one process over real sockets, on ephemeral ports."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ANYWHERE = TcpAddress("127.0.0.1", 0)
 
 
 class Kept:
-    """A node's memory, which survives its restarts."""
+    """In-memory node state that survives the node's restarts."""
 
     def __init__(self) -> None:
         self.rows: dict[str, bytes] = {}
@@ -36,7 +36,7 @@ class Kept:
 
 
 class MeshNode:
-    """One node: its key and memory stay, its process may come and go."""
+    """A node that can be stopped and started, and keeps its key and state."""
 
     def __init__(self, number: int, settings: MeshSettings) -> None:
         self.key = key_from_seed(bytes([number]) * 32)
@@ -45,10 +45,10 @@ class MeshNode:
         self.mesh: Mesh | None = None
         self.calls: list[Any] = []
         self.spans: list[Span] = []
-        """Of traced calls that it answered."""
+        """Spans of the traced calls that this node has handled."""
         self.before_start: Callable[[Mesh], None] = lambda mesh: None
         self.hosts: list[str] = []
-        """What the machine's addresses are said to be."""
+        """The addresses that are reported as those of the node's machine."""
 
     @property
     def id(self) -> NodeId:
@@ -94,7 +94,7 @@ class MeshNode:
 
 @asynccontextmanager
 async def nodes(count: int, **settings: Any) -> AsyncIterator[list[MeshNode]]:
-    """Nodes that listen and know nobody; stopped at the end."""
+    """Start listening nodes that know no peers, and stop them on exit."""
     common = MeshSettings(**{"network_key": SECRET, "bound": ANYWHERE, **settings})
     made = [MeshNode(number + 1, common) for number in range(count)]
     try:
@@ -107,14 +107,14 @@ async def nodes(count: int, **settings: Any) -> AsyncIterator[list[MeshNode]]:
 
 
 async def until(condition: Callable[[], Any], seconds: float = 15) -> None:
-    """Until the condition holds; what it takes is looked at ten times a second or more."""
+    """Wait until `condition` holds, polling at least ten times per second."""
     async with asyncio.timeout(seconds):
         while not condition():  # noqa: ASYNC110 - many kinds of facts, no common event
             await asyncio.sleep(0.02)
 
 
 async def full_mesh(among: list[MeshNode], seconds: float = 15) -> None:
-    """Until each node is linked to every other."""
+    """Wait until each node is linked to every other."""
 
     def is_full() -> bool:
         return all(

@@ -1,4 +1,4 @@
-"""Who may be a peer: by the secret, by name, by invitation; and the removed never."""
+"""Tests admission of peers by secret, by id and by invitation, and exclusion of removed nodes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ HERE = TcpAddress("192.0.2.1", 3901)
 
 
 class SetClock:
-    """A clock that is set by hand."""
+    """A clock that is set manually."""
 
     def __init__(self) -> None:
         self.us = 10**15
@@ -153,7 +153,7 @@ async def test_an_invitation_is_listed_and_taken_back() -> None:
     assert again.invitations() == []
 
 
-# --- over the wire
+# --- over real connections
 
 
 @asynccontextmanager
@@ -265,7 +265,7 @@ async def test_a_node_away_while_another_is_removed_learns_of_it() -> None:
 
 
 async def test_a_node_that_may_not_is_not_told_of() -> None:
-    """Gossip about a removed node does not bring it back into anybody's book."""
+    """Gossip about a removed node does not add it back to any peer book."""
     async with nodes(2) as (a, b):
         stranger = MeshNode(9, a.settings)
         await a.running.admission.remove(stranger.id)

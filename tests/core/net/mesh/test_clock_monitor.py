@@ -1,4 +1,4 @@
-"""A node's clock among others' in a real mesh."""
+"""Tests for comparing a node's clock with those of its peers in a real mesh."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def quick_pings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class WrongClock(SystemClock):
-    """The machine's clock, off by some time."""
+    """The system clock with an offset."""
 
     def __init__(self, off_us: int) -> None:
         self.off_us = off_us

@@ -1,4 +1,4 @@
-"""Peers dial back: exactly the node that asked, at the addresses it names."""
+"""Tests that peers dial back only the requesting node, at the addresses that it gives."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def test_peers_tell_which_addresses_lead_here() -> None:
         await a.running.connect_to(b.peer)
         await a.running.connect_to(c.peer)
         await full_mesh([a, b, c])
-        helped_by(b)  # c does not know how, and is left out
+        helped_by(b)  # c does not support dial-back and is skipped
         own, others = address_of(a), address_of(c)
         assert isinstance(own, TcpAddress) and isinstance(others, TcpAddress)
         closed = TcpAddress("127.0.0.1", 1)

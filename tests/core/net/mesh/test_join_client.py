@@ -1,4 +1,4 @@
-"""A newcomer looks and joins by an invitation, or is told exactly why it can't."""
+"""Tests that a new node can inspect and join a cluster by invitation, or gets a precise error."""
 
 from __future__ import annotations
 
@@ -76,8 +76,11 @@ async def test_a_removed_key_stays_out() -> None:
 
 
 async def test_who_is_in_between_learns_nothing() -> None:
-    """Another node answers at the address of the inviting one: it has neither the inviting node's
-    key nor the invitation's secret, and even with the secret it gets no further."""
+    """An impostor at the inviting node's address cannot complete the join.
+
+    The impostor has neither the inviting node's key nor the invitation's secret. It fails even when
+    it is given the secret.
+    """
     async with nodes(2) as (a, attacker):
         invitation = await a.running.invite(60)
         led_astray = replace(invitation, addresses=(await attacker.running.invite(60)).addresses)

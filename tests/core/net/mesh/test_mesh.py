@@ -1,4 +1,4 @@
-"""The mesh over real sockets: everybody finds everybody, again and again, and strangers nothing."""
+"""Tests over real sockets that nodes form and restore a full mesh, and keep outsiders out."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def test_one_link_carries_calls_both_ways() -> None:
 
 
 async def test_wide_frames_go_to_whom_they_suit() -> None:
-    """The second is of a version that knew none, the third has no instructions for AES."""
+    """The second node predates wide frames, and the third has no AES instructions."""
     async with nodes(3) as (a, old, slow):
         del old.running._local.facts[WIDE_CIPHERS_FACT]
         slow.running.publish_fact(WIDE_CIPHERS_FACT, lambda: [SALSA.name])
@@ -151,7 +151,7 @@ async def test_all_restart_at_once_and_one_address_is_enough() -> None:
         kept = address_of(a)
         for node in (a, b, c):
             await node.stop()
-        # b and c come back at other addresses, and nobody was told which.
+        # b and c restart at new addresses that no peer knows.
         await b.start()
         await c.start()
         await a.start(bound=kept)
@@ -166,7 +166,7 @@ async def test_a_restart_makes_nobody_seen_later_than_they_were() -> None:
         await a.stop()
         saved_ms = int.from_bytes(a.kept.rows["peers_saved"], "big")
         rows = dict(a.kept.rows)
-        # After a month it still knows whom to call.
+        # After a month, the node still knows which peer to dial.
         for days, seen_days in ((0.5, 0.5), (30, 5)):
             earlier_ms = saved_ms - int(days * 86_400_000)
             a.kept.rows = rows | {"peers_saved": earlier_ms.to_bytes(8, "big")}

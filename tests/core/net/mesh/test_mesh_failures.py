@@ -1,4 +1,4 @@
-"""The mesh when things go wrong: silent peers, half-open links, floods, nonsense."""
+"""Tests the mesh with unresponsive peers, half-open links, floods and malformed input."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def quick_pings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Proxy:
-    """Passes connections on to an address; `cut` leaves them open and passes nothing more."""
+    """A TCP proxy. While `passing` is clear, connections stay open but nothing is forwarded."""
 
     def __init__(self) -> None:
         self.target = TcpAddress("127.0.0.1", 1)
@@ -78,7 +78,7 @@ class Proxy:
 
 
 async def freeze(node: MeshNode) -> None:
-    """The node answers no ping any more, as a stopped process."""
+    """Make the node stop responding to pings, like a suspended process."""
 
     async def silent(request: RpcRequest) -> Any:
         await asyncio.Event().wait()
@@ -214,7 +214,7 @@ async def test_garbage_after_the_handshake_is_told_in_one_line(
                 if greets:
                     await bad.call(HELLO, Hello(bytes(BOOT_BYTES), 1, (), 0).to_wire())
                 link = bad.session._link
-                if "announced" in why:  # to a receiver of wide frames
+                if "announced" in why:  # make the receiver expect wide frames
                     link.enable_wide_frames(wide_cipher_names())
                     link.send(b"\0")
                 assert link._transport is not None
@@ -230,7 +230,7 @@ async def test_garbage_after_the_handshake_is_told_in_one_line(
 async def test_who_holds_the_secret_and_is_no_node_keeps_none_out(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """As a node that was removed: it can't greet, but it can open links and leave them open."""
+    """A removed node fails the hello exchange, but it can still open links and leave them open."""
     monkeypatch.setattr("garage_lite.core.net.rpc.listener.LINKS_MAX", 20)
     async with (
         nodes(3, mode=AdmissionMode.EXPLICIT) as (a, b, c),
@@ -249,7 +249,7 @@ async def test_who_holds_the_secret_and_is_no_node_keeps_none_out(
 async def test_a_peer_that_never_reads_is_lost_and_what_it_held_is_free(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """It asks for more and more and takes no answer; meanwhile others are answered."""
+    """The peer keeps sending requests and reads no responses. Other peers are still served."""
     caplog.set_level(logging.INFO)
     key = key_from_seed(b"9" * 32)
     async with nodes(2, ping_seconds=0.5) as (a, good):

@@ -1,4 +1,4 @@
-"""Each call to another node is counted once, by what became of it."""
+"""Tests that each call to another node is counted once, by outcome."""
 
 from __future__ import annotations
 

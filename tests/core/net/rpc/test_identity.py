@@ -1,4 +1,4 @@
-"""The node's key: made once, kept, never half written."""
+"""Tests that the node key is created once, persists, and is never partially written."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_made_once_and_kept(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("public", [None, b"", b"x" * 32])
 def test_the_public_file_follows_the_secret_one(tmp_path: Path, public: bytes | None) -> None:
-    """A crash between the two, or a file somebody replaced."""
+    """The public key file is restored after a crash between the two writes, or if replaced."""
     key = load_or_create_node_key(FILES, str(tmp_path), ENTROPY)
     if public is None:
         (tmp_path / "node_key.pub").unlink()

@@ -1,4 +1,4 @@
-"""The power is cut while a node makes its key: it starts again, and never as somebody else."""
+"""Tests that after a power failure during key creation, a node restarts and keeps its identity."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def test_i9_a_key_is_there_whole_or_not_at_all_and_the_same_once_it_was_told() -
     files.mark(told)
     states = 0
     for crash in files.crashes(seed=1, variants=6):
-        before = load_node_key(crash.files, AT)  # raises if half a key shows
+        before = load_node_key(crash.files, AT)  # raises if the key is partially written
         assert before is None or before.node == told
         assert before is not None or not crash.marks
         assert read_node_id(crash.files, AT) in (None, told)

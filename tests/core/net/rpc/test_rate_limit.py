@@ -1,4 +1,4 @@
-"""What leaves on the links when there is less room than there is to send."""
+"""Tests what is sent on the links when there is more to send than bandwidth allows."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.sim.harness.network import SimPeers
 
 
 class Line:
-    """A link that writes down what it takes, and when; its session, with the node's uplink."""
+    """A fake link that records each frame and its time, with a session that uses `uplink`."""
 
     def __init__(self, uplink: UplinkLimiter | None = None, *, writable: bool = True) -> None:
         self.writable = writable
@@ -47,12 +47,12 @@ class Line:
         self.calls.append(asyncio.create_task(call))
 
     def when(self, name: str) -> float:
-        """When the frame with that call left."""
+        """Return the time at which the frame that contains the named call was sent."""
         return next(time for time, body in self.sent if name.encode() in body)
 
 
 async def blocks(taken: Counter[int], number: int) -> AsyncIterator[bytes]:
-    """A stream, and how many pieces of it were taken."""
+    """Yield a stream of 1 MiB, and count the consumed pieces in `taken`."""
     for _ in range(MIB // (64 * KIB)):
         taken[number] += 1
         yield bytes(64 * KIB)
@@ -104,7 +104,7 @@ def test_priorities_hold_under_a_limit_and_what_is_urgent_never_waits() -> None:
 
 @pytest.mark.parametrize(("count", "times"), [(3, 1), (16, 2)])
 def test_blocks_get_through_at_the_least_rate_that_may_be_set(count: int, times: int) -> None:
-    """Or a few more at once at a little more."""
+    """Also checks more concurrent blocks at a slightly higher rate."""
 
     async def scenario() -> None:
         async with block_cluster() as world:

@@ -1,4 +1,4 @@
-"""Calls over real sockets: answers, errors, streams, cancelling, crowds, and bad peers."""
+"""Tests RPC over real sockets: responses, errors, streams, cancellation, load and bad peers."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class Server:
     async def break_off(self, request: RpcRequest) -> Any:
         async def pieces() -> AsyncIterator[bytes]:
             yield b"one"
-            await asyncio.sleep(0.05)  # what fails at once says so instead of the answer
+            await asyncio.sleep(0.05)  # an immediate failure would replace the response
             raise NoSuchBucket("gone meanwhile")
 
         return RpcReply("here", pieces())
@@ -391,7 +391,7 @@ async def test_the_server_calls_back_on_the_same_link() -> None:
 
 
 async def test_latency(record_property: Callable[[str, object], None]) -> None:
-    """Measured, not judged: a slow machine is no failure."""
+    """Record the latency without asserting on it, so that a slow machine does not fail."""
     async with serving() as server, server.client() as client:
         start = time.perf_counter()
         for _ in range(200):

@@ -1,4 +1,4 @@
-"""Links over real sockets: strangers get nothing and cost little; friends get through."""
+"""Tests over real sockets that peers connect and unauthenticated clients are rejected cheaply."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ LOOPBACK = TcpAddress("127.0.0.1", 0)
 
 
 class Recorder:
-    """A LinkUser that remembers."""
+    """A `LinkUser` that records its callbacks."""
 
     def __init__(self, link: Link) -> None:
         self.link = link
@@ -112,7 +112,7 @@ async def test_unix_socket(tmp_path: Path) -> None:
         assert (await server.dial()).link.is_up
         with pytest.raises(StartupError, match="already in use"):
             listening_socket(address)
-    async with serving(address) as server:  # the file left behind is no obstacle
+    async with serving(address) as server:  # the stale socket file does not prevent binding
         assert (await server.dial()).link.is_up
 
 
@@ -221,7 +221,7 @@ async def test_a_slow_line_gets_small_frames_and_a_fast_one_wide_ones(
         loop = asyncio.get_running_loop()
 
         def held_up_for(seconds: float) -> int:
-            """The size of a frame after the socket took nothing for so long."""
+            """Return the frame size limit after the socket was unwritable for `seconds`."""
             with monkeypatch.context() as clock:
                 clock.setattr(loop, "time", lambda: 100.0)
                 link.pause_writing()
@@ -255,7 +255,7 @@ async def test_a_broken_rule_closes_the_link() -> None:
 
 async def test_another_version_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
     async with serving() as server:
-        # Each side compares with its own idea; the server's own is changed before it answers.
+        # Each side compares against its own PROTOCOL. Patch the server's before it responds.
         original = Link._shake_hands
 
         def shake(link: Link) -> None:
@@ -273,7 +273,7 @@ async def test_another_version_is_told_so(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 async def test_bytes_before_their_time_are_refused() -> None:
-    """A client that does not wait for the server's answers is no client of ours."""
+    """A client that does not wait for the server's handshake messages is rejected."""
     async with serving() as server:
         with server.raw() as sock:
             hello = Handshake(SECRET, CLIENT.secret, b"e" * 32, SERVER.node).opening
@@ -294,7 +294,7 @@ def test_an_address_that_cannot_be_had() -> None:
 
 @pytest.fixture
 def threads() -> Iterator[None]:
-    """As on a machine with four cores, which every Raspberry Pi is."""
+    """Encrypt in threads, as on a four-core machine such as a Raspberry Pi."""
     transport.cipher_in_threads(True)
     yield
     transport.cipher_in_threads(False)

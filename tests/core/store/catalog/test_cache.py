@@ -1,4 +1,4 @@
-"""The in-memory directory says what the rows say, in whatever order it is told."""
+"""Tests that the catalog cache matches the rows, in whatever order it receives them."""
 
 from __future__ import annotations
 

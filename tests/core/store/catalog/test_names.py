@@ -1,4 +1,4 @@
-"""Bucket names by AWS's rules, access keys by Garage 2.3's."""
+"""Tests that bucket names follow AWS's rules and access keys follow those of Garage 2.3."""
 
 from __future__ import annotations
 

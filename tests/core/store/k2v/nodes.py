@@ -1,4 +1,4 @@
-"""Several nodes that serve K2V, in one simulated loop; see tests/core/cluster/replicas.py.
+"""Several nodes that serve K2V in one simulated event loop; see tests/core/cluster/replicas.py.
 
 async def main():
     async with K2vNodes(3) as w:
@@ -29,7 +29,7 @@ PK = b"mailbox"
 
 
 class K2vNodes(Replicas):
-    """`w.k2v[n]` is the K2V of node n."""
+    """A simulated cluster in which `w.k2v[n]` is the K2V service of node n."""
 
     k2v: list[K2v]
     recovering: list[RecoveryTracker]
@@ -68,7 +68,7 @@ class K2vNodes(Replicas):
         self.recovering[number:] = [recovering, *self.recovering[number + 1 :]]
 
     async def restart(self, number: int, *, empty: bool = False) -> None:
-        """Begin anew, with what is on the disk or (`empty`) with an empty one."""
+        """Restart a node with its existing disk, or with an empty disk if `empty` is set."""
         member, history = self.members[number], self.members[0].layout.history
         await self.k2v[number].stop()
         await member.close()
@@ -80,7 +80,7 @@ class K2vNodes(Replicas):
         await self.know(history)
         self._begin(number)
 
-    # --- verbs in short
+    # --- shorthands for operations
 
     async def put(
         self,
@@ -110,6 +110,6 @@ class K2vNodes(Replicas):
         return dict(page.entries)
 
     def held(self, node: int, name: bytes, pk: bytes = PK) -> Item:
-        """By that replica alone."""
+        """Return the item as stored on this one replica."""
         row = self.members[node].holds(k2v_prefix(BUCKET, pk) + name)
         return Item() if row is None else Item.decode(row)

@@ -1,4 +1,4 @@
-"""Polls: woken by what is new wherever it was written, and by nothing else."""
+"""Tests that polls are woken by new writes on any node, and by nothing else."""
 
 from __future__ import annotations
 

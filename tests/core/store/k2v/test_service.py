@@ -1,4 +1,4 @@
-"""Items at one node and at several: what is acknowledged is read, what is concurrent is kept."""
+"""Tests on one and several nodes that acknowledged writes are read and concurrent ones are kept."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_big_answers_share_their_room() -> None:
         ResponseReservation(3).take(4)
 
 
-# --- who stamps, and what he may never do again
+# --- assigning timestamps, which a replica must never reuse
 
 
 @simulated
@@ -166,7 +166,7 @@ async def test_a_node_that_holds_nothing_asks_an_owner() -> None:
 async def test_stamps_go_on_after_a_restart() -> None:
     async with K2vNodes(3) as w:
         await w.put(0, b"a", b"one")
-        w.members[0].clock.skew_us = -(10**9)  # and its clock goes back
+        w.members[0].clock.skew_us = -(10**9)  # the clock also moves backwards
         await w.restart(0)
         await w.put(0, b"a", b"two")
         (writes,) = w.held(0, b"a").writes.values()

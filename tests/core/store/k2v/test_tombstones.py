@@ -1,4 +1,4 @@
-"""Items on their way between replicas, and deleted ones to the end of their time."""
+"""Tests anti-entropy for K2V items, and garbage collection of their tombstones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Listings whose rows lie at three replicas that fold them, against a naive one of all rows."""
+"""Tests listings over three replicas that skip common prefixes, against a naive listing."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.core.store.listing.test_service import (
 
 @dataclass
 class Replicated:
-    """Rows at three replicas; each question goes to two of them, which then hold the same."""
+    """Rows on three replicas. Each read goes to two of them and read-repairs both."""
 
     replicas: list[dict[bytes, bytes]]
     random: Random
@@ -88,8 +88,11 @@ class Replicated:
 
 
 def spread(model: Model, random: Random, batch: int, most: int) -> Replicated:
-    """Each row at two replicas at least; the third has it, lacks it, or does not know that it is
-    removed. So has one of the two whose other has it as it is."""
+    """Distribute the rows of the model over three replicas.
+
+    At least two replicas have the current state of each row. The third has it too, lacks the row,
+    or has a copy from before its removal.
+    """
     foreign = Model({b"a/foreign": [version(1)], b"\xff\xff": [version(1)]})
     replicas: list[dict[bytes, bytes]] = [{}, {}, {}]
     for bucket in (BUCKET, *NEIGHBOURS):
@@ -106,7 +109,7 @@ def spread(model: Model, random: Random, batch: int, most: int) -> Replicated:
 
 FEW = [folder + name for folder in (b"a/", b"b/", b"") for name in (b"0", b"1", b"2", b"3")]
 FEW_MODELS = st.dictionaries(st.sampled_from(FEW), histories(), min_size=6).map(Model)
-"""Where common prefixes hold several keys, of which many are removed."""
+"""Models in which common prefixes contain several keys, many of them deleted."""
 ASKED = st.tuples(MODELS, PREFIXES, DELIMITERS.filter(bool)) | st.tuples(
     FEW_MODELS, st.just(b""), st.just(b"/")
 )
@@ -192,7 +195,7 @@ async def test_a_page_of_folders_is_one_question_and_one_row_of_each() -> None:
 
 
 async def test_what_is_deleted_at_one_replica_alone_costs_a_question_where_it_stood_first() -> None:
-    """Of three folders one lost its first key, one all its keys; one replica knows of none."""
+    """Of three folders, one loses its first key and one all keys. One replica misses all this."""
     model = folders(3, 2)
     rows = alike(model)
     for name in (b"0000/00", b"0001/00", b"0001/01"):
@@ -212,7 +215,7 @@ async def test_what_is_deleted_at_one_replica_alone_costs_a_question_where_it_st
 
 
 async def test_a_page_that_begins_below_what_replaces_a_floor_lists_what_is_under_it() -> None:
-    """Read alone, the replaced version would remove the one below it."""
+    """If read without its replacement, the replaced version would supersede the one below it."""
     first, floor = (
         version(1, null=False),
         version(2, VersionKind.DELETE_MARKER, supersedes=Supersedes.ALL),

@@ -1,4 +1,4 @@
-"""Listings against a naive one over a sorted list, through pages of every size."""
+"""Tests listings with every page size against a naive listing of a sorted list."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NEIGHBOURS = (BucketId(b"\xff" * 31 + b"\xfe"), BucketId(b"\x00" * 32))
 
 @dataclass
 class SortedRows:
-    """Rows in a sorted list, read in batches of any size; counts scans and rows."""
+    """A row source backed by a sorted list, with any batch size. It counts scans and rows read."""
 
     rows: list[tuple[bytes, bytes]]
     batch: int = 32
@@ -60,13 +60,13 @@ class SortedRows:
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None
     ) -> list[tuple[bytes, bytes]]:
-        """All of the key: what a replica leaves out decides nothing."""
+        """Return all rows of the key. Those that a real replica omits do not affect the result."""
         return [row for row in self.rows if row[0].startswith(prefix)]
 
 
 @dataclass
 class Model:
-    """The versions of each key, newest first; lists the naive way."""
+    """A reference model that holds the versions of each key, newest first, and lists naively."""
 
     versions: dict[bytes, list[ObjectVersion]] = field(default_factory=dict)
 
@@ -82,7 +82,7 @@ class Model:
         return [(key, alive[0]) for key, alive in current if alive and alive[0].has_data]
 
     def items(self, prefix: bytes, delimiter: bytes) -> list[tuple[bytes, ListEntry | None]]:
-        """(key, entry) and (common prefix, None), sorted."""
+        """Return sorted pairs of (key, entry) and (common prefix, None)."""
         items: dict[bytes, ListEntry | None] = {}
         for key, version in self.objects():
             group = _group(key, prefix, delimiter)
@@ -95,7 +95,7 @@ class Model:
         return sorted(items.items())
 
     def all_versions(self, prefix: bytes, delimiter: bytes) -> list[tuple[bytes, str | None, bool]]:
-        """(key, version id, is latest), newest first, and (common prefix, None, False)."""
+        """Return (key, version id, is latest), newest first, and (common prefix, None, False)."""
         listed: list[tuple[bytes, str | None, bool]] = []
         for key in sorted(self.versions):
             shown = [v for v in live_versions(self.versions[key]) if not v.is_tombstone]
@@ -115,7 +115,7 @@ def _group(key: bytes, prefix: bytes, delimiter: bytes) -> bytes | None:
 
 
 def version(number: int, kind: VersionKind = VersionKind.INLINE, **fields: object) -> ObjectVersion:
-    """The `number`-th version of a key: higher is newer."""
+    """Return the `number`-th version of a key. Higher numbers are newer."""
     stamp = VersionTimestamp(10**15 + number, 0, VersionId(number.to_bytes(16, "big")))
     plain = ObjectVersion(stamp, kind, 10**12 + number, number, number.to_bytes(16, "big"))
     return plain._replace(**fields)  # type: ignore[arg-type]
@@ -131,12 +131,12 @@ FLOORS = {
     True: st.sampled_from([Supersedes.NULL, Supersedes.ALL]),
     False: st.sampled_from([Supersedes.NONE, Supersedes.NONE, Supersedes.NULL, Supersedes.ALL]),
 }
-"""By whether a version is null: a null version removes at least the null ones below it."""
+"""Keyed by whether the version is null. A null version supersedes at least older null versions."""
 
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[ObjectVersion]:
-    """Versions of one key, newest first, in any state that merges can leave behind."""
+    """Draw the versions of one key, newest first, in any state that merges can produce."""
     count = draw(st.integers(1, 4))
     versions: list[ObjectVersion] = []
     for number in range(count):
@@ -164,7 +164,7 @@ MODELS = st.dictionaries(NAMES, histories(), max_size=14).map(Model)
 
 
 def listing_of(model: Model, batch: int) -> Listing:
-    """A listing of BUCKET with rows of other buckets all around."""
+    """Return a listing of BUCKET, whose rows are surrounded by those of other buckets."""
     foreign = Model({b"a/foreign": [version(1)], b"\xff\xff": [version(1)]})
     rows = model.rows() + [row for bucket in NEIGHBOURS for row in foreign.rows(bucket)]
     return Listing(SortedRows(rows, batch))

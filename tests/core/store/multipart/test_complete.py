@@ -1,4 +1,4 @@
-"""What a completion asks replicas to remember."""
+"""Tests the size of the state that replicas must store for a multipart completion."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BUCKET = Bucket(BucketId(bytes(32)), 0)
 UPLOAD = VersionId(bytes(16))
 _LONGEST_KEY = b"k" * 1024
 _RECORD_BYTES = 10_000
-"""What else is in the record: the longest keys, another version's bytes."""
+"""Allowance for the rest of the record: the longest keys and the bytes of another version."""
 
 
 def test_ten_thousand_parts_with_the_longest_checksums_fit_what_a_replica_accepts() -> None:

@@ -1,4 +1,4 @@
-"""Multipart uploads: parts in any order, completed once, aborted or not."""
+"""Tests for multipart uploads: parts in any order, a single completion, and aborts."""
 
 from __future__ import annotations
 
@@ -161,8 +161,7 @@ async def test_a_part_that_is_uploaded_again_replaces_the_first(w: World) -> Non
 
 
 async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Between looking at the parts and the write, one is uploaded again: its data must not be
-    named any more."""
+    """A part is re-uploaded between validation and commit. Its old data must not be referenced."""
     upload_id = await create(w)
     first = await put_part(w, upload_id, 1, pattern(3 * BLOCK))
     compare_and_set, calls = w.tables.compare_and_set, 0
@@ -393,7 +392,7 @@ async def test_encrypted_parts(w: World) -> None:
 
 
 async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
-    """Lists are named by where they end: an empty part must not make two end at one place."""
+    """Part lists are keyed by end offset, so an empty part must not give two lists the same key."""
     upload_id = await create(w)
     claims = []
     for number in range(1, LIST_PARTS + 2):
@@ -408,7 +407,7 @@ async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
 
 
 async def test_ten_thousand_parts_with_the_longest_checksums(w: World) -> None:
-    """One record takes them all (the rows are made here: their data does not matter)."""
+    """All parts fit in one record. The rows are written directly, as their data does not matter."""
     upload_id = await create(w, checksum_algorithm="SHA256")
     claims, updates = [], []
     for number in range(1, PART_NUMBER_MAX + 1):

@@ -1,4 +1,4 @@
-"""Tags of a version over a real store: what they leave alone, and what happens beside them."""
+"""Tests for tagging a version on a real store: what stays unchanged, and concurrent writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Digests against known answers, and combination against the whole."""
+"""Tests digests against known values, and combined part checksums against that of the whole."""
 
 from __future__ import annotations
 

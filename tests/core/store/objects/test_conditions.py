@@ -1,4 +1,4 @@
-"""Conditions: each by its table, then decided once among many racers."""
+"""Tests each request condition against its truth table, and that racing writes have one winner."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_write_conditions(
         (ReadCondition(if_modified_since=10), ConditionOutcome.NOT_MODIFIED),
         (ReadCondition(if_unmodified_since=10), ConditionOutcome.PROCEED),
         (ReadCondition(if_unmodified_since=9), ConditionOutcome.FAILED),
-        # A match that holds makes the time count no more, either way.
+        # If an ETag condition holds, the corresponding time condition is ignored.
         (ReadCondition(if_match=ETAG, if_unmodified_since=9), ConditionOutcome.PROCEED),
         (ReadCondition(if_none_match="x", if_modified_since=10), ConditionOutcome.PROCEED),
         (ReadCondition(if_match="x", if_none_match=ETAG), ConditionOutcome.FAILED),
@@ -111,7 +111,7 @@ def test_read_conditions(condition: ReadCondition, outcome: ConditionOutcome) ->
 
 
 async def race(w: World, count: int, condition: WriteCondition, size: int) -> list[bytes]:
-    """The contents of the winners among racing puts."""
+    """Run `count` conditional puts concurrently and return the contents of those that succeed."""
     contents = [pattern(size, seed=number) for number in range(count)]
     results = await asyncio.gather(
         *(w.put(b"key", content, guard=condition) for content in contents),
@@ -128,7 +128,7 @@ async def race(w: World, count: int, condition: WriteCondition, size: int) -> li
 
 @pytest.mark.parametrize("size", [50, 2 * BLOCK])
 async def test_one_of_fifty_creates(w: World, size: int) -> None:
-    """Garage ignores If-None-Match silently: all fifty would win."""
+    """Garage silently ignores If-None-Match, so all fifty would succeed there."""
     (winner,) = await race(w, 50, ABSENT, size)
     assert await w.get(b"key") == winner
     left = await w.left()
@@ -145,8 +145,11 @@ async def test_one_of_fifty_replaces(w: World, size: int) -> None:
 async def test_a_conditional_write_comes_after_what_it_was_decided_on(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A blind write of the same content slips in after the conditional one was stamped: the
-    condition still holds, but with its old stamp the winner would be lost below the other."""
+    """A blind write of the same content commits after the conditional write got its timestamp.
+
+    The condition still holds, but with its old timestamp the conditional write would be ordered
+    below the blind write and be lost.
+    """
     old = await w.put(b"key", b"old")
     room, calls = w.metadata.room, 0
 

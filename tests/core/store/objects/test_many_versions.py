@@ -1,6 +1,6 @@
-"""One key with 100,000 versions: what the verbs read of it, counted in rows and blocks.
+"""Counts the rows and SSTable blocks that operations read on a key with 100,000 versions.
 
-A verb that read the versions below the current one would read thousands of blocks.
+An operation that read the noncurrent versions would read thousands of blocks.
 """
 
 from __future__ import annotations
@@ -38,8 +38,11 @@ KEY = b"key"
 VERSIONS = 100_000
 OLDEST_US = 1_600_000_000_000_000
 BLOCKS_MAX = 60
-"""A verb asks for some ten rows, each at most in one block of each of a few segments; a page of
-1,000 rows is another 35 blocks."""
+"""Maximum number of blocks that one operation may decode.
+
+An operation reads about ten rows, each from at most one block in each of a few SSTables. A page of
+1,000 rows adds 35 blocks.
+"""
 
 
 def old(number: int) -> ObjectVersion:
@@ -50,7 +53,7 @@ def old(number: int) -> ObjectVersion:
 
 
 async def fill(w: World) -> None:
-    """As if put one by one: the oldest before the bucket was versioned, the others since."""
+    """Write the versions as if put one by one, the oldest before versioning was enabled."""
     prefix = object_prefix(w.bucket.id, KEY)
     rows: list[tuple[bytes, bytes | None]] = []
     for number in range(VERSIONS):
@@ -77,8 +80,7 @@ async def many(tmp_path: Path) -> AsyncIterator[World]:
 
 @contextmanager
 def blocks_read() -> Iterator[list[int]]:
-    """Gets an item for each block that this thread decodes. A merge, which may still be under
-    way, does so in a thread of its own."""
+    """Record each block that this thread decodes. A running compaction uses another thread."""
     found: list[int] = []
     here = get_ident()
 
@@ -92,7 +94,7 @@ def blocks_read() -> Iterator[list[int]]:
 
 
 async def bounded(verb: Awaitable[T]) -> T:
-    """The verb's result; that it decoded few blocks, and those few at a time."""
+    """Return the result of the operation, and assert that it decoded at most BLOCKS_MAX blocks."""
     with blocks_read() as read:
         result = await verb
     assert len(read) <= BLOCKS_MAX
@@ -134,7 +136,7 @@ async def test_no_page_reads_the_versions_it_does_not_show(many: World) -> None:
 
 
 async def test_versions_are_removed_newest_first_without_reading_the_removed(many: World) -> None:
-    """A batch reads down to the current version once, not for each key."""
+    """A batch scans down to the current version once, not once per key."""
     w = many
     newest = range(VERSIONS - 1, VERSIONS - 1 - 1024, -1)
     keys = [DeleteKey(KEY, old(number).version_id) for number in newest]

@@ -1,4 +1,4 @@
-"""The budget: fair, never exceeded, and never held by who waits for his client."""
+"""Tests that the memory budget is fair, is never exceeded, and is not held by stalled clients."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ async def test_who_gives_up_waiting_leaves_no_trace() -> None:
 
 
 class Dripping(Bytes):
-    """A client that is slow, or stops altogether until all others have finished."""
+    """A request body from a slow client, which can also stall until `stopped` is set."""
 
     def __init__(self, content: bytes, seed: int, stopped: asyncio.Event | None = None) -> None:
         super().__init__(content, chunk=170)
@@ -123,7 +123,7 @@ class Dripping(Bytes):
 
 
 async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
-    """Each holds a part of a block: with a permit a block, they would wait for each other."""
+    """Each holds only part of a block. With one permit per block they would wait for each other."""
     budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)
     async with World(tmp_path, budget=budget) as w:
         contents = {b"%03d" % number: pattern(1500, seed=number) for number in range(100)}
@@ -139,7 +139,7 @@ async def test_a_hundred_slow_uploads_share_four_blocks(tmp_path: Path) -> None:
 
 
 async def test_stalled_clients_stop_nobody(tmp_path: Path) -> None:
-    """Uploads and downloads whose clients stand still give way to one that does not."""
+    """Stalled uploads and downloads give up their memory to a client that makes progress."""
     budget = MemoryBudget(4 * BLOCK, reclaim_after_s=0.01)
     async with World(tmp_path, budget=budget) as w:
         content = pattern(5 * BLOCK)
@@ -191,7 +191,7 @@ async def test_a_stalled_reader_loses_its_block_and_reads_it_again(tmp_path: Pat
 
 
 async def test_fast_uploads_keep_whole_blocks(tmp_path: Path) -> None:
-    """Waiting for memory alone must not make blocks short."""
+    """Merely waiting for memory must not cause short blocks."""
     async with World(tmp_path, budget=MemoryBudget(3 * BLOCK, reclaim_after_s=60)) as w:
         content = pattern(8 * BLOCK)
         puts = (w.put(b"%d" % at, Bytes(content, chunk=BLOCK // 4)) for at in range(10))
@@ -201,7 +201,7 @@ async def test_fast_uploads_keep_whole_blocks(tmp_path: Path) -> None:
 
 
 async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Path) -> None:
-    """Chunks that cross a block's end leave each with a bit of the next: together, all there is."""
+    """Chunks that cross a block boundary leave partial blocks that together exhaust the budget."""
     async with World(tmp_path, budget=MemoryBudget(3 * BLOCK, reclaim_after_s=60)) as w:
         content = pattern(8 * BLOCK)
         puts = (w.put(b"%d" % at, Bytes(content, chunk=350)) for at in range(10))
@@ -212,7 +212,7 @@ async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Pat
 
 
 async def test_all_who_stand_still_make_way_at_once() -> None:
-    """Paused videos: one was asked four times a second, and everybody else waited behind them."""
+    """Regression test: paused videos were reclaimed only four times a second, blocking everyone."""
     budget = MemoryBudget(100, reclaim_after_s=60)
 
     def viewer() -> Reservation:

@@ -1,4 +1,4 @@
-"""What an upload costs in metadata: so many bytes a block, however many blocks there are."""
+"""Tests that an upload writes a constant amount of metadata per block, whatever its size."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.core.store.world import Bytes, World, pattern
 BLOCK = 64
 FEW, MANY = 150, 600
 GROWTH_MAX = 1.15
-"""Of the bytes a block, from few blocks to many; rewriting a list of them would make it four."""
+"""Allowed growth in bytes per block from FEW to MANY blocks. Rewriting the list would give 4."""
 
 Upload = Callable[[World, int], Awaitable[None]]
 
@@ -35,7 +35,7 @@ async def put(w: World, blocks: int) -> None:
 
 
 async def parts(w: World, count: int) -> None:
-    """Each part of one block."""
+    """Do a multipart upload with one block per part."""
     upload: VersionId
     upload, _ = await w.uploads.create(CreateUploadRequest(w.bucket, b"key", "GK1"))
     claims = []
@@ -47,7 +47,7 @@ async def parts(w: World, count: int) -> None:
 
 
 async def written(w: World, work: Awaitable[None]) -> int:
-    """Bytes of all rows that went into the log."""
+    """Return the total size of the rows that `work` writes to the WAL."""
     total = 0
     commit = w.metadata.commit
 

@@ -1,4 +1,4 @@
-"""Small puts that share a write are each what they would have been by themselves."""
+"""Tests that small puts that are batched into one write behave as they would individually."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ def from_the_second_on(monkeypatch: pytest.MonkeyPatch) -> None:
 def begin(
     w: World, key: bytes, content: bytes | None = None, **more: Any
 ) -> asyncio.Task[ObjectVersion]:
-    """Its body is here; without `content` that is its key."""
+    """Start a put whose body has already been received. `content` defaults to the key."""
     content = key if content is None else content
     request = PutRequest(w.bucket, key, Bytes(content), content=content)._replace(**more)
     return asyncio.create_task(w.objects.put(request))
 
 
 def begin_all(w: World, keys: Iterable[bytes] = KEYS) -> list[asyncio.Task[ObjectVersion]]:
-    """The first writes by itself, the others together."""
+    """Start a put for each key. The first is written alone, and the others as one batch."""
     return [begin(w, key) for key in keys]
 
 
 @contextmanager
 def stalled(w: World) -> Iterator[None]:
-    """The log takes nothing meanwhile."""
+    """Block WAL writes for the duration of the context."""
     may_end, write = threading.Event(), w.metadata._wal.write
 
     def late(entries: Any) -> int:
@@ -207,7 +207,7 @@ async def test_none_is_stored_in_a_bucket_that_was_deleted_meanwhile(w: World) -
 
 
 async def test_the_biggest_group_fits_in_a_record(w: World) -> None:
-    """Zeros are twice as long in a row's key, and each of them overwrites."""
+    """Worst case: zero bytes double in size in a row key, and every put overwrites an object."""
     keys = [b"%02d" % n + bytes(KEY_BYTES_MAX - 2) for n in range(1 + BATCH_WRITES_MAX)]
     content, headers = bytes(INLINE_BYTES_MAX), (("content-type", "x" * HEADER_BYTES_MAX),)
     async with World(w.directory / "big", replace(w.options, inline_bytes=INLINE_BYTES_MAX)) as big:

@@ -1,4 +1,4 @@
-"""Put, look up, read, delete: on real tables and files."""
+"""Tests for putting, looking up, reading and deleting objects, on real tables and files."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ async def test_a_failed_put_leaves_the_old_version_and_nothing_else(w: World) ->
 
 
 class Torn(Bytes):
-    """A body that ends too soon."""
+    """A request body that ends prematurely."""
 
     async def read(self) -> bytes:
         chunk = await super().read()

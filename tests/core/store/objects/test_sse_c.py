@@ -1,4 +1,4 @@
-"""SSE-C: only who has the key reads, and nothing can be moved about."""
+"""Tests that SSE-C data is readable only with its key, and that blocks cannot be rearranged."""
 
 from __future__ import annotations
 

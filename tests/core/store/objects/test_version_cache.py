@@ -1,4 +1,4 @@
-"""What is remembered of objects is what their rows say, at every moment; nothing in a cluster."""
+"""Tests that the version cache always matches the rows, and caches nothing in a cluster."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def w(tmp_path: Path) -> AsyncIterator[World]:
 
 
 def said(w: World, key: bytes) -> ObjectVersion | None:
-    """By the rows that readers see."""
+    """Return the current version according to the durable rows, which readers see."""
     return newest_live_version(
         rows_that_decide(w.tables.durable(), object_prefix(w.bucket.id, key))
     )

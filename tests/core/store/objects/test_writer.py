@@ -1,4 +1,4 @@
-"""An attempt's pending row: renewed while it lives, and the end of it when it is fenced."""
+"""Tests that a data writer renews its pending row while it runs, and fails once it is fenced."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ async def test_nothing_is_written_for_an_attempt_that_never_began(w: World) -> N
 
 
 async def test_a_refused_attempt_takes_no_room(w: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A full disk keeps some room for deletions, which clients that try again must not eat."""
+    """A full disk reserves some space for deletions, which retrying clients must not use up."""
     written = []
 
     async def full(*arguments: Any, deletes_only: bool = False) -> None:

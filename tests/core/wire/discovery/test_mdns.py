@@ -1,4 +1,4 @@
-"""Nodes on one network find each other, and each has a name of its own."""
+"""Tests that nodes on one network find each other and choose unique host names."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def offer(number: int) -> ServiceInfo:
 
 
 class Network:
-    """Everybody hears everybody, also himself, a millisecond later."""
+    """A simulated network that delivers each message to every node, including its sender."""
 
     def __init__(self) -> None:
         self.now_ms = 0
@@ -52,7 +52,7 @@ class Network:
         return self.nodes[-1]
 
     def send(self, messages: list[DnsMessage]) -> list[DnsMessage]:
-        """What is said about it."""
+        """Deliver the messages and return the responses to them."""
         said = []
         for data in map(encode, messages):
             heard = decode(data)
@@ -105,7 +105,7 @@ def test_who_come_together_settle_on_different_names() -> None:
 
 
 def test_two_networks_that_are_joined_sort_it_out() -> None:
-    """Both have settled on one name before they hear each other."""
+    """Both nodes have claimed the same name before they can hear each other."""
     left, right = Network(), Network()
     one, other = left.add(1), right.add(2)
     left.run(3)

@@ -1,4 +1,4 @@
-"""Advice fits what peers found."""
+"""Tests that the reachability advice matches the results of the peers' dial-backs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from garage_lite.core.wire.discovery.reachability import (
 
 HOME = "192.168.1.5"
 WORLD = "8.8.4.4"
-"""Python takes the addresses for documentation for private ones."""
+"""A real public address, because Python treats the documentation ranges as private."""
 WORLD_V6 = "2606:4700::5"
 
 

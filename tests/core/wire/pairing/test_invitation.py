@@ -1,4 +1,4 @@
-"""Join strings: what was said is read again, and no typing error gets through."""
+"""Tests that join strings round-trip and that every typing error is detected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A box is taken in by its code, and by nothing else, however often and in whatever order."""
+"""Tests that an appliance pairs only with its code, however steps are repeated or reordered."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RANDOM = SystemEntropy().token
 
 
 def begun(box: PairingResponder, code: str = CODE, now_ms: int = 0) -> Spake2Result:
-    """What the admin's side has after the first exchange."""
+    """Run the first exchange and return the result on the administrator's side."""
     names = (b"admin", box.id)
     admin = Spake2Exchange(Spake2Role.A, code, names, RANDOM)
     answer = box.begin(Spake2Exchange(Spake2Role.B, CODE, names, RANDOM), admin.message, now_ms)

@@ -1,4 +1,4 @@
-"""Recovery kits: sealed by six words, and nothing but them opens one."""
+"""Tests that a recovery kit can be decrypted only with its six-word phrase."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""SPAKE2: one key for who knows the code, one guess a run for everybody else."""
+"""Tests that SPAKE2 derives a shared key from the right code, and allows one guess per run."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_what_is_sent_back_proves_nothing() -> None:
     for_a, _ = agreed(a, b)
     with pytest.raises(WrongCode):
         for_a.check(for_a.confirmation)
-    # Also where the attacker plays A to an A: the roles have masks of their own.
+    # This also holds if the attacker plays role A against an A, because each role has its own mask.
     twin = Spake2Exchange(Spake2Role.A, CODE, NAMES, RANDOM)
     one, other = a.finish(twin.message), twin.finish(a.message)
     with pytest.raises(WrongCode):
@@ -88,7 +88,7 @@ def test_points_that_give_the_key_away_are_refused() -> None:
 
 
 def test_a_message_that_cancels_the_code_is_refused() -> None:
-    """pB = w·N leaves the identity: who knows w could otherwise force a known key."""
+    """pB = w·N unmasks to the identity, so an attacker who knows w could force a known key."""
     a, _ = sides()
     masked = bindings.crypto_scalarmult_ed25519_noclamp(a._code, Spake2Role.B.value)
     with pytest.raises(WrongCode):
@@ -96,7 +96,7 @@ def test_a_message_that_cancels_the_code_is_refused() -> None:
 
 
 def test_a_man_in_the_middle_is_told_from_both_ends() -> None:
-    """He runs the protocol with each side, with a guess of his own."""
+    """The attacker runs the protocol separately with each side, using a guessed code."""
     a, b = sides()
     to_a = Spake2Exchange(Spake2Role.B, "00000000", NAMES, RANDOM)
     to_b = Spake2Exchange(Spake2Role.A, "00000000", NAMES, RANDOM)
@@ -104,7 +104,7 @@ def test_a_man_in_the_middle_is_told_from_both_ends() -> None:
         a.finish(to_a.message).check(to_a.finish(a.message).confirmation)
     with pytest.raises(WrongCode):
         b.finish(to_b.message).check(to_b.finish(b.message).confirmation)
-    # Nor does it help to pass on what the other side shows.
+    # Forwarding the other side's confirmation does not help either.
     with pytest.raises(WrongCode):
         b.finish(to_b.message).check(a.finish(to_a.message).confirmation)
 
@@ -130,7 +130,7 @@ def _generated(seed: bytes) -> bytes:
 
 
 def test_confirmations_are_those_of_the_rfc() -> None:
-    """Written out once more from sections 3.3 and 4, with HKDF as RFC 5869 has it."""
+    """Reimplements sections 3.3 and 4 of RFC 9382, with HKDF as specified in RFC 5869."""
     a, b = sides()
     for_a, for_b = agreed(a, b)
     eight = (8).to_bytes(32, "little")

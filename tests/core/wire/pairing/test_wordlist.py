@@ -1,4 +1,4 @@
-"""Phrases of words: even odds, and read again however people type them."""
+"""Tests that word phrases are uniformly distributed and are parsed however people type them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phras
 
 
 class Dice:
-    """Bytes that look random and are the same in every run."""
+    """A source of pseudorandom bytes that are the same in every run."""
 
     def __init__(self) -> None:
         self.thrown = 0

@@ -1,4 +1,4 @@
-"""One simulated node with real tables and block files, for the workers on blocks.
+"""One simulated node with real tables and block files, for testing the block workers.
 
 Everything runs in virtual time on simulated disks: `run(scenario(), seed)`.
 """
@@ -48,7 +48,7 @@ def data_id(number: int) -> DataId:
 
 
 class Node:
-    """`peer` holds what other nodes could send."""
+    """A simulated node. `peer` holds the blocks that it can fetch from other nodes."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class Node:
         self.fetches = 0
         self.owned = self.complete = True
         self.owners = OwnerStatuses([], 1, 1)
-        """What others say of every block."""
+        """The owners' response to every offer of a block."""
         self.variables = LiveVariables(self.state)
         self.store: BlockStore
         self.queue: ResyncQueue
@@ -124,7 +124,7 @@ class Node:
         return StoredBlock(False, [self.peer[block]])
 
     async def put(self, plain: bytes, data: int) -> BlockHash:
-        """As the store's verbs do: reference and file under the block's lock."""
+        """Write a reference and the file under the block's lock, as the store's operations do."""
         block = named(plain)
         async with self.store.locks.hold(block):
             await self.refer(block, data)
@@ -136,12 +136,12 @@ class Node:
         await self.tables.write([Update(block_ref_row(block, data_id(data)), row)])
 
     async def forget(self, block: BlockHash, data: int) -> None:
-        """Mark a reference deleted; tables queue the block where it was the last one."""
+        """Mark a reference as deleted. If it was the last one, the block is queued for resync."""
         row = BlockRef(BUCKET, deleted=True).encode()
         await self.tables.write([Update(block_ref_row(block, data_id(data)), row)])
 
     async def orphan(self, plain: bytes) -> BlockHash:
-        """A file that no row speaks of."""
+        """Write a block file that no row refers to."""
         await self.store.files.put(named(plain), [plain], compress=False, verify=False)
         return named(plain)
 
@@ -149,12 +149,12 @@ class Node:
         return references(self.tables.durable().with_prefix(block_refs_prefix(block)))
 
     def entries(self) -> int:
-        """Rows in the two tables of the queue."""
+        """Return the number of rows in the two tables of the resync queue."""
         scan = self.tables.durable().scan(bytes((Table.RESYNC_DUE,)), bytes((Table.RESYNC + 1,)))
         return sum(len(keys) for keys, _ in scan)
 
     async def drain(self, most: int = 10_000) -> int:
-        """Let the resync worker deal with all that is due."""
+        """Process every resync entry that is due, and return the number of steps."""
         steps = 0
         while await self.queue.step():
             steps += 1

@@ -1,4 +1,4 @@
-"""A node that the layout has let go says when nothing is left on it."""
+"""Tests that a node that was removed from the layout reports when it holds no more data."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HERE, THERE = node(1), node(2)
 
 
 async def layout_of(host: Node) -> ClusterLayout:
-    """This node was alone, and another has taken its place."""
+    """Return a single-node layout for `host`, which the test then replaces with another node."""
     layout = ClusterLayout(
         host.replica, host.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )

@@ -1,4 +1,4 @@
-"""The resync worker of a node that does not own its blocks any more, or may have lost rows."""
+"""Tests the resync worker on a node that no longer owns its blocks or may have lost rows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rebalance and repair on a simulated node."""
+"""Tests for block rebalancing and repair on a simulated node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The resync worker on a simulated node, against what must be so in the end."""
+"""Tests that the resync worker on a simulated node reaches the correct final state."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def test_a_corrupt_block_is_healed_from_a_peer() -> None:
 
 
 def test_a_look_asked_for_while_the_block_is_looked_at_is_not_lost() -> None:
-    """The peer answers slowly; meanwhile the reference goes and the block is queued again."""
+    """During a slow fetch, the reference is deleted and the block is queued again."""
 
     async def scenario() -> None:
         node = await Node.open()
@@ -213,7 +213,7 @@ def test_a_deletion_that_fails_is_tried_again() -> None:
 
 
 def test_whatever_happens_in_whatever_order_ends_well() -> None:
-    """References come and go, files rot, looks are asked for, four workers eat, all at once."""
+    """Clients concurrently add and delete references and request resyncs while workers run."""
 
     async def scenario(seed: int) -> None:
         rng = random.Random(seed)
@@ -282,7 +282,7 @@ def test_a_put_that_meets_the_deletion_wins_or_comes_after_it() -> None:
 
 
 def test_a_reference_added_alone_during_the_deletion_leaves_the_entry() -> None:
-    """Copy writes its rows first and asks for the file then; gone, it is put again."""
+    """A copy writes its rows before it checks for the file, and puts it again if it is missing."""
 
     async def scenario(delay: float, busy: int) -> tuple[bool, bool]:
         node = await Node.open()
@@ -305,7 +305,7 @@ def test_a_reference_added_alone_during_the_deletion_leaves_the_entry() -> None:
         await asyncio.gather(*others)
         return outcome
 
-    # Before the recount, between it and the end of the deletion, after that.
+    # The reference arrives before the recount, during the deletion, or after the deletion.
     outcomes = {run(scenario(seed * 0.0002, seed % 2 * 20), seed) for seed in range(20)}
     assert outcomes == {(False, False), (True, True), (True, False)}
 
@@ -317,7 +317,7 @@ def test_a_reference_counts_in_either_view() -> None:
         adding = asyncio.create_task(node.refer(named(b"new"), 1))
         removing = asyncio.create_task(node.forget(block, 1))
         for _ in range(10):
-            await asyncio.sleep(0)  # both are written; the log has not begun
+            await asyncio.sleep(0)  # both writes are submitted, but the WAL write has not started
         assert node.tables.latest().with_prefix(block_refs_prefix(named(b"new")))
         assert node.store.entry(block)
         assert not node.references(named(b"new")) and not node.references(block)[0].deleted
@@ -359,7 +359,7 @@ def test_an_entry_that_lands_before_the_last_one_taken_is_found() -> None:
 
 
 def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -> None:
-    """Cut at moments while blocks are put, forgotten and deleted; the next run cleans up."""
+    """Power fails while blocks are put, dereferenced and deleted. The next run cleans up."""
 
     async def before() -> Node:
         node = await Node.open()

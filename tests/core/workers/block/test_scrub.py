@@ -1,4 +1,4 @@
-"""Scrub on a simulated node: finds rot and orphans, keeps its place, obeys."""
+"""Tests that scrub finds bit rot and orphans, resumes where it stopped, and follows commands."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def scrub_of(node: Node, enabled: bool = True) -> ScrubWorker:
 
 
 async def steps(scrub: ScrubWorker, most: int = 10**6) -> int:
-    """Let it work until it is idle; how many files it read."""
+    """Run the worker until it is idle, and return the number of files that it read."""
     files = 0
     for _ in range(most):
         step = await scrub.work()
@@ -243,7 +243,7 @@ def test_unreadable_files_are_reported_and_left_where_they_are() -> None:
         assert f"{FILES} files could not be read" in scrub.progress().freeform[1]
         assert len(await failed_entries(node.store)) == FILES
         node.disk.fail_if(None)
-        await node.settle(3)  # it has passed
+        await node.settle(3)  # the read errors were transient
         assert node.entries() == 0
         assert all(node.store.files.has(named(noise(n, 40))) for n in range(FILES))
 
@@ -351,8 +351,10 @@ def test_in_the_runner_a_command_starts_it_at_once() -> None:
 
 @pytest.mark.parametrize("at_once", [1, 5, 64])
 def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As after fsck, or with a data disk from an older backup: nobody reads them, and no walk over
-    the files meets them."""
+    """Files can vanish after fsck, or when a data disk is restored from an older backup.
+
+    No client reads them, and a walk over the existing files cannot notice them.
+    """
 
     async def scenario() -> None:
         node = await filled()

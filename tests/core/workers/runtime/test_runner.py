@@ -1,4 +1,4 @@
-"""The runner: steps, rests, errors and the stop, in virtual time."""
+"""Tests for the worker runner in virtual time: steps, pauses, errors and shutdown."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.sim.harness.loop import SimClock, run
 
 
 class Scripted:
-    """A worker that does what the script says, one item a step, then stays idle."""
+    """A worker that executes one script item per step, and then stays idle."""
 
     def __init__(self, *script: StepResult | Exception | Callable[[], None]) -> None:
         self.name = "scripted"

@@ -1,4 +1,4 @@
-"""Settings of workers that change while they run."""
+"""Tests for worker settings that can be changed at run time."""
 
 from __future__ import annotations
 

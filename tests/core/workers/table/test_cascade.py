@@ -1,4 +1,4 @@
-"""Cascades, tombstones and lost data on real tables: in the end nothing is left behind."""
+"""Tests on real tables that cascades, tombstones and abandoned writes leave nothing behind."""
 
 from __future__ import annotations
 
@@ -242,7 +242,7 @@ async def test_an_upload_whose_abort_stopped_half_way_is_removed(tmp_path: Path)
 
 
 async def removed(world: TablesOnDisk, count: int) -> None:
-    """Objects of a block each, overwritten: their data is to go."""
+    """Write and overwrite `count` single-block objects, so that their data is due for deletion."""
     for number in range(count):
         data = DataId(ident(number + 1))
         await world.tables.write(data_rows(data, [block(number)]))

@@ -1,4 +1,4 @@
-"""Operations on access keys, in Garage's shapes."""
+"""Tests for the access key operations, in Garage's request and response formats."""
 
 from __future__ import annotations
 

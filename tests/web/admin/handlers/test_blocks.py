@@ -1,4 +1,4 @@
-"""Who uses a block, and what its loss takes along."""
+"""Tests for finding what refers to a block, and for what purging a lost block deletes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def error_of(lone: Lone, name: str, body: Any) -> str:
 
 
 async def used_twice(lone: Lone) -> str:
-    """One block in an object and in the part of an upload."""
+    """Store the same block in an object and in an upload part, and return the bucket id."""
     bucket = await lone.bucket()
     await put(lone, bucket, b"key", CONTENT)
     row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
@@ -122,7 +122,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
                 with pytest.raises(NoSuchKey):
                     await read(number, b"both")
                 assert await read(number, b"shared") == shared
-            await asyncio.sleep(1500)  # what nobody refers to is deleted after ten minutes
+            await asyncio.sleep(1500)  # unreferenced blocks are deleted after ten minutes
         for node in cluster.up():
             assert node.running is not None
             store = node.running.storage.blocks.store

@@ -1,4 +1,4 @@
-"""CORS and lifecycle rules in JSON."""
+"""Tests for the JSON form of CORS and lifecycle rules."""
 
 from __future__ import annotations
 

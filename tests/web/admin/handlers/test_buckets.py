@@ -1,4 +1,4 @@
-"""Operations on buckets, in Garage's shapes."""
+"""Tests for the bucket operations, in Garage's request and response formats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Layout and cluster operations of a lone node, in Garage's shapes."""
+"""Tests for the layout and cluster operations on a single node, in Garage's formats."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ async def test_a_dead_node_is_skipped(lone: Lone) -> None:
 
 
 async def test_zones_that_are_not_there(lone: Lone) -> None:
-    """Refused with one clear line, and nothing is applied."""
+    """The layout is rejected with one clear message, and nothing is applied."""
     roles = [{"id": node(n).hex(), **ROLE, "zone": "one"} for n in (1, 2)]
     await lone.do("UpdateClusterLayout", {"roles": roles})
     history = lone.context.layout.history
@@ -233,7 +233,7 @@ async def test_statistics(lone: Lone) -> None:
 
 
 async def test_a_node_that_was_let_go(lone: Lone) -> None:
-    """It says when nothing is left on it; one that became a gateway is not let go."""
+    """A removed node reports when it is drained. A node that became a gateway is not removed."""
     await assign(lone)
     layout = lone.context.layout
 

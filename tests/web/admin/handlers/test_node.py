@@ -1,4 +1,4 @@
-"""Operations on one node and its workers, in Garage's shapes."""
+"""Tests for the operations on a node and its workers, in Garage's formats."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ async def test_a_repair_that_a_node_refuses(lone: Lone) -> None:
 
 @pytest.mark.parametrize("kind", ["everything", {"scrub": "faster"}, {"blocks": "start"}, None, []])
 async def test_repairs_that_there_are_not(lone: Lone, kind: Any) -> None:
-    """Nobody has to look for the error in an answer that says 200."""
+    """An unknown repair type gets a 400, not an error hidden inside a 200 response."""
     for node_text in ("self", "*"):
         parameters = {"node": node_text, "body": {"repairType": kind}}
         assert (await lone.refused("LaunchRepairOperation", parameters)).status == 400

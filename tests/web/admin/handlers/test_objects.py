@@ -1,4 +1,4 @@
-"""Looking inside an object."""
+"""Tests for inspecting an object."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.web.admin.conftest import Lone
 
 
 class Content:
-    """A body that is there at once."""
+    """An in-memory request body."""
 
     def __init__(self, content: bytes) -> None:
         self.size: int | None = len(content)

@@ -1,4 +1,4 @@
-"""The operations on nodes, on a lone node with a real mesh around it."""
+"""Tests for the peer operations, on a single node that is attached to a real mesh."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.web.admin.schema_check import Checker
 
 
 def beside(lone: Lone, node: MeshNode) -> AdminContext:
-    """The context of the lone node, were it that node of the mesh."""
+    """Return the single node's context, with the identity and mesh of `node`."""
     facts = replace(lone.context.facts, node=node.id)
     cluster = unchecked_cluster(node.id, Endpoints(), node.running)
     return replace(lone.context, mesh=node.running, facts=facts, cluster=cluster)
@@ -105,7 +105,7 @@ async def test_who_catches_up_is_no_whole_copy(
 
 
 async def test_a_node_is_told_to_connect_to_itself(lone: Lone) -> None:
-    """Scripts tell every node of all."""
+    """Setup scripts pass the full list of nodes to every node."""
     async with nodes(1) as (a,):
         results = await call(beside(lone, a), "ConnectClusterNodes", [str(a.peer)])
         assert results == [{"success": True, "error": None}]
@@ -191,7 +191,7 @@ GARAGES = """
 id garageVersion addr hostname isUp lastSeenSecsAgo role draining dataPartition metadataPartition
 resyncQueueLen
 """
-"""What Garage 2.5 tells of a node. Its client for Go takes nothing else."""
+"""The fields of a node in Garage 2.5's status. Its Go client accepts no others."""
 
 
 async def test_answers_are_as_the_openapi_document_says(lone: Lone) -> None:

@@ -1,4 +1,4 @@
-"""How much a cluster can still take, by what its nodes tell."""
+"""Tests for estimating a cluster's free capacity from the reports of its nodes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ assert NODES[0] == HERE
 
 @pytest.fixture
 def told(monkeypatch: pytest.MonkeyPatch) -> dict[NodeId, dict[str, Any]]:
-    """What the nodes tell of themselves: 40 GB free for data each, of metadata 8, 6 and 4."""
+    """Mock the nodes' free space: 40 GB each for data, and 8, 6 and 4 GB for metadata."""
     found = {
         one: {
             "hostname": f"host{number}",
@@ -79,7 +79,7 @@ async def test_a_node_that_tells_nothing(lone: Lone, told: dict[NodeId, dict[str
 
 
 async def test_health_counts_blocks_too(lone: Lone) -> None:
-    """Where blocks have one copy a node that is lost takes its blocks along."""
+    """If blocks have one replica, losing a node makes its blocks unavailable."""
     await laid_out(lone, data_copies=1)
     street = Neighbourhood()
     endpoints = Endpoints()

@@ -1,4 +1,4 @@
-"""Operations on admin tokens, in Garage's shapes."""
+"""Tests for the admin token operations, in Garage's request and response formats."""
 
 from __future__ import annotations
 

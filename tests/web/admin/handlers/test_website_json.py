@@ -1,4 +1,4 @@
-"""The website document in the Admin API."""
+"""Tests for the website configuration in the Admin API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Alerts leave the node by webhook and e-mail, once an event, and no secret is shown."""
+"""Tests that alerts are sent by webhook and e-mail, once per event, without exposing secrets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LETTER = {"host": "127.0.0.1", "security": "none", "sender": "a@example.org"}
 
 @dataclass
 class Receiver:
-    """What came, and with what it is answered."""
+    """The requests that a webhook has received, and the status that it responds with."""
 
     url: str = ""
     got: list[Any] = field(default_factory=list)
@@ -58,7 +58,7 @@ async def webhook() -> AsyncIterator[Receiver]:
 
 @asynccontextmanager
 async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
-    """Just enough SMTP to take letters."""
+    """Run a minimal SMTP server, and provide its port and the messages that it receives."""
     letters: list[str] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -137,7 +137,7 @@ async def test_what_could_not_be_sent_is_sent_later(lone: Lone) -> None:
 async def test_what_can_not_be_noted_everywhere_is_told_all_the_same(
     lone: Lone, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Most nodes are off: no setting can be changed, and just then there is something to tell."""
+    """With most nodes down, no setting can be written, which is exactly when an alert is needed."""
     change = SharedSettings.change
 
     async def cut_off(*_: Any) -> None:

@@ -1,4 +1,4 @@
-"""What a real node notices when its disk goes or its clock is wrong."""
+"""Tests that a real node detects a missing disk or a wrong clock."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_metadata_that_can_not_be_read_are_noticed(lone: Lone, tmp_path: P
 
 
 async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> None:
-    """It has nobody to get them from, and some files can't be read."""
+    """The node has no peer to fetch the blocks from, so some objects cannot be read."""
     await put(lone, await lone.bucket(), b"holiday.jpg", bytes(2 << 20))
     block = BlockHash(blake3(bytes(1 << 20)).digest())
     await lone.context.blocks.files.delete(block)
@@ -93,7 +93,7 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
 
 
 async def test_a_node_is_called_what_its_owner_calls_it(lone: Lone) -> None:
-    """Flashed boxes all have the same host name."""
+    """Appliances flashed from the same image all have the same host name."""
     here, other = lone.context.facts.node, bytes(32)
     assert display_name(lone.context, here) == "attic"
     tags = {here: ["geo:48.85,2.35", "ssd", "cellar"], other: ["ssd"]}

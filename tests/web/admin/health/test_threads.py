@@ -1,7 +1,7 @@
-"""Those who ask the disks in a thread touch nothing else of the node there.
+"""Tests that code that queries the disks in a thread touches no other node state from that thread.
 
-Its rows, peers and layout belong to the event loop and have no locks. A mere look at the metadata's
-status puts the newest rows in order: beside a write, that lost rows.
+A node's rows, peers and layout belong to the event loop and have no locks. Even reading the
+metadata store's status sorts the newest rows, which once lost rows during a concurrent write.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Who may call what: bearer tokens over HTTP, their scopes and their end."""
+"""Tests authorization with bearer tokens over HTTP: scopes, expiry and deletion."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Ask = Any
 
 @asynccontextmanager
 async def door(lone: Lone, **access: Any) -> AsyncIterator[Ask]:
-    """An admin port with these tokens configured."""
+    """Serve the Admin API with these tokens configured, and provide a request function."""
     made = TokenAuthorizer(lone.context.access.tokens, lone.disk.clock, **access)
     context = replace(lone.context, access=made, metrics_text=lambda: "up 1\n")
     server = await serve_admin(context, "127.0.0.1:0")

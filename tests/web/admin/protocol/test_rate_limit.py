@@ -1,4 +1,4 @@
-"""Wrong tokens are counted by where they come from."""
+"""Tests that invalid tokens are counted per source address."""
 
 from __future__ import annotations
 

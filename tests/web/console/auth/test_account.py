@@ -1,4 +1,4 @@
-"""The administrator's password and sessions outlast a restart, and end when they should."""
+"""Tests that the admin password and sessions survive a restart, and that sessions expire."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WHERE = "/state"
 
 
 class Box:
-    """One machine over its restarts."""
+    """The state of one machine, which persists across restarts."""
 
     def __init__(self) -> None:
         self.files, self.clock, self.entropy = SimFiles(), SimClock(), SimEntropy(7)

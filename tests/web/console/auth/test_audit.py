@@ -1,4 +1,4 @@
-"""The record of what was changed: what is worth a line, for how long, and no secret."""
+"""Tests for the audit log: what is recorded, how long it is kept, and that it holds no secrets."""
 
 from __future__ import annotations
 

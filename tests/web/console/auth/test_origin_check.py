@@ -1,4 +1,4 @@
-"""Who is let in, by Host and Origin."""
+"""Tests for accepting and rejecting requests by their Host and Origin headers."""
 
 from __future__ import annotations
 

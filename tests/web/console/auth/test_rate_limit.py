@@ -1,4 +1,4 @@
-"""Ten tries, then a pause for whoever made them."""
+"""Tests that a client is locked out for a while after ten attempts."""
 
 from __future__ import annotations
 

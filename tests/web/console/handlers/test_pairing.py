@@ -1,4 +1,4 @@
-"""Joining and taking in, over HTTP, between a node and a box that nobody has configured."""
+"""Tests joining and pairing over HTTP, between a node and an unconfigured appliance."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ JOINED_SECONDS_MAX = 240
 
 
 class Visitor:
-    """Somebody who is logged in to a node's console."""
+    """A client that is logged in to a node's console."""
 
     def __init__(self, node: ConsoleNode) -> None:
         self._node, self._cookie = node, node.claim()
@@ -67,7 +67,7 @@ def box(tmp_path: Path) -> Iterator[Appliance]:
 
 
 def zones(visitor: Visitor) -> list[str]:
-    """Of the nodes with a role."""
+    """Return the zones of the nodes that have a role."""
     layout = visitor.ask("GET", "/v2/GetClusterLayout")[1]
     return [role["zone"] for role in layout["roles"]]
 
@@ -85,14 +85,15 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     assert status == 400 and "its own network" in told["message"]
 
     deadline = time.monotonic() + JOINED_SECONDS_MAX
-    while True:  # the box lets nobody guess faster
+    while True:  # the appliance rate-limits attempts
         status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code.lower()})
         if status != 503 or "wait two seconds" not in told["message"]:
             break
         assert time.monotonic() < deadline
         time.sleep(0.5)
     assert status == 200, told
-    while "cellar" not in zones(visitor):  # the box has applied it, and tells it
+    # wait until the appliance has applied the layout and gossiped it
+    while "cellar" not in zones(visitor):
         assert time.monotonic() < deadline
         time.sleep(0.2)
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code})
@@ -103,7 +104,7 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
 def test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined(
     node: ConsoleNode, tmp_path: Path
 ) -> None:
-    """Its node would go on in that one."""
+    """The appliance's node would keep running in the other cluster."""
     old, new = Appliance(_made(tmp_path / "old")), Appliance(_made(tmp_path / "new"))
     old.start()
     try:

@@ -1,4 +1,4 @@
-"""Samples of what the doors count."""
+"""Tests for sampling the request counters of the listeners."""
 
 from __future__ import annotations
 

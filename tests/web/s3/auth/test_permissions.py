@@ -1,8 +1,9 @@
-"""Who may do what: every operation of the table by every kind of caller, over a listening node.
+"""Tests the permissions of every operation for every kind of caller, against a listening node.
 
-The matrix is generated from the table of operations, so an operation that is added there is
-asserted here. A cell is what Garage 2.5 answers: a list of reads, a list of writes, everything
-else needs owner; and rights are checked before anything is said of what is there or built.
+The matrix is generated from the table of operations, so a new operation is tested automatically.
+Each cell expects the response of Garage 2.5: listed operations need read or write permission, and
+all others need owner permission. Permissions are checked before a response reveals what exists or
+what is implemented.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ class Cell:
 
     @property
     def request(self) -> tuple[str, str]:
-        """Path and query."""
+        """The path and query of this cell's request."""
         path = {Scope.SERVICE: "/", Scope.BUCKET: f"/{BUCKET}", Scope.OBJECT: f"/{BUCKET}/none"}
         if self.operation.permission is RequiredPermission.CREATE_BUCKET:
             return "/new-bucket", ""
@@ -70,7 +71,7 @@ class Cell:
         if caller in ("anonymous", "expired"):
             return False
         if right is RequiredPermission.CREATE_BUCKET:
-            return False  # none of these keys may
+            return False  # none of these keys may create buckets
         if self.scope is Scope.SERVICE:
             return right is RequiredPermission.NONE
         return bool(GRANTED[caller] & NEEDED[right])
@@ -84,7 +85,7 @@ CELLS = [
 
 
 class Matrix(S3World):
-    """A bucket, which a delete marker keeps, and a key for every kind of caller."""
+    """A bucket that a delete marker keeps from being deleted, and a key for each kind of caller."""
 
     async def fill(self) -> None:
         assert (await self.call("PUT", f"/{BUCKET}")).status == 200
@@ -102,7 +103,7 @@ class Matrix(S3World):
         await self.keys.set_expiration(self.callers["expired"].id, 1)
 
     async def ask(self, cell: Cell, caller: str) -> Answer:
-        """The request of a cell, which changes nothing even where it is allowed."""
+        """Send the cell's request, in a form that changes nothing even if it is allowed."""
         path, query = cell.request
         if cell.operation.name == "PostObject":
             return await self.post_form(caller)
@@ -167,7 +168,7 @@ async def test_nothing_was_changed_but_by_who_may(m: Matrix) -> None:
 
 
 async def ask_public(m: Matrix, cell: Cell, caller: str) -> Answer:
-    """As `Matrix.ask`, of the public bucket; nobody there needs a body."""
+    """Like `Matrix.ask`, for the public bucket. None of these requests needs a body."""
     path, query = cell.request
     path = path.replace(f"/{BUCKET}", "/public").replace("/none", "/there")
     headers = {"content-length": "0", **({cell.header: "/public/there"} if cell.header else {})}
@@ -193,7 +194,7 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
     opened = set()
     for cell in CELLS:
         if cell.scope is Scope.SERVICE or cell.operation.name in ("CreateBucket", "PostObject"):
-            continue  # they ask for no bucket, or are asserted above
+            continue  # these refer to no existing bucket, or are tested above
         answer = await ask_public(m, cell, caller)
         if answer.status != 403:
             assert answer.status == 200, cell
@@ -201,7 +202,7 @@ async def test_a_policy_opens_nothing_else(m: Matrix, caller: str) -> None:
     assert opened == (set() if caller == "expired" else _READS | _LISTS | _LOCATES)
 
 
-# --- what holds on every path
+# --- rules that hold for every kind of request
 
 
 @pytest_asyncio.fixture
@@ -219,7 +220,7 @@ async def by_put(w: S3World, key: str, size: int) -> Answer:
 
 
 async def by_stream(w: S3World, key: str, size: int) -> Answer:
-    """Of unknown length, so that only its end tells."""
+    """Put an object of undeclared length, so that its size is known only at the end."""
     body = b"x" * size
     head = w.signer().sign("PUT", f"/{BUCKET}/{key}") | {"transfer-encoding": "chunked"}
     chunks = f"{size:x}\r\n".encode() + body + b"\r\n0\r\n\r\n"
@@ -275,8 +276,10 @@ async def test_quotas_hold_on_every_path(w: S3World, write: Write, size: int) ->
 
 
 async def test_names_of_one_key_are_its_own(w: S3World) -> None:
-    """A key's own name wins over the global one, for this key alone, on reads, writes, copies'
-    sources and forms."""
+    """A key's local alias overrides the global one, for that key only.
+
+    This applies to reads, writes, copy sources and forms.
+    """
     other = await w.new_key("other")
     await w.call("PUT", "/elsewhere", key=other)
     elsewhere = w.names.resolve("elsewhere")

@@ -1,4 +1,4 @@
-"""What the policy of a form allows."""
+"""Tests for what a POST policy allows."""
 
 from __future__ import annotations
 

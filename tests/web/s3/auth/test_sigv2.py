@@ -1,4 +1,4 @@
-"""URLs that boto3 presigns by Signature Version 2, on a node whose region is called us-east-1."""
+"""Tests URLs that boto3 presigns with Signature Version 2, on a node in the region us-east-1."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
 async def presign(
     w: S3World, verb: str, seconds: int = 3600, *, host: str | None = None, **parameters: Any
 ) -> str:
-    """The target of a URL, as a program makes it that configures nothing."""
+    """Return the path and query of a URL that boto3 presigns with its default signature version."""
 
     def make() -> str:
         client = boto3.client(
@@ -85,7 +85,7 @@ async def test_by_host_name(w: S3World) -> None:
 
 
 async def test_a_bucket(w: S3World) -> None:
-    """boto3 signs its path with a slash at the end, and sends it without."""
+    """boto3 signs the bucket's path with a trailing slash, but sends it without one."""
     target = await presign(w, "head_bucket")
     assert target.startswith("/bucket?")
     assert (await use(w, "HEAD", target)).status == 200
@@ -131,7 +131,7 @@ async def test_the_signed_text_can_be_read_in_one_way_only(w: S3World) -> None:
 
 
 async def test_a_signed_header_has_one_value(w: S3World) -> None:
-    """A second one, in another case, may not take the place of the one that was signed."""
+    """A duplicate header that differs only in case must not override the signed one."""
     target = await presign(w, "put_object", Metadata={"colour": "red"})
     path, query = target.split("?")
     for changed in (f"X-Amz-Meta-Colour=blue&{query}", f"{query}&X-Amz-Meta-Colour=blue"):

@@ -1,4 +1,4 @@
-"""SigV4 against AWS's published examples, and against everything a forger could change."""
+"""Tests SigV4 against AWS's published examples, and against every change a forger could make."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ def test_a_presigned_request_says_nothing_by_unsigned_headers() -> None:
     assert refused.value.code == "SignatureDoesNotMatch"
 
 
-# --- every element of a signed request, changed
+# --- tampering with each element of a signed request
 
 
 def signed_headers(
@@ -423,7 +423,7 @@ def test_unknown_and_deleted_keys_cost_the_same_work(monkeypatch: pytest.MonkeyP
     with pytest.raises(S3Error) as refused:
         nobody.verify_header("GET", "/bucket/a%20key?prefix=b&list-type=2", arrived, NOW)
     assert refused.value.code == "InvalidAccessKeyId"
-    assert right - len(calls) == right // 2  # the first count signed as well as verified
+    assert right - len(calls) == right // 2  # the first count includes signing as well as verifying
     gone = AccessKey(KEY.id, "", 0, deleted=True)
     with pytest.raises(S3Error) as refused:
         Verifier(REGION, lambda key_id: gone).verify_header(
@@ -446,7 +446,7 @@ def test_a_signing_key_signs_as_hmac_does(key: bytes, text: bytes) -> None:
     signing = SigningKey(key)
     right = hmac.digest(key, text, "sha256").hex()
     assert signing.sign(text) == right
-    assert signing.sign(text) == right  # and is not used up
+    assert signing.sign(text) == right  # the key can be reused
 
 
 @given(st.text(alphabet="/abc%+ ~.é?&=#\udc80", max_size=30))

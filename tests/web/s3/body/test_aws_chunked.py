@@ -1,4 +1,4 @@
-"""The decoder of aws-chunked: AWS's published example, every cut, every lie."""
+"""Tests the aws-chunked decoder on AWS's published example and on truncated and tampered bodies."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def encode(
     moment: str = MOMENT,
     scope: str = SCOPE,
 ) -> bytes:
-    """An encoder of our own, from the same document."""
+    """Encode `chunks` as aws-chunked, with an independent encoder written from AWS's document."""
     out = b""
     previous = start
     for chunk in [*chunks, b""]:
@@ -140,7 +140,7 @@ def test_no_byte_of_a_signed_body_can_be_changed(
         content = decode(decoder, bytes(body))
     except Refusals:
         return
-    # Another spelling of the same: a trailer's name in capitals, a size with a leading zero.
+    # The change was only in notation, e.g. an upper-case trailer name or a leading zero.
     assert content == b"".join(chunks)
     assert decoder.trailers == trailers
 

@@ -1,4 +1,4 @@
-"""Forms, whole and in pieces, right and wrong."""
+"""Tests decoding valid and malformed multipart forms, whole and in pieces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Uploads in chunks that are signed one by one, as SDKs send them where there is no TLS."""
+"""Tests uploads with individually signed chunks, as SDKs send them without TLS."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
 
 
 async def put(w: S3World, form: ChunkedVariant, spoil: bytes = b"") -> Answer:
-    """`spoil`: the signature that follows its last occurrence is wrong."""
+    """Upload in signed chunks. If `spoil` is given, corrupt the signature after its last match."""
     signer = w.signer()
     trailers = {"x-amz-checksum-crc32": CRC32} if form is ChunkedVariant.SIGNED_TRAILER else {}
     signed = {"x-amz-decoded-content-length": str(len(CONTENT))}

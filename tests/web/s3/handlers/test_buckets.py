@@ -1,4 +1,4 @@
-"""Buckets, listings, and who may do what."""
+"""Tests for buckets, listings and permissions."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_the_life_of_a_bucket(w: S3World) -> None:
 
 
 async def test_an_application_without_the_right_to_create_its_bucket_finds_it(w: S3World) -> None:
-    """Many ask for it at each start, and go on when it is theirs."""
+    """Many applications send CreateBucket at every start, and continue if they already own it."""
     application = await w.new_key("application", create_bucket=False)
     taken = await w.call("PUT", "/bucket", key=application)
     assert (taken.status, taken.code) == (409, "BucketAlreadyExists")

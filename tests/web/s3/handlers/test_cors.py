@@ -1,4 +1,4 @@
-"""CORS as browsers meet it: preflights, the headers of right answers and of errors."""
+"""Tests CORS as browsers see it: preflights, and the headers of successful and error responses."""
 
 from __future__ import annotations
 

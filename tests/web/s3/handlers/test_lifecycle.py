@@ -1,4 +1,4 @@
-"""Lifecycle rules as S3's clients set and see them."""
+"""Tests setting and reading lifecycle rules through the S3 API."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ async def test_conditions_beside_an_and_are_held_to_as_well(w: S3World) -> None:
 
 
 async def test_what_is_said_of_transitions_is_the_default_of_s3(w: S3World) -> None:
-    """Terraform sets it, and waits until it is told the same."""
+    """Terraform sets this header, and waits until a response reports the same value."""
     name, default = "x-amz-transition-default-minimum-object-size", "all_storage_classes_128K"
 
     async def put(value: str) -> Answer:

@@ -1,4 +1,4 @@
-"""Multipart uploads over the wire, and a real client through all of it."""
+"""Tests multipart uploads over HTTP, including a complete run with a real client."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ async def test_an_upload_becomes_an_object(w: S3World) -> None:
 
 
 async def test_a_copy_is_one_part(w: S3World) -> None:
-    """SDKs that download in parts begin with the first one, and ask how many there are."""
+    """SDKs that download in parts request the first part, and read the number of parts from it."""
     one, two = pattern(3000, 1), pattern(500, 2)
     upload = await begin(w)
     etags = [(1, await put_part(w, upload, 1, one)), (2, await put_part(w, upload, 2, two))]

@@ -1,4 +1,4 @@
-"""Objects over the wire: what goes in comes out, and only that."""
+"""Tests over HTTP that objects are returned exactly as they were stored."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_put_get_head_delete(w: S3World, size: int) -> None:
 
 
 async def test_a_part_or_an_old_version_never_takes_the_place_of_the_object(w: S3World) -> None:
-    """As when a program has lost its uploadId."""
+    """This can happen when a program has lost its uploadId."""
     await w.call("PUT", "/bucket/k", body=b"content")
     source = {"x-amz-copy-source": "/bucket/other"}
     await w.call("PUT", "/bucket/other", body=b"other")
@@ -187,7 +187,7 @@ async def test_ranges(w: S3World) -> None:
 
 
 async def test_a_part_only_of_what_the_client_has_the_rest_of(w: S3World) -> None:
-    """A browser that goes on with a download sends If-Range: of a new object it wants all."""
+    """A browser that resumes a download sends If-Range, and needs all of a changed object."""
     old = await w.call("PUT", "/bucket/k", body=b"old content")
     new = await w.call("PUT", "/bucket/k", body=b"new content")
     modified = (await w.call("HEAD", "/bucket/k")).headers["last-modified"]
@@ -325,7 +325,7 @@ async def test_copies(w: S3World) -> None:
 
 
 async def test_where_a_website_leads_is_never_copied(w: S3World) -> None:
-    """It is of each object alone; said of the copy, it counts without other new headers."""
+    """The redirect location is per object. A copy can set it without replacing other headers."""
     name, source = "x-amz-website-redirect-location", {"x-amz-copy-source": "/bucket/k"}
     await w.call("PUT", "/bucket/k", body=b"x", headers={name: "/old", "cache-control": "private"})
     assert (await w.call("PUT", "/bucket/copy", headers=source)).status == 200
@@ -390,7 +390,8 @@ async def test_delete_objects(w: S3World) -> None:
     body = delete_xml("c")
     unchecked = await w.call("POST", "/bucket", "delete=", body=body, unsigned=True)
     assert unchecked.code == "InvalidRequest"
-    signed = await w.call("POST", "/bucket", "delete=", body=body)  # its SHA-256 is enough
+    # the signed SHA-256 is sufficient
+    signed = await w.call("POST", "/bucket", "delete=", body=body)
     assert signed.status == 200 and (await w.call("GET", "/bucket/c")).status == 404
 
 
@@ -430,7 +431,7 @@ async def test_presigned_requests_carry_headers_in_their_query(w: S3World) -> No
 
 
 async def test_the_checksum_in_a_presigned_url_is_of_no_body(w: S3World) -> None:
-    """The SDK for JavaScript puts that of an empty body there, whatever will be uploaded."""
+    """The JavaScript SDK puts the checksum of an empty body in the URL, whatever is uploaded."""
     said = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32"
     request = AWSRequest("PUT", f"http://{w.host}/bucket/k?{said}")
     S3SigV4QueryAuth(Credentials(w.key.id, w.key.secret), "s3", REGION, 60).add_auth(request)

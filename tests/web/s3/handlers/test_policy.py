@@ -1,4 +1,4 @@
-"""Bucket policies: what everybody may read and list, and what can't be said is refused."""
+"""Tests that bucket policies grant public reads and listings, and that others are rejected."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def put(w: S3World, body: bytes) -> Answer:
 
 
 async def ask(w: S3World, target: str, method: str = "GET") -> Answer:
-    """Without a key."""
+    """Send an anonymous request."""
     return await w.raw(method, request_bytes(method, target, {"host": w.host}))
 
 
@@ -73,7 +73,7 @@ async def test_a_prefix_is_opened_and_closed_again(w: S3World) -> None:
 
 @pytest.mark.parametrize("beginning", ["", "open/"])
 async def test_what_mc_sets_for_downloads(w: S3World, beginning: str) -> None:
-    """`mc anonymous set download` opens the bucket's region, its list and its objects."""
+    """`mc anonymous set download` makes the bucket's location, listing and objects public."""
     where = LIST | {"Action": ["s3:GetBucketLocation"]}
     listing = LIST | (
         {"Condition": {"StringEquals": {"s3:prefix": [beginning]}}} if beginning else {}
@@ -93,7 +93,7 @@ async def test_what_mc_sets_for_downloads(w: S3World, beginning: str) -> None:
 
 
 async def test_a_resource_that_no_action_applies_to(w: S3World) -> None:
-    """Many policies name the bucket and its objects in each statement, as AWS lets them."""
+    """Many policies name both the bucket and its objects in each statement, which AWS allows."""
     both = [ARN, f"{ARN}/*"]
     assert (await put(w, policy(LIST | {"Resource": both}))).status == 204
     assert (await ask(w, "/bucket")).status == 200
@@ -204,7 +204,7 @@ async def test_what_could_not_be_kept(w: S3World, statement: Any) -> None:
 
 
 async def refused(w: S3World, body: bytes, status: int, code: str) -> None:
-    """And what held before goes on."""
+    """Assert that the policy `body` is rejected, and that the previous policy stays in effect."""
     before = policy(READ | {"Resource": f"{ARN}/open/a"})
     assert (await put(w, before)).status == 204
     answer = await put(w, body)

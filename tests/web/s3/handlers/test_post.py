@@ -1,4 +1,4 @@
-"""PostObject: a form from a browser, checked against its policy and stored."""
+"""Tests for PostObject, which checks a browser's form against its policy and stores the file."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def send(
     key: AccessKey | None = None,
     **more: Any,
 ) -> Answer:
-    """A form whose policy allows `user/*` and has these conditions besides."""
+    """Post a form whose policy allows `user/*` and has the additional `conditions`."""
     fields = KEY | (fields or {})
     signed = signed_fields(key or w.key, [*ALLOWED, *(conditions or [])])
     return await post(w, fields | signed, content, **more)

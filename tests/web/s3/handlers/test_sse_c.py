@@ -1,5 +1,7 @@
-"""SSE-C over the wire, where it meets multipart uploads and copies: with the right key, with
-another and with none. What is refused leaves nothing behind."""
+"""Tests SSE-C multipart uploads and copies over HTTP, with the right key, a wrong key and no key.
+
+A rejected request must leave nothing behind.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +63,7 @@ async def complete(w: S3World, upload: str, etags: list[str]) -> Answer:
 
 
 async def parts(w: S3World, upload: str) -> int:
-    """How many an upload has."""
+    """Return the number of parts of an upload."""
     answer = await get(w, "k", NONE, f"uploadId={upload}")
     return len(list(answer.xml("ListPartsResult").all("Part")))
 
@@ -71,7 +73,7 @@ async def get(w: S3World, name: str, headers: Mapping[str, str], part: str = "")
 
 
 def check_encrypted(answer: Answer, sent: Mapping[str, str]) -> None:
-    """That an answer names algorithm and key, and never shows the key."""
+    """Assert that a response has the algorithm and the key's MD5, but never the key itself."""
     for name in (f"x-amz-{NAME}algorithm", f"x-amz-{NAME}key-md5"):
         assert answer.headers[name] == sent[name]
     secret = sent[f"x-amz-{NAME}key"]
@@ -79,7 +81,7 @@ def check_encrypted(answer: Answer, sent: Mapping[str, str]) -> None:
 
 
 async def encrypted_upload(w: S3World) -> None:
-    """Two encrypted parts, completed as /bucket/k."""
+    """Upload two encrypted parts and complete them as /bucket/k."""
     answer = await w.call("POST", "/bucket/k", "uploads=", headers=KEY)
     check_encrypted(answer, KEY)
     upload = answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
@@ -185,7 +187,7 @@ async def test_a_copy_changes_the_key(
     assert (await get(w, "a", before)).body == content
     if after != before:
         assert (await get(w, "b", before)).status == 400
-    # The source may go: the copy has bytes of its own.
+    # The source can be deleted, because the copy has its own data.
     assert (await w.call("DELETE", "/bucket/a")).status == 204
     await w.cascade()
     assert (await get(w, "b", after)).body == content

@@ -1,4 +1,4 @@
-"""Tags of objects and buckets as S3's clients set and see them."""
+"""Tests setting and reading object and bucket tags through the S3 API."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfigu
 
 
 def document(tags: str) -> bytes:
-    """`a=1 b=2` as a Tagging document."""
+    """Convert tags written as `a=1 b=2` to a Tagging document."""
     rows = [pair.partition("=") for pair in tags.split()]
     inner = "".join(f"<Tag><Key>{k}</Key><Value>{v}</Value></Tag>" for k, _, v in rows)
     return f"<Tagging><TagSet>{inner}</TagSet></Tagging>".encode()
 
 
 def told(answer: Answer) -> str:
-    """The same of an answer."""
+    """Return the tags in a response, written as `a=1 b=2`."""
     found = answer.xml("Tagging").child("TagSet")
     assert found is not None
     return " ".join(f"{tag.value('Key')}={tag.value('Value')}" for tag in found.all("Tag"))

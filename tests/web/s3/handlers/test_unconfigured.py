@@ -1,4 +1,4 @@
-"""What is asked of a bucket where it can't be set."""
+"""Tests for requests for bucket subresources that are unset or cannot be configured."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The website document as XML: what is read, what is written, what is refused."""
+"""Tests for parsing, serializing and validating the XML website configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ranges, conditions, dates, stored headers and digests, as pure functions."""
+"""Tests the pure functions for ranges, conditions, dates, stored headers and digests."""
 
 from __future__ import annotations
 
@@ -198,7 +198,7 @@ def test_customer_keys() -> None:
     assert refused.value.code == "InvalidEncryptionAlgorithmError"
 
 
-# --- what a body is announced to be
+# --- declared digests of a body
 
 CONTENT = b"hello"
 CRC32 = base64.b64encode(zlib.crc32(CONTENT).to_bytes(4, "big")).decode()
@@ -286,7 +286,7 @@ def test_wrong_digests_are_refused(headers: dict[str, str], payload: str, code: 
 
 
 def test_the_usual_headers_ask_for_nothing() -> None:
-    """A request that has no others is not searched."""
+    """A request that has only ordinary headers skips these checks, so they must find nothing."""
     headers = dict.fromkeys(ORDINARY_HEADERS, "*")
     check_supported_headers(headers)
     assert customer_key(headers.get) is None and write_condition(headers.get) is None

@@ -1,4 +1,4 @@
-"""Where an answer says that an object is: a URL that its reader can follow."""
+"""Tests that the object location in a response is a URL that the client can follow."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every S3 operation is named, by AWS's own model of the service."""
+"""Tests that every S3 operation in AWS's own service model is recognized."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ OLD_NAMES = {
     "PutBucketNotification": "PutBucketNotificationConfiguration",
 }
 ELSEWHERE = {
-    # The same request as ListBuckets, told apart by a host that is not ours.
+    # The same request as ListBuckets, except that AWS serves it on a different host.
     "ListDirectoryBuckets": "ListBuckets",
 }
 
 
 def request_of(name: str) -> tuple[str, Scope, set[str], set[str]]:
-    """Method, scope, query parameters and headers of an operation in AWS's model."""
+    """Return the method, scope, query parameters and headers of an operation in AWS's model."""
     operation = MODEL.operation_model(name)
     path, _, query = operation.http["requestUri"].partition("?")
     scope = Scope.OBJECT if "{Key+}" in path else Scope.BUCKET

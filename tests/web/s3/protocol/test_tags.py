@@ -1,4 +1,4 @@
-"""Tags in headers and in XML."""
+"""Tests for parsing tags in headers and in XML."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""XML that is refused before it costs anything, and text that survives."""
+"""Tests that expensive XML is rejected early, and that text survives a round trip."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_escaped_text_comes_back(text: str) -> None:
     if any(character < " " and character not in "\t\n\r" for character in text) or any(
         character in text for character in "\ufffe\uffff"
     ):
-        # Not allowed in XML at all; AWS writes the reference nevertheless.
+        # XML does not allow these characters, but AWS writes character references for them anyway.
         with pytest.raises((MalformedXml, expat.ExpatError)):
             parse(body, "a")
         return
