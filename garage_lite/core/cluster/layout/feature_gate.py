@@ -1,4 +1,4 @@
-"""Tells whether every node of the cluster supports a feature. The rule is in core/wire/features.py.
+"""Reports whether all nodes of the cluster support a feature. The rule is in core/wire/features.py.
 
 The nodes that count are this one and all that have a role in an active layout version, gateways
 included. Each counts with the level in its last hello, also while it is down and after this node

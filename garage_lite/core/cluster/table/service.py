@@ -114,7 +114,7 @@ class LateRow(NamedTuple):
 
 
 class RecoveryStatus(Protocol):
-    """Tells a replica whether it may have lost rows. See core/cluster/sync/recovery.py."""
+    """Reports whether this replica may have lost rows. See core/cluster/sync/recovery.py."""
 
     def can_serve(self, key: bytes) -> bool:
         """Return whether this node has all acknowledged rows of a key's shard."""
