@@ -54,6 +54,12 @@ def may_be_asked(cluster: ProcessCluster, node: ClusterNode) -> bool:
     return status == 200
 
 
+def wait_until_recovered(cluster, node):
+    """Wait for all peers first: each one that remembers the lost store restarts the recovery."""
+    cluster.until(lambda: node.connections() == len(cluster.nodes) - 1, MOVED_SECONDS)
+    cluster.until(lambda: "recovering" not in worker(node, "Table sync worker"), MOVED_SECONDS)
+
+
 def blocks_on(node: ClusterNode) -> int:
     files = (node.directory / "data").rglob("*")
     return sum(bool(re.match(r"[0-9a-f]{64}", file.name)) for file in files)
@@ -139,7 +145,7 @@ def test_metadata_are_lost_and_the_blocks_are_not(cluster: ProcessCluster) -> No
     hurt.start()
     cluster.until(lambda: may_be_asked(cluster, hurt))
     check_objects(cluster, hurt)
-    cluster.until(lambda: "recovering" not in worker(hurt, "Table sync worker"), MOVED_SECONDS)
+    wait_until_recovered(cluster, hurt)
     first.kill()
     check_objects(cluster, hurt)
     assert blocks_on(hurt) == held
@@ -153,7 +159,7 @@ def test_a_node_comes_back_from_nothing_but_its_key(cluster: ProcessCluster) -> 
     hurt.stop()
     hurt.wipe()
     hurt.start()
-    cluster.until(lambda: "recovering" not in worker(hurt, "Table sync worker"), MOVED_SECONDS)
+    wait_until_recovered(cluster, hurt)
     hurt.cli("repair", "--yes", "blocks")
     cluster.until(lambda: blocks_on(hurt) == held, MOVED_SECONDS)
     first.kill()
