@@ -4,7 +4,7 @@ A rule is a folder, a file, a test function or one parametrized case, written as
 The most specific rule that matches a test decides. A test that no rule matches is standard, so a
 new file belongs to the tier of its folder.
 
-The standard tier should take about 700 s, summed over all tests. Move a test to the long tier if it
+The standard tier should take about 550 s, summed over all tests. Move a test to the long tier if it
 takes more than a few seconds, or if it needs a program that the standard tier does not install
 (see `REQUIREMENTS` in packaging/testrun.py).
 
