@@ -67,7 +67,10 @@ async def test_it_is_what_the_rows_say_whoever_writes_meanwhile(w: World) -> Non
     hits = 0
 
     async def write() -> None:
-        for number in range(25):
+        # The number of hits depends on timing, so keep writing until there are enough.
+        for number in range(1000):
+            if number >= 25 and hits > 20:
+                break
             key = chance.choice(keys)
             if chance.random() < 0.3:
                 await w.objects.delete_many(w.bucket, [DeleteKey(key)])
