@@ -63,7 +63,7 @@ class MeshLink:
     def address(self) -> Address | None:
         return self.addresses[0] if self.addresses else None
 
-    async def ping(self, timeout: float) -> bool:  # noqa: ASYNC109 - told to the session
+    async def ping(self, timeout: float) -> bool:  # noqa: ASYNC109 - passed to the session
         """Send a ping and return whether the peer responded in time.
 
         A response updates the heartbeat and the facts, unless it only says that the peer is too
