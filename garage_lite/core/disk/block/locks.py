@@ -1,4 +1,4 @@
-"""Per-block locks, and leases that protect blocks during long reads.
+"""Per-block locks, and leases that protect blocks during long reads and backups.
 
 Both exist only in memory. Adding a reference, storing a block again and deleting a block are
 mutually exclusive under the block's lock. Deletion recounts the references while it holds the lock,
@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 
 
 class _Entry:
@@ -70,13 +70,25 @@ class BlockLeases:
     A read of one version that lasts longer than half the deletion delay leases the version's data
     id or the blocks that it has yet to read. Code that deletes data checks `held` first and retries
     later.
+
+    A backup or a snapshot leases all blocks at once, which takes no memory per block.
     """
 
     def __init__(self) -> None:
         self._holders: dict[bytes, int] = {}
+        self._holders_of_all_blocks = 0
 
     def __len__(self) -> int:
         return len(self._holders)
+
+    @contextmanager
+    def hold_all_blocks(self) -> Iterator[None]:
+        """Lease every block, but no data id: references are still removed, and files are not."""
+        self._holders_of_all_blocks += 1
+        try:
+            yield
+        finally:
+            self._holders_of_all_blocks -= 1
 
     @contextmanager
     def hold(self, *names: bytes) -> Iterator[None]:
@@ -91,4 +103,7 @@ class BlockLeases:
                     del self._holders[name]
 
     def held(self, name: bytes) -> bool:
+        """Return whether a block hash or a data id is leased."""
+        if self._holders_of_all_blocks and len(name) == BLOCK_HASH_BYTES:
+            return True
         return name in self._holders
