@@ -236,7 +236,7 @@ def build_tables(
         replica, layout, clock, timestamps.observe, recovery, lambda: settings.fresh()
     )
     rows.serve(cluster.endpoints)
-    quorum = QuorumRows(cluster, rows, clock)
+    quorum = QuorumRows(cluster, rows)
     settings: SettingsLease = SettingsLease(
         replica, rows, quorum, layout, cluster, clock, entropy, pull_layout
     )
@@ -247,7 +247,7 @@ def build_tables(
     )
     version_cache = VersionCache(layout, layout.is_single_node)
     replica.object_written = version_cache.invalidate
-    single = SingleNodeTables(replica, layout, timestamps, clock)
+    single = SingleNodeTables(replica, layout, clock)
     many = QuorumTables(replica, layout, quorum, registers, timestamps, clock, entropy, pull_layout)
     return TableCoordinator(
         replica, layout, cluster, timestamps, single, many, rows, settings, version_cache

@@ -14,15 +14,13 @@ from unittest.mock import patch
 
 from garage_lite.core import paxos
 from garage_lite.core.errors import CallerError
-from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import VersionTimestamp, timestamp_of
+from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.paxos import (
     NOTHING,
     Acceptor,
     Ballot,
     PaxosResult,
     Proposal,
-    QuorumState,
     Slot,
 )
 from garage_lite.core.table import cas
@@ -40,15 +38,6 @@ def _changing_verdicts(maker: str, change: Callable[[PaxosResult[Any]], PaxosRes
         return lambda known, number: change(judge(known, number))
 
     return cas, maker, changed
-
-
-def _naming_nothing(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
-    if not verdict.proposal.rows:
-        return verdict
-    (key, value), *riders = verdict.proposal.rows
-    version = ObjectVersion.decode(timestamp_of(key), value)._replace(replaces=None)
-    rows = ((key, version.encode()), *riders)
-    return replace(verdict, proposal=verdict.proposal._replace(rows=rows))
 
 
 def _refusing_at_once(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
@@ -86,34 +75,7 @@ def _nothing_undecided(slots: Any, rows: Any, merge: Any) -> tuple[Proposal | No
     return None, None
 
 
-_successor = cas.successor_of
-_finishing_blind = cas.resolve_late_write
-
-
-def _stands_if_known(prefix: Any, late: ObjectVersion, new_id: Any) -> Any:
-    judge = _finishing_blind(prefix, late, new_id)
-
-    def stands(known: QuorumState, number: Ballot) -> PaxosResult[Any]:
-        if any(each.timestamp == late.timestamp for each in cas.versions_in(known.rows)):
-            return PaxosResult(late)
-        return judge(known, number)
-
-    return stands
-
-
 MUTANTS: Final[Mapping[str, Patch | Rules]] = {
-    "a replacement does not name what it replaces": _changing_verdicts(
-        "resolve_late_write", _naming_nothing
-    ),
-    "a late write that a quorum knows stands": (cas, "resolve_late_write", _stands_if_known),
-    "a replacement need not be above what it replaces": (
-        cas,
-        "successor_of",
-        lambda versions, id_: _successor(
-            versions[1:] if isinstance(versions, list) else versions, id_
-        ),
-    ),
-    "a late write is written again without a ballot": Rules(writes_again_without_ballot=True),
     "no write is ever late": (cas, "is_late", lambda stamp, others: False),
     "equal clocks are not late": (
         cas,

@@ -40,6 +40,7 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.table import cas
 from garage_lite.core.table.specs import merge_rows
+from tests.core.blind_writes import resolve_late_write
 from tests.core.paxos_checker import Operation, linearizable
 
 NODES: Final = 3
@@ -128,7 +129,6 @@ class Rules:
     """Flags with which a mutant changes the model itself. Other mutants patch the product."""
 
     quorum: int = QUORUM
-    writes_again_without_ballot: bool = False
     shows_accepted: bool = False
     skips_voiding: bool = False
 
@@ -323,6 +323,7 @@ class World:
         operation.end, operation.ok = self.now, ok
 
     def blind(self, node: int, kind: str) -> None:
+        """Start a write by a coordinator of release 1225d80, which reads nothing first."""
         operation = self.begin(kind)
         version = self._version(operation, self.clock(node))
         row = version_row(version)
@@ -333,20 +334,8 @@ class World:
             self.tell(lambda replica: replica.merge([settled]))
 
         def finish() -> None:
-            if self.rules.writes_again_without_ballot:
-                top = max(replica.newest_clock() for replica in self.replicas)
-                again = self._version(operation, self.clock(node, top))
-                again = again._replace(replaces=version.timestamp)
-
-                def written(answers: list[bool]) -> bool:
-                    if len(answers) == QUORUM:
-                        stands(again)
-                    return len(answers) == QUORUM
-
-                self.ask(lambda replica: replica.blind(version_row(again)), written)
-                return
             ids = (self._new_id(operation), version.id)
-            judge = cas.resolve_late_write(PREFIX, version, ids[operation.id % 2])
+            judge = resolve_late_write(PREFIX, version, ids[operation.id % 2])
             self.judged(node, judge, finished)
 
         def finished(end: ObjectVersion) -> None:
@@ -364,22 +353,23 @@ class World:
         self.ask(lambda replica: replica.blind(row), enough, lambda _: finish())
 
     def asked(self, node: int, kind: str) -> None:
-        """Start a write that first reads the newest timestamp, as a write with blocks does.
+        """Start a write that first reads the newest timestamp, as every plain write does today.
 
         Such a write succeeds once a quorum has it, whether it arrived on time or late.
         """
         operation = self.begin(kind)
 
         def put(clock: int) -> None:
-            version = self._version(operation, self.clock(node, clock))
+            version = self._version(operation)
+            stamp = cas.plain_timestamp(self.clock(node, clock), node, NODES, version.id)
+            self._clocks[node].observe(stamp.clock)
+            version = version._replace(timestamp=stamp)
             row = version_row(version)
 
             def stands(answers: list[bool]) -> bool:
                 if len(answers) < QUORUM:
                     return False
                 self._end(operation, True)
-                settled = version_row(version._replace(order_final=True))
-                self.tell(lambda replica: replica.merge([settled]))
                 return True
 
             self.ask(lambda replica: replica.blind(row), stands)

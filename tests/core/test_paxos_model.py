@@ -23,7 +23,6 @@ CAUGHT_BY = {
     "a proposer finishes the lowest ballot": 2348,
     "an acceptor forgets the ballot of what was chosen": 23248,
     "equal clocks are not late": 13421,
-    "a replacement need not be above what it replaces": 28913,
     "a refused proposal stays": 14205,
 }
 """For each mutant that few seeds detect, a seed that detects it."""

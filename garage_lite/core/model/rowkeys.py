@@ -155,8 +155,8 @@ class VersionTimestamp(NamedTuple):
     clock: int
     """Hybrid logical clock value, in microseconds."""
     successor: int
-    """0 by default. After a compare-and-set, 1 + the successor of the version that it was
-    based on."""
+    """Orders versions with the same clock value. A compare-and-set keeps the clock value of the
+    version that it was based on and increases this number. See core/table/cas.py."""
     id: VersionId
 
     @property

@@ -2,22 +2,17 @@
 
 This module is pure; core/paxos.py plans the messages.
 
-Object versions. Conditional writes coexist with blind writes. A blind write takes its timestamp
-from the clock and reads nothing. Its order is final once a quorum has received it on time, that is,
-before any write with a higher timestamp. A conditional write is decided on the newest version that
-a quorum knows:
+Object versions. Conditional writes coexist with plain writes. A plain write reads the newest clock
+value from a quorum and gets a higher one (`plain_timestamp`). A conditional write is decided on the
+newest version that a quorum knows. Its timestamp is the successor of the newest known one, not a
+clock reading, so no write that it did not see can be ordered between the two.
 
-- Its timestamp is the successor of the newest known one, not a clock reading. Every write that it
-  did not see is therefore ordered after it.
-- If the newest version is a blind write whose order is not final, the chosen proposal finalizes it
-  and leaves a note for its writer. A rejected conditional write proposes an empty value for this
-  purpose.
-- A blind write that was late on some replica is finished by a Paxos round. It stands if it is
-  already final or is the newest version. Otherwise a successor of the newest version replaces it
-  and refers to it.
-
-`order_final` is set only when the order can no longer change: by the writer after a quorum received
-the write on time, or by a chosen proposal.
+Blind writes of release 1225d80. During a rolling upgrade, an older coordinator stamps a small write
+from its clock without reading. If a quorum does not receive it on time (`is_late`), that
+coordinator runs a Paxos round, and stamps the write again unless its order is final. A decision
+must not lose the version that it was based on in this way. If that version does not have
+`order_final`, the chosen proposal therefore sets the flag and leaves a note for the writer. A
+rejected conditional write proposes an empty value for this purpose.
 
 Global names. The register of a name is its alias row. Every change goes through Paxos and gets a
 higher timestamp than the value it was decided on, and the merge keeps the newest value. Of all
@@ -30,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from garage_lite.core.errors import CallerError, OperationAborted, Unavailable
+from garage_lite.core.errors import CallerError, OperationAborted
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.objects import ObjectVersion, live_versions
@@ -64,8 +59,9 @@ from garage_lite.core.table.schema import Update, View
 from garage_lite.core.table.specs import merge_rows
 
 SUCCESSOR_MAX: Final = 0xFFFF
-CLOCK_SKEW_MAX_US: Final = 3_600_000_000
-"""Maximum clock skew between two writers (the same as hlc.MAX_LEAD_US)."""
+_SUCCESSOR_STEP: Final = 2
+"""The distance to a conditional write. The value in between is for `rewritten_timestamp`."""
+_PLAIN_SUCCESSORS: Final = 0x7FFF
 
 CasFunction = Callable[[Sequence[ObjectVersion], ObjectVersion], None]
 """The condition of a compare-and-set. It receives the live versions (newest first) and the proposed
@@ -90,9 +86,31 @@ def successor_of(versions: Iterable[VersionTimestamp], id_: VersionId) -> Versio
     newest = max(versions, default=None)
     if newest is None:
         return VersionTimestamp(0, 1, id_)
-    if newest.successor == SUCCESSOR_MAX:
+    if newest.successor + _SUCCESSOR_STEP > SUCCESSOR_MAX:
         return VersionTimestamp(newest.clock + 1, 0, id_)
-    return VersionTimestamp(newest.clock, newest.successor + 1, id_)
+    return VersionTimestamp(newest.clock, newest.successor + _SUCCESSOR_STEP, id_)
+
+
+def plain_timestamp(at_least: int, rank: int, nodes: int, id_: VersionId) -> VersionTimestamp:
+    """Return the timestamp for a plain write in a cluster, with a clock value from `at_least` on.
+
+    Two plain writes must not have the same clock value and successor, or one would sort between the
+    other and a conditional write based on it. Writers whose clocks are behind would often collide,
+    because each adds 1 to the same newest value. The node with index `rank` among `nodes` therefore
+    uses only the clock values that are congruent to its rank. Nodes that know different layouts may
+    still share a value, so the successor starts at a random number, taken from the id.
+    """
+    successor = 1 + int.from_bytes(id_[:2], "big") % _PLAIN_SUCCESSORS
+    return VersionTimestamp(at_least + (rank - at_least) % nodes, successor, id_)
+
+
+def rewritten_timestamp(sent: VersionTimestamp) -> VersionTimestamp:
+    """Return the timestamp for a corrected copy of a plain write that replicas may have stored.
+
+    The copy needs a row of its own. It sorts directly after `sent`, before every write that was
+    ordered after `sent`, so the write cannot take effect a second time.
+    """
+    return sent._replace(successor=sent.successor + 1)
 
 
 def versions_in(rows: Mapping[bytes, bytes]) -> list[ObjectVersion]:
@@ -142,44 +160,6 @@ def conditional_write(
         rows = ((row, placed.encode()), *companion_rows(placed))
         proposal = Proposal(name_of(row), rows, settles, preconditions)
         return PaxosResult(placed, proposal, confirms)
-
-    return change
-
-
-def resolve_late_write(
-    prefix: bytes, late: ObjectVersion, new_id: VersionId, companion_rows: Rows = ()
-) -> ChangeFunction[ObjectVersion]:
-    """Return the change function that resolves a late blind write by keeping or replacing it.
-
-    `late` must already say what it supersedes once it is final. `companion_rows` are written with
-    the replacement. `new_id` may be the late version's own id if they include its data.
-    """
-
-    def change(known: QuorumState, ballot: Ballot) -> PaxosResult[ObjectVersion]:
-        versions = versions_in(known.rows)
-        stamp = _chosen_timestamp(known, versions, new_id, late.timestamp)
-        if stamp is not None:
-            stands = late._replace(timestamp=stamp, order_final=True, replaces=late.timestamp)
-            return PaxosResult(stands, chosen=True)
-        row = object_row(prefix, late.timestamp)
-        stands = late._replace(order_final=True)
-        mine = [each for each in versions if each.timestamp == late.timestamp]
-        if name_of(row) in known.notes or any(each.order_final for each in mine):
-            return PaxosResult(stands)
-        if known.dropped_clock and known.dropped_clock > late.timestamp.clock - CLOCK_SKEW_MAX_US:
-            raise Unavailable("It is unknown whether this took effect. Look, then retry.")
-        if mine and live_versions(versions)[:1] == mine:
-            return PaxosResult(
-                stands, Proposal(b"", (), (name_of(row),)), ((row, stands.encode()),)
-            )
-        stamp = successor_of([late.timestamp, *(each.timestamp for each in versions)], new_id)
-        placed = late._replace(
-            timestamp=stamp, order_final=True, replaces=late.timestamp, ballot=ballot
-        )
-        row = object_row(prefix, stamp)
-        return PaxosResult(
-            placed, Proposal(name_of(row), ((row, placed.encode()), *companion_rows))
-        )
 
     return change
 
@@ -257,14 +237,11 @@ def must_settle(undecided: Iterable[bytes], current: bytes) -> bool:
 
 
 def _chosen_timestamp(
-    known: QuorumState,
-    versions: Sequence[ObjectVersion],
-    id_: VersionId,
-    but: VersionTimestamp | None = None,
+    known: QuorumState, versions: Sequence[ObjectVersion], id_: VersionId
 ) -> VersionTimestamp | None:
-    """Return the timestamp, other than `but`, under which a version with this id was chosen."""
+    """Return the timestamp under which a version with this id was chosen."""
     stamps = [each.timestamp for each in versions] + [timestamp_of(name) for name in known.notes]
-    return next((stamp for stamp in stamps if stamp.id == id_ and stamp != but), None)
+    return next((stamp for stamp in stamps if stamp.id == id_), None)
 
 
 def _finalized_by_decision(

@@ -225,6 +225,34 @@ def lookup_versions(view: View, prefixes: Sequence[bytes], keys: Sequence[bytes]
     return ReadResponse(rows, None, tuple(omitted))
 
 
+def newest_row(view: View, prefix: bytes) -> bytes | None:
+    """Return the key of an object's newest row, including one that Paxos may have chosen.
+
+    Raises StorageFailed.
+    """
+    stored = [key for key, _ in view.with_prefix(prefix, 1)]
+    undecided = [object_row_of(key) for key, _ in view.with_prefix(undecided_row(prefix))]
+    return min(stored + [key for key in undecided if not _is_marker(key)], default=None)
+
+
+def newest_clocks(responses: Iterable[ReadResponse]) -> dict[bytes, int]:
+    """Return the highest clock value of each object prefix, over stored and undecided rows."""
+    clocks: dict[bytes, int] = {}
+    for response in responses:
+        for key in (*response.rows, *(key for key in response.undecided if not _is_marker(key))):
+            prefix = key[OBJECT_PREFIX]
+            clocks[prefix] = max(clocks.get(prefix, 0), timestamp_of(key).clock)
+    return clocks
+
+
+def _is_marker(key: bytes) -> bool:
+    """Return whether an undecided row key has the highest timestamp, which no version has.
+
+    It stands for a proposed removal, or for an object that `lookup_versions` left out.
+    """
+    return key.endswith(bytes(TIMESTAMP_BYTES))
+
+
 def group_by_object(merged: MergedRead[NodeId], prefixes: Sequence[bytes]) -> dict[bytes, Rows]:
     """Group the requested rows by object prefix, newest first.
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.errors import PreconditionFailed, Unavailable
+from garage_lite.core.errors import PreconditionFailed
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
@@ -29,8 +29,9 @@ from garage_lite.core.table.cas import (
     is_late,
     must_settle,
     name_of,
+    plain_timestamp,
     remove_version,
-    resolve_late_write,
+    rewritten_timestamp,
     successor_of,
     undecided_rows,
 )
@@ -79,8 +80,26 @@ def test_a_blind_write_is_late_after_anything_stamped_no_lower() -> None:
 
 def test_a_successor_comes_right_after_the_newest() -> None:
     assert successor_of([], NEW) == VersionTimestamp(0, 1, NEW)
-    assert successor_of([stamp(5, b"a", 2), stamp(5, b"z", 1)], NEW) == VersionTimestamp(5, 3, NEW)
+    assert successor_of([stamp(5, b"a", 2), stamp(5, b"z", 1)], NEW) == VersionTimestamp(5, 4, NEW)
     assert successor_of([stamp(5, b"a", SUCCESSOR_MAX)], NEW) == VersionTimestamp(6, 0, NEW)
+
+
+@pytest.mark.parametrize("nodes", [2, 3, 7])
+def test_nodes_that_read_the_same_newest_clock_get_different_clocks(nodes: int) -> None:
+    clocks = {plain_timestamp(1001, rank, nodes, NEW).clock for rank in range(nodes)}
+    assert clocks == set(range(1001, 1001 + nodes))
+
+
+def test_a_plain_write_with_an_equal_clock_does_not_precede_a_successor() -> None:
+    one, other = (plain_timestamp(6, 0, 3, VersionId(letter * 16)) for letter in (b"a", b"b"))
+    assert one.clock == other.clock
+    assert one < successor_of([one], NEW) < other
+    assert successor_of([stamp(5, b"a", SUCCESSOR_MAX)], NEW) < one
+
+
+def test_a_rewritten_write_precedes_all_that_followed_the_original() -> None:
+    sent = plain_timestamp(6, 0, 3, NEW)
+    assert sent < rewritten_timestamp(sent) < successor_of([sent], VersionId(bytes(16)))
 
 
 def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
@@ -89,7 +108,7 @@ def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
     placed = verdict.result
     assert isinstance(placed, ObjectVersion)
     assert (placed.timestamp, placed.order_final, placed.ballot) == (
-        VersionTimestamp(5, 1, NEW),
+        VersionTimestamp(5, 2, NEW),
         True,
         BALLOT,
     )
@@ -122,49 +141,6 @@ def test_a_conditional_write_that_was_chosen_is_not_proposed_again() -> None:
         assert isinstance(verdict.result, ObjectVersion)
         assert verdict.result.timestamp == chosen.timestamp
         assert verdict.proposal == NOTHING
-
-
-def test_a_late_write_that_is_settled_or_the_newest_stands() -> None:
-    late = version(stamp(5, b"a"))
-    judge = resolve_late_write(PREFIX, late, NEW)
-    above = version(stamp(7, b"z"))
-    for what in (
-        known(above, late._replace(order_final=True)),
-        known(above, notes=[late.timestamp]),
-    ):
-        verdict = judge(what, BALLOT)
-        assert (verdict.result.timestamp, verdict.proposal) == (late.timestamp, NOTHING)
-    verdict = judge(known(late), BALLOT)
-    assert verdict.result.timestamp == late.timestamp
-    assert verdict.proposal == Proposal(b"", (), (name(late.timestamp),))
-
-
-def test_any_other_late_write_is_replaced_above_what_is_known_and_above_itself() -> None:
-    late = version(stamp(5, b"a"))
-    inline = ((b"inline", b"bytes"),)
-    for there, expected in (
-        ((), VersionTimestamp(5, 1, NEW)),
-        ((stamp(7, b"z"),), VersionTimestamp(7, 1, NEW)),
-    ):
-        judge = resolve_late_write(PREFIX, late, NEW, inline)
-        verdict = judge(known(*(version(at) for at in there)), BALLOT)
-        assert (verdict.result.timestamp, verdict.result.replaces) == (expected, late.timestamp)
-        row = object_row(PREFIX, expected)
-        assert verdict.proposal.rows == ((row, verdict.result.encode()), *inline)
-
-
-def test_a_replacement_that_was_chosen_is_not_made_again() -> None:
-    late = version(stamp(5, b"a"))
-    verdict = resolve_late_write(PREFIX, late, NEW)(
-        known(notes=[VersionTimestamp(7, 1, NEW)]), BALLOT
-    )
-    assert (verdict.result.timestamp, verdict.proposal) == (VersionTimestamp(7, 1, NEW), NOTHING)
-
-
-def test_where_notes_were_dropped_a_late_write_does_not_know_its_end() -> None:
-    late = version(stamp(5, b"a"))
-    with pytest.raises(Unavailable, match="unknown"):
-        resolve_late_write(PREFIX, late, NEW)(known(forgot=4), BALLOT)
 
 
 def test_a_reader_settles_only_what_is_above_what_it_knows() -> None:

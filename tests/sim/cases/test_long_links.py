@@ -1,4 +1,4 @@
-"""Tests on high-latency links: bulk work costs no round trip per item, and slow responses count."""
+"""Tests on high-latency links: bulk work costs no round trip per item."""
 
 from __future__ import annotations
 
@@ -10,36 +10,27 @@ from typing import TypeVar
 
 import pytest
 
-from garage_lite.core.cluster.table.paxos_acceptor import PREPARE
-from garage_lite.core.cluster.table.service import FIRST, WRITE
 from garage_lite.core.crdt import Lww
-from garage_lite.core.ids import VersionId
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     Table,
-    VersionTimestamp,
     inline_row,
-    object_prefix,
-    object_row,
 )
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.test_completions import KEY, begun, complete, part
-from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, put, run_on
+from tests.sim.cases.test_conditional import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.cases.test_many_removals import stored
 from tests.sim.harness.clients import content
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.faults import block_paths
-from tests.sim.workloads.pairs import small_and_late
 
 T = TypeVar("T")
 
@@ -170,36 +161,3 @@ def test_who_fetches_missing_blocks_does_not_rest_from_waiting() -> None:
         await within(35, cluster, lambda _: cluster.until(lambda: len(block_paths(behind)) == 41))
 
     run_on(test)
-
-
-def test_a_slow_answer_that_makes_the_quorum_saves_a_write_from_being_done_again() -> None:
-    """The write is late on one replica, the only one that has a version with a higher timestamp.
-
-    The other replica's response arrives while the coordinator is checking which write came first.
-    That replica responds to nothing after it.
-    """
-
-    async def test(cluster: Cluster) -> None:
-        async def ahead(node: Node) -> None:
-            stamp = VersionTimestamp(
-                node.tables.next_timestamp() + 20_000_000, 0, VersionId(bytes(16))
-            )
-            marker = ObjectVersion(stamp, VersionKind.DELETE_MARKER, 0, supersedes=Supersedes.ALL)
-            row = object_row(object_prefix(BUCKET.id, KEY), stamp)
-            await node.tables.rows.write([Update(row, marker.encode())])
-
-        await at(cluster, 2, ahead)
-        await asyncio.sleep(2)
-        slow = cluster.nodes[1].id
-        write = cluster.network.hold(lambda node, called, _: (node, called) == (slow, WRITE))
-        question = cluster.network.hold(
-            lambda node, called, _: node == slow and called in (FIRST, PREPARE)
-        )
-        writing = asyncio.ensure_future(put(cluster, 0, b"once", None))
-        await question.met.wait()
-        write.let_go()
-        assert (await writing).replaces is None
-        question.let_go()
-
-    with small_and_late():
-        run_on(test)

@@ -71,12 +71,12 @@ def test_a_node_deletes_what_it_has_missed(
     async def test(cluster: Cluster) -> None:
         await cluster.nodes[2].stop()
         kept, *keys = await stored(cluster, bucket, 8)
+        monkeypatch.setattr(f"garage_lite.core.{name}", value)
         await cluster.nodes[2].start()
         await asyncio.sleep(5)
         await deleted(cluster, 2, bucket, keys)
         assert await left(cluster, bucket) == [kept.key]
 
-    monkeypatch.setattr(f"garage_lite.core.{name}", value)
     with small_and_late():
         run_on(test)
 

@@ -168,13 +168,13 @@ async def write_folder(node: Node, folder: int) -> None:
 
 
 EXPECTED = {
-    "put 1 KB": 1.0,
-    "put over": 1.0,
+    "put 1 KB": 2.0,
+    "put over": 2.0,
     "get 1 KB": 1.0,
     "put 100 KB": 2.0,
     "get 100 KB": 1.0,
     "head": 1.0,
-    "copy 1 KB": 2.0,
+    "copy 1 KB": 3.0,
     "copy 100 KB": 3.0,
     "list": 1.0,
     "create": 1.0,
@@ -183,9 +183,9 @@ EXPECTED = {
     "and its next": 2.0,
     "complete": 2.0,
     "get parts": 1.0,
-    "delete": 1.0,
-    "delete 1000": 1.0,
-    "delete none": 1.0,
+    "delete": 2.0,
+    "delete 1000": 2.0,
+    "delete none": 2.0,
     "list folders": 1.0,
     "list versions": 1.0,
 }

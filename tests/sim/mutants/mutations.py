@@ -85,6 +85,10 @@ async def _unrepaired(*_: object) -> dict[bytes, bytes]:
     return {}
 
 
+async def _nothing_read(*_: object) -> dict[bytes, int]:
+    return {}
+
+
 def _undurable(original: Any) -> Any:
     async def apply(self: Replica, changes: Any, *arguments: Any, **options: Any) -> None:
         """Acknowledge object versions before their record is durable."""
@@ -120,9 +124,9 @@ QUORUMS: Final = (
     Mutant("replicas hide tombstones", MANY, around(RowService, "read", _not_asked)),
     Mutant("acknowledged before durable", ("power goes",), around(Replica, "apply", _undurable)),
     Mutant(
-        "late writes count as on time",
-        ("registers", "beside blind"),
-        named("garage_lite.core.cluster.table.quorum_io._on_time", lambda late: True),
+        "writes do not read the newest timestamp",
+        ("pairs", "registers"),
+        setting(TableCoordinator, "newest_clocks", _nothing_read),
     ),
     Mutant(
         "no write is ever late",

@@ -1,28 +1,22 @@
 """Mutants of Paxos and of its interaction with writes that bypass it.
 
-core/paxos.py and core/table/cas.py state the rules. Two rules are mutated only in the small model
-(tests/core/paxos_mutants.py), because another mechanism masks their absence here:
-
-- A replacement names the version that it replaces. Without versioning, it removes that version
-  anyway.
-- A chosen row carries its ballot. The replicas that accepted it remember the ballot too.
+core/paxos.py and core/table/cas.py state the rules. One rule is mutated only in the small model
+(tests/core/paxos_mutants.py), because another mechanism masks its absence here: a chosen row
+carries its ballot, but the replicas that accepted it remember the ballot too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from garage_lite.core.cluster.table import paxos_registers, version_changes
-from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_proposer import voters
 from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.errors import CallerError
 from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
+from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.paxos import (
     NOTHING,
     Accept,
@@ -137,22 +131,6 @@ def _never_voiding(original: Any) -> Any:
     return deciding
 
 
-async def _hastily(
-    tables: TableCoordinator,
-    prefix: bytes,
-    late: ObjectVersion,
-    riders: Any,
-    clock: int,
-    checks: Sequence[Any] = (),
-) -> ObjectVersion:
-    """Rewrite a late write above the version that it encountered, without using Paxos."""
-    stamp = VersionTimestamp(tables.next_timestamp(clock), 0, late.id)
-    placed = late._replace(timestamp=stamp, replaces=late.timestamp)
-    row = Update(object_row(prefix, stamp), placed.encode())
-    await tables.write([row, *(Update(*rider) for rider in riders)], checks=checks, new=False)
-    return placed
-
-
 PROPOSER = "garage_lite.core.cluster.table.paxos_proposer"
 BALLOTS: Final = (
     Mutant(
@@ -211,11 +189,6 @@ BALLOTS: Final = (
             around(version_changes, "conditional_write", _judging(_refusing_at_once)),
             around(paxos_registers, "decide_steps", _never_voiding),
         ),
-    ),
-    Mutant(
-        "a late write is written again without a ballot",
-        LATE,
-        named("garage_lite.core.store.objects.commit.finish_late_write", _hastily),
     ),
     Mutant("notes are not kept", OVERTAKEN, setting(Acceptor, "_with_notes", _forgetful)),
     Mutant(

@@ -101,7 +101,6 @@ class PipelinedCommit:
         keys: Sequence[bytes],
         changes: Sequence[Change],
         checks: Sequence[Precondition],
-        new: bool,
     ) -> Iterator[Offered]:
         """Offer a write (see `TableCoordinator.write`) of rows in the same partition as the pages
         in `keys`.
@@ -109,8 +108,7 @@ class PipelinedCommit:
         From this point on, the write may take effect at any time.
         """
         with self._layout.writing() as lookup:
-            flags = WriteFlags.NONE if new else WriteFlags.MERGE
-            payload = [lookup.versions[-1], changes, int(flags), checks, keys]
+            payload = [lookup.versions[-1], changes, int(WriteFlags.NONE), checks, keys]
             offered = {
                 node: asyncio.create_task(self._offer(node, keys, payload))
                 for node in self.recipients(keys)
@@ -124,11 +122,11 @@ class PipelinedCommit:
     async def _offer(self, node: NodeId, keys: Sequence[bytes], payload: list[Any]) -> bool:
         try:
             await self._wait_until_durable(keys)
-            reply = await self._cluster.call(node, OFFER, payload, timeout=WAIT_SECONDS)
+            await self._cluster.call(node, OFFER, payload, timeout=WAIT_SECONDS)
         except GarageLiteError as error:
             log.debug("a write was offered in vain, and is sent as any other: %s", error)
             return False
-        return not reply.payload
+        return True
 
     async def _on_offer(self, request: RpcRequest) -> list[LateRow]:
         match request.payload:

@@ -37,11 +37,12 @@ from garage_lite.core.cluster.table.version_changes import (
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Listener, Replica
 from garage_lite.core.errors import DamagedRow, OperationAborted
-from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.ids import BucketId, NodeId, VersionId
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     TABLE_AT,
     Table,
+    VersionTimestamp,
     after_prefix,
     bucket_of,
     inline_row,
@@ -51,7 +52,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.paxos import Prepared
-from garage_lite.core.table.cas import CasFunction, Edit
+from garage_lite.core.table.cas import Edit
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun
@@ -63,7 +64,7 @@ from garage_lite.core.table.schema import (
     is_local,
 )
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED
-from garage_lite.core.table.version_history import decode_versions, rows_that_decide
+from garage_lite.core.table.version_history import rows_that_decide
 
 _EDIT_ATTEMPTS_MAX: Final = 32
 
@@ -165,11 +166,11 @@ class TableCoordinator:
         errors propagate, and in that case no quorum has applied anything.
 
         `deletes_only` lets the write use the space that a full disk reserves for deletions.
-        `new=False` means that the object rows were written before, so they cannot be late. For
-        `offered`, see core/cluster/block/pipelined_commit.py.
+        `new=False` means that the rows were written before, so a replica skips those that it has
+        fenced instead of rejecting the write. For `offered`, see
+        core/cluster/block/pipelined_commit.py.
 
-        Raises WrittenLate (only for object rows, and never on a single node), QuorumNotReached or
-        DiskFull. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
+        Raises QuorumNotReached or DiskFull, or ValueError above TRANSACTION_BYTES_MAX.
         """
         begun = self._time()
         bound = self.timestamps.raised_bound()
@@ -188,10 +189,11 @@ class TableCoordinator:
             self.timestamps.bound_written(bound)
 
     async def write_small(self, rows: TimestampedRows, checks: Checks) -> None:
-        """Write `rows(timestamp)` like `write`, with a new timestamp. They must be a few KiB.
+        """Write `rows(new clock value)` like `write`, on a single node. They must be a few KiB.
 
-        On a single node, concurrent calls may share a record. `rows` is called when the write is
-        ordered, and again if it is repeated; the last call counts.
+        Concurrent calls may share a record. `rows` is called when the write is ordered, and again
+        if nothing was written; the last call counts. If the node joins a cluster meanwhile, the
+        value is still above those of all writes that ended before this call.
         """
         self._small_writes += 1
         try:
@@ -204,11 +206,7 @@ class TableCoordinator:
             self._small_writes -= 1
 
     async def _write_batch(self, writes: list[TimestampedRows], checks: Checks) -> bool:
-        """Write several small writes in one record, and return whether that was possible.
-
-        Timestamps are assigned only now. A compare-and-set that was decided while these writes
-        waited did not see them, and must be ordered before them.
-        """
+        """Write several small writes in one record, and return whether that was possible."""
         if not self.single_node:
             return False
         changes = [row for rows in writes for row in rows(self.next_timestamp())]
@@ -250,19 +248,6 @@ class TableCoordinator:
         Raises the error of a failed precondition, or StorageFailed.
         """
         return None if self.single_node else await self.registers.prepared(prefix, checks)
-
-    async def check_before_write(
-        self, prefix: bytes, check: CasFunction, new: ObjectVersion
-    ) -> bool:
-        """Run a check that is not worth a Paxos round on the versions that a quorum has now.
-
-        Return False without running it if `compare_and_set` costs no more than `write`, as on a
-        single node. The caller then uses that, and the check is exact.
-        """
-        if self.single_node:
-            return False
-        check(live_versions(decode_versions(await self.versions(prefix, ()))), new)
-        return True
 
     async def row_for_check(self, key: bytes) -> Callable[[], bytes | None]:
         """Return a function through which a check of versions can read another row.
@@ -454,17 +439,35 @@ class TableCoordinator:
         if self.single_node:
             await self._replica.barrier()
 
-    async def clock_to_exceed(self, prefix: bytes) -> int:
-        """Return the value to pass to `next_timestamp` for a new version of an object or a part.
+    async def newest_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:
+        """Return the newest clock value on a quorum for some object keys of one bucket.
 
-        That is the clock value of the newest row on a quorum, whose writer's clock may be ahead.
-        A single node issued all timestamps itself, so it returns 0 without reading.
+        Undecided conditional writes count, and a key without rows may be left out. This takes one
+        round trip. A single node issued all timestamps itself, so it returns nothing.
         """
+        if self.single_node or not prefixes:
+            return {}
+        begun = self._time()
+        try:
+            return await self._quorum.newest_clocks(prefixes)
+        finally:
+            self._record_read(Table.OBJECT, self._time() - begun)
+
+    def version_timestamp(self, above: int, id_: VersionId) -> VersionTimestamp:
+        """Return the timestamp for a plain write of an object key. Raises ClockInsane.
+
+        `above` is the key's newest clock value, from a read that started after the request began.
+        """
+        if self.single_node:
+            return VersionTimestamp(self.next_timestamp(above), 0, id_)
+        return self._quorum.version_timestamp(above, id_)
+
+    async def clock_to_exceed(self, prefix: bytes) -> int:
+        """Return the newest clock value of an object key or a part number; see `newest_clocks`."""
         if self.single_node:
             return 0
         if table_of(prefix) == Table.OBJECT:
-            rows = await self.versions(prefix)
-            return timestamp_of(rows[0][0]).clock if rows else 0
+            return (await self.newest_clocks([prefix])).get(prefix, 0)
         async for keys, _ in self.scan(prefix, after_prefix(prefix)):
             if keys:
                 return timestamp_of(keys[0]).clock

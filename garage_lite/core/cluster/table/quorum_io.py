@@ -15,10 +15,8 @@ from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls,
 from garage_lite.core.cluster.table.messages import read_gaps
 from garage_lite.core.cluster.table.prefetch import Prefetch
 from garage_lite.core.cluster.table.service import (
-    FIRST,
     READ,
     WRITE,
-    LateRow,
     ReadOp,
     RowService,
     WriteFlags,
@@ -36,9 +34,8 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_RESPONSE_BYTES_MAX, TRANSACTION_BYTES_MAX
-from garage_lite.core.model.rowkeys import Table, table_of, timestamp_of
+from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.ports import Clock
 from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.read_merge import (
@@ -66,7 +63,7 @@ _LISTS_AT_ONCE: Final = 16
 of versions."""
 
 Offered = Mapping[NodeId, asyncio.Task[bool]]
-"""For each node, whether it accepted a pipelined write durably and on time (see
+"""For each node, whether it accepted a pipelined write durably (see
 core/cluster/block/pipelined_commit.py)."""
 
 
@@ -99,23 +96,11 @@ async def retry_on_new_layout(attempt: Callable[[], Awaitable[T]], pull_layout: 
         raise QuorumNotReached("the cluster layout is changing") from still
 
 
-class WrittenLate(Exception):
-    """Too many replicas already had a higher timestamp, so readers may not see the write.
-
-    `clock` is the clock value of the highest such timestamp.
-    """
-
-    def __init__(self, clock: int) -> None:
-        super().__init__(clock)
-        self.clock = clock
-
-
 class QuorumRows:
     """Sends row reads and writes to their replicas, which may include this node."""
 
-    def __init__(self, cluster: Cluster, rows: RowService, clock: Clock) -> None:
+    def __init__(self, cluster: Cluster, rows: RowService) -> None:
         self._cluster = cluster
-        self._clock = clock
         self._rows = rows
         self._calls = QuorumCalls(cluster)
 
@@ -138,74 +123,34 @@ class QuorumRows:
         none.
 
         Raises the error of a precondition whose failures rule out a quorum. If there is no quorum,
-        one replica's VersioningChanged is enough to raise it. Also raises WrittenLate,
-        LayoutOutdated, Undecided, DiskFull and QuorumNotReached. After an error some replicas may
-        have applied the write. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
+        one replica's VersioningChanged is enough to raise it. Also raises LayoutOutdated,
+        Undecided, DiskFull and QuorumNotReached. After an error some replicas may have applied the
+        write. Raises ValueError if the write exceeds TRANSACTION_BYTES_MAX.
         """
         size = size_of(changes)
         if size > TRANSACTION_BYTES_MAX:
             raise ValueError(f"a write of {size} bytes is too big")
-        begun_us = self._clock.monotonic_us()
         payload = [lookup.versions[-1], _pack_changes(changes), int(flags), checks]
 
-        async def send(node: NodeId) -> list[LateRow]:
+        async def send(node: NodeId) -> None:
             if node == self._cluster.node:
                 if len(changes) > _FEW_ROWS:
                     # Yield so that the requests to peers are sent before the local write starts.
                     await asyncio.sleep(0)
-                return await self._rows.write(changes, checks, flags)
-            if offered and node in offered:
-                return await _race_with_offer(offered[node], self._write_at(node, payload))
-            return await self._write_at(node, payload)
+                await self._rows.write(changes, checks, flags)
+            elif offered and node in offered:
+                await _race_with_offer(offered[node], self._write_at(node, payload))
+            else:
+                await self._write_at(node, payload)
 
-        outcome = await self._calls.write(sets, send, size, _on_time)
-        if outcome.verdict() is QuorumResult.DONE:
-            return
-        try:
-            _fail(outcome, [late for notes in outcome.responses.values() for late in notes])
-        except WrittenLate:
-            if not await self._was_first(lookup, sets, changes, outcome, begun_us):
-                raise
+        outcome = await self._calls.write(sets, send, size)
+        if outcome.verdict() is not QuorumResult.DONE:
+            _fail(outcome)
 
-    async def _was_first(
-        self,
-        lookup: Lookup,
-        sets: Sequence[NodeSet],
-        changes: Sequence[Change],
-        written: QuorumRound,
-        begun_us: int,
-    ) -> bool:
-        """Return whether a late write began before any write with a higher timestamp had completed.
-
-        This holds if, in every possible write quorum, some replica reports that it had no such
-        write at that time. The late write then keeps its timestamp. Readers may already have seen
-        it, so it is never replaced merely for being slow. Replicas that did not respond to the
-        write are queried too, because one of them may have received it on time.
-        """
-        if not written.quorum_responded():
-            return False  # Too few replicas have the write.
-        keys = [change.key for change in changes if table_of(change.key) == Table.OBJECT]
-        known = {node: True for node, late in written.responses.items() if not late}
-        elapsed_us = self._clock.monotonic_us() - begun_us
-        payload = [lookup.versions[-1], keys, elapsed_us]
-
-        async def send(node: NodeId) -> bool:
-            if node == self._cluster.node:
-                return self._rows.was_first(keys, elapsed_us)
-            reply = await self._cluster.call(node, FIRST, payload, timeout=DEADLINE_SECONDS)
-            return reply.payload is True
-
-        intersecting = [one._replace(needed=len(one.nodes) - one.needed + 1) for one in sets]
-        outcome = await self._calls.write(intersecting, send, size_of(changes), bool, known)
-        # A slow response to the write itself may have completed its quorum in the meantime.
-        return QuorumResult.DONE in (outcome.verdict(), written.verdict())
-
-    async def _write_at(self, node: NodeId, payload: list[Any]) -> list[LateRow]:
+    async def _write_at(self, node: NodeId, payload: list[Any]) -> None:
         reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
-        match reply.payload:
-            case list() as notes:
-                return [LateRow(*note) for note in notes]
-        raise StorageFailed("a peer answered a write with what is no answer")
+        if not isinstance(reply.payload, list):
+            raise StorageFailed("a peer answered a write with what is no answer")
 
     # --- reading
 
@@ -336,20 +281,17 @@ class QuorumRows:
         wanted = {row.key: row for rows in merged.lacking.values() for row in rows}
         companions = await self._fetch_companions(lookup, wanted.values(), responses)
 
-        async def send(node: NodeId) -> list[LateRow]:
+        async def send(node: NodeId) -> None:
             for part in _split_messages(merged.lacking.get(node, wanted.values()), companions):
                 if node == self._cluster.node:
                     await self._rows.write(part, (), _REPAIR)
                 else:
                     payload = [lookup.versions[-1], _pack_changes(part), int(_REPAIR), ()]
                     await self._write_at(node, payload)
-            return []
 
-        known: dict[NodeId, list[LateRow]] = {
-            node: [] for node in responses if node not in merged.lacking
-        }
+        known = dict.fromkeys(node for node in responses if node not in merged.lacking)
         size = size_of(wanted.values())
-        outcome = await self._calls.write(writers, send, size, _on_time, known)
+        outcome = await self._calls.write(writers, send, size, known=known)
         if outcome.verdict() is not QuorumResult.DONE:
             _fail(outcome)
         return {
@@ -393,16 +335,13 @@ class QuorumRows:
         return found
 
 
-async def _race_with_offer(
-    offer: asyncio.Task[bool], write: Coroutine[Any, Any, list[LateRow]]
-) -> list[LateRow]:
-    """Return a node's response to a write, or succeed early if it accepts the pipelined write."""
+async def _race_with_offer(offer: asyncio.Task[bool], write: Coroutine[Any, Any, None]) -> None:
+    """Wait for a node's response to a write, or succeed early if it accepts the pipelined write."""
     written = asyncio.create_task(write)
     try:
         await asyncio.wait([offer, written], return_when=asyncio.FIRST_COMPLETED)
-        if offer.done() and not offer.cancelled() and offer.result():
-            return []
-        return await written
+        if not (offer.done() and not offer.cancelled() and offer.result()):
+            await written
     finally:
         await cancel_and_wait(written)
 
@@ -426,11 +365,7 @@ def _pack_changes(changes: Sequence[Change]) -> list[tuple[bytes, ...]]:
     return [tuple(change) for change in changes]
 
 
-def _on_time(late: list[LateRow]) -> bool:
-    return not late
-
-
-def _fail(outcome: QuorumRound, late: Sequence[LateRow] = ()) -> NoReturn:
+def _fail(outcome: QuorumRound) -> NoReturn:
     error = outcome.error()
     if isinstance(error, CallerError):
         raise error
@@ -441,8 +376,6 @@ def _fail(outcome: QuorumRound, late: Sequence[LateRow] = ()) -> NoReturn:
     for kind in (Undecided, BucketClosing):
         if outcome.failed_with(kind):
             raise kind
-    if late:
-        raise WrittenLate(max(timestamp_of(each.newest).clock for each in late))
     raise error
 
 

@@ -33,13 +33,16 @@ from garage_lite.core.cluster.table.version_changes import (
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Replica
 from garage_lite.core.errors import CallerError, InvalidArgument, QuorumNotReached
-from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.hlc import too_far_ahead
+from garage_lite.core.ids import BucketId, NodeId, VersionId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.buckets import Alias
 from garage_lite.core.model.objects import live_versions
 from garage_lite.core.model.rowkeys import (
     TABLE_AND_PARTITION,
     Table,
+    VersionTimestamp,
+    bucket_of,
     in_bucket,
     object_prefix_of,
     partition_of_row,
@@ -51,7 +54,7 @@ from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_alias
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
-from garage_lite.core.table.read_merge import MergedRead, highest_counters
+from garage_lite.core.table.read_merge import MergedRead, ReadResponse, highest_counters
 from garage_lite.core.table.schema import (
     Change,
     Update,
@@ -176,6 +179,16 @@ class QuorumTables:
             known[key_prefix].append(change)
         return local, parts
 
+    def version_timestamp(self, above: int, id_: VersionId) -> VersionTimestamp:
+        nodes = sorted({self._layout.node, *self._layout.lookup.nodes})
+        # One key with a timestamp far in the future must not advance the clock for all other keys.
+        is_far = too_far_ahead(above, self._clock.now_us())
+        at_least = max(self._timestamps.next(0 if is_far else above), above + 1)
+        stamp = cas.plain_timestamp(at_least, nodes.index(self._layout.node), len(nodes), id_)
+        if not is_far:
+            self._timestamps.observe(stamp.clock)
+        return stamp
+
     async def compare_and_set(
         self,
         prefix: bytes,
@@ -269,6 +282,17 @@ class QuorumTables:
                 return rows
             down_to = current
 
+    async def newest_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:
+        """Nothing is repaired or settled, because a writer needs only an upper bound."""
+        start = in_bucket(Table.OBJECT, bucket_of(prefixes[0]))
+        responses = await self._responses(start, ReadOp.NAMED, start, prefixes, [], True)
+        # A replica of release 1225d80 leaves out objects with many versions or undecided rows.
+        omitted = sorted({object_prefix_of(key) for one in responses for key in one.undecided})
+        reads = (self._responses(one, ReadOp.VERSIONS, one, None, b"", 0) for one in omitted)
+        for more in await asyncio.gather(*reads):
+            responses += more
+        return version_history.newest_clocks(responses)
+
     async def lookup_versions(
         self, bucket: BucketId, prefixes: list[bytes], keys: list[bytes]
     ) -> dict[bytes, list[Row]]:
@@ -331,14 +355,8 @@ class QuorumTables:
         return tries + 1
 
     async def _counter(self, key: bytes) -> bytes:
-        async def read() -> bytes:
-            lookup = self._layout.lookup
-            responses = await self._rows.read_responses(
-                lookup, _readers(lookup, key), ReadOp.GET, [key]
-            )
-            return highest_counters(one.rows.get(key) for one in responses.values()).encode()
-
-        return await retry_on_new_layout(read, self.pull_layout)
+        responses = await self._responses(key, ReadOp.GET, [key])
+        return highest_counters(one.rows.get(key) for one in responses).encode()
 
     async def _inline_row(self, key: bytes) -> bytes | None:
         """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
@@ -347,16 +365,17 @@ class QuorumTables:
             value = self.prefetched.get(key)
         if value is not None:
             return value
+        responses = await self._responses(key, ReadOp.GET, [key])
+        return next((one.rows[key] for one in responses if key in one.rows), None)
 
-        async def read() -> bytes | None:
+    async def _responses(self, at: bytes, op: ReadOp, *arguments: Any) -> list[ReadResponse]:
+        """Return the responses of a read quorum of the row `at`, without merging them."""
+
+        async def read() -> dict[NodeId, ReadResponse]:
             lookup = self._layout.lookup
-            responses = await self._rows.read_responses(
-                lookup, _readers(lookup, key), ReadOp.GET, [key]
-            )
-            found = [one.rows[key] for one in responses.values() if key in one.rows]
-            return found[0] if found else None
+            return await self._rows.read_responses(lookup, _readers(lookup, at), op, *arguments)
 
-        return await retry_on_new_layout(read, self.pull_layout)
+        return list((await retry_on_new_layout(read, self.pull_layout)).values())
 
     async def _read(
         self, at: bytes, op: ReadOp, *arguments: Any, pushed_rows: Sequence[Update] = ()

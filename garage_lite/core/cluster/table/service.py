@@ -15,6 +15,12 @@ because its sender may not know all replicas. All input from peers is validated 
       PREFIX    prefix                             for small results; see `View.with_prefix`
       VERSIONS  prefix, [key, ...] | nil, down to, prefetch        see `rows_that_decide`
       NAMED     start, [prefix, ...], [key, ...]   in one bucket; see core/table/version_history.py
+      NAMED     start, [prefix, ...], [], true     only the key of each object's newest row
+    rows/first: [layout version, [row key, ...], microseconds] -> bool       see `was_first`
+
+Only coordinators of release 1225d80 use the late rows and `rows/first`. They write small objects
+blindly, and rely on both to order those writes during a rolling upgrade. Their replicas ignore the
+last argument of NAMED, and respond with whole rows.
 """
 
 from __future__ import annotations
@@ -390,6 +396,12 @@ class RowService:
                 return ReadResponse(
                     dict(self._replica.durable.with_prefix(self.readable(prefix))), None
                 )
+            case ReadOp.NAMED, [bytes() as start, list() as prefixes, [], True, *_]:
+                self.readable(object_key(start))
+                if all(one.startswith(start) for one in read_keys(prefixes)):
+                    view = self._replica.durable
+                    newest = (version_history.newest_row(view, prefix) for prefix in prefixes)
+                    return ReadResponse(dict.fromkeys(filter(None, newest), b""), None)
             case ReadOp.NAMED, [bytes() as start, list() as prefixes, list() as keys, *_]:
                 self.readable(object_key(start))
                 if all(one.startswith(start) for one in read_keys(prefixes + keys)):

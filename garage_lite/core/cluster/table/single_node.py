@@ -18,7 +18,6 @@ from garage_lite.core.cluster.table.scan import Row
 from garage_lite.core.cluster.table.version_changes import (
     VersionChange,
 )
-from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Replica
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import object_prefix_of
@@ -26,7 +25,6 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Checks, Precondition, check_all
 from garage_lite.core.table.schema import (
     Change,
-    Update,
     View,
 )
 from garage_lite.core.table.version_history import decode_versions, rows_that_decide
@@ -43,19 +41,16 @@ client."""
 
 T = TypeVar("T")
 TimestampedRows = Callable[[int], Sequence[Change]]
-"""Function from a new timestamp to the rows of a write."""
+"""Function from a new clock value to the rows of a write."""
 _Batch = list[tuple[TimestampedRows, asyncio.Future[bool]]]
 
 
 class SingleNodeTables:
     """Implements `TableCoordinator` while this is the only node. The contracts are stated there."""
 
-    def __init__(
-        self, replica: Replica, layout: ClusterLayout, timestamps: Timestamps, clock: Clock
-    ) -> None:
+    def __init__(self, replica: Replica, layout: ClusterLayout, clock: Clock) -> None:
         self._replica = replica
         self._layout = layout
-        self._timestamps = timestamps
         self._clock = clock
 
     async def write(
@@ -81,20 +76,14 @@ class SingleNodeTables:
         """Return the function's result and the rows that were written."""
         changes: list[Change] = []
         results: list[T] = []
-        bound: Update | None = None
 
         def decide() -> None:
-            nonlocal bound
-            versions = self.versions_for_write(prefix, function.named)
-            result, rows = function.apply(prefix, versions, self._timestamps.next)
+            result, rows = function.apply(prefix, self.versions_for_write(prefix, function.named))
             results.append(result)
-            bound = self._timestamps.raised_bound() if rows else None
-            changes.extend(rows if bound is None else [*rows, bound])
+            changes.extend(rows)
 
         required = [*(function.conditions or ()), *checks]
         await self.write(changes, decide, required, function.deletes_only)
-        if bound is not None:
-            self._timestamps.bound_written(bound)
         return results[0], changes
 
     def versions_for_write(

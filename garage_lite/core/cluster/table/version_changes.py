@@ -15,7 +15,7 @@ from garage_lite.core.errors import CallerError
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
 from garage_lite.core.paxos import Ballot, ChangeFunction, PaxosResult, QuorumState, Rows
-from garage_lite.core.table.cas import CasFunction, conditional_write, remove_version
+from garage_lite.core.table.cas import CasFunction, conditional_write, remove_version, successor_of
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Update
 
@@ -51,9 +51,7 @@ class VersionChange(Protocol[T]):
     def deletes_only(self) -> bool:
         """Whether the change may use the space that a full disk reserves for deletions."""
 
-    def apply(
-        self, prefix: bytes, versions: list[ObjectVersion], next_timestamp: Callable[[int], int]
-    ) -> tuple[T, Sequence[Update]]:
+    def apply(self, prefix: bytes, versions: list[ObjectVersion]) -> tuple[T, Sequence[Update]]:
         """Decide on a single node's versions. Return the result and the rows to write."""
 
     def propose(self, prefix: bytes, named: Versions) -> ChangeFunction[T | CallerError]:
@@ -80,10 +78,10 @@ class AddVersion:
         return not self.version.has_data
 
     def apply(
-        self, prefix: bytes, versions: list[ObjectVersion], next_timestamp: Callable[[int], int]
+        self, prefix: bytes, versions: list[ObjectVersion]
     ) -> tuple[ObjectVersion, Sequence[Update]]:
-        clock = next_timestamp(versions[0].timestamp.clock if versions else 0)
-        stamp = VersionTimestamp(clock, 0, self.version.id)
+        # Not a clock reading: a plain write may have its timestamp and still wait for the WAL.
+        stamp = successor_of((each.timestamp for each in versions[:1]), self.version.id)
         placed = self.version._replace(timestamp=stamp)
         self.check(live_versions(versions), placed)
         return placed, [Update(object_row(prefix, stamp), placed.encode()), *self.companions(stamp)]
@@ -116,7 +114,7 @@ class RemoveVersion:
     deletes_only: ClassVar[bool] = True
 
     def apply(
-        self, prefix: bytes, versions: list[ObjectVersion], next_timestamp: Callable[[int], int]
+        self, prefix: bytes, versions: list[ObjectVersion]
     ) -> tuple[ObjectVersion | None, Sequence[Update]]:
         chosen = self.choose(live_versions(versions), ())
         return chosen, [] if chosen is None else [removal_of(prefix, chosen)]

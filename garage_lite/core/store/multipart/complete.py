@@ -218,7 +218,7 @@ def _version_timestamp(
     """
     if upload.completed is not None:
         return upload.completed.timestamp
-    return VersionTimestamp(storage.tables.next_timestamp(above), 0, request.upload_id)
+    return storage.tables.version_timestamp(above, request.upload_id)
 
 
 def _digest_of(parts: Sequence[CompletedPart]) -> bytes:

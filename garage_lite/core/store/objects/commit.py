@@ -1,15 +1,16 @@
 """Finds the current version of a key and commits new versions.
 
-Readers see only durable rows. A version is committed in one of three ways, on one node as on many:
+Readers see only durable rows. A version is committed in one of two ways:
 
-- A small write is blind. It gets a timestamp from this node's clock, is sent to all replicas, and
-  succeeds once a quorum has received it on time. If it is late at too many replicas, a Paxos round
-  finishes it.
-- A long write reads the newest timestamp from a quorum while it runs, and uses a higher one. It is
-  then ordered after every write that had ended before that read, so it succeeds on any quorum, late
-  or not.
+- A plain write reads the newest timestamp from a quorum, takes a higher one, and writes to a
+  quorum. It is thus ordered after every write and read that had ended before it began, whatever
+  the clocks say, and concurrent writes cannot make it fail. A long write reads while its data is
+  sent. A single node issued all timestamps itself and does not read.
 - A conditional write is a compare-and-set. So is a write that other requests may be making under
   the same id with different content, of which only one may succeed.
+
+A write keeps its place in the order of its key. Readers may have seen it as soon as one replica
+has it, so with a later timestamp it would take effect twice.
 
 Quotas are exact on a single node. In a cluster they are checked against counters that were read
 before the write.
@@ -17,16 +18,15 @@ before the write.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.cluster.table.version_changes import (
     AddVersion,
     CompanionRows,
-    companion_rows,
     no_companions,
 )
 from garage_lite.core.disk.replica import Guard
@@ -50,12 +50,12 @@ from garage_lite.core.model.rowkeys import (
     object_row,
     timestamp_from_text,
 )
-from garage_lite.core.paxos import Prepared, Rows
+from garage_lite.core.paxos import Prepared
 from garage_lite.core.store.catalog.bucket_deletion import resolve_abandoned_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage, WriteFunction
-from garage_lite.core.table.cas import CasFunction, resolve_late_write
+from garage_lite.core.table.cas import CasFunction, rewritten_timestamp
 from garage_lite.core.table.preconditions import (
     Checks,
     Precondition,
@@ -69,8 +69,7 @@ from garage_lite.core.table.version_history import decode_versions, rows_that_de
 class CommitFunction(Protocol):
     """Commits the final write of an upload, on the precondition that the upload was not aborted.
 
-    `by` replaces the default writer, `TableCoordinator.write`. `new` is passed to the default
-    writer.
+    `by` replaces the default writer, `TableCoordinator.write`.
     """
 
     def __call__(
@@ -81,7 +80,6 @@ class CommitFunction(Protocol):
         *,
         checks: Sequence[Precondition],
         by: WriteFunction | None = None,
-        new: bool = True,
     ) -> Awaitable[None]: ...
 
 
@@ -130,42 +128,38 @@ class VersionCommit:
         self._checks = checks
         self._commit = commit
 
-    def _rows_at(self, clock: int, successor: int = 0) -> list[Update]:
+    def _rows_at(self, stamp: VersionTimestamp) -> list[Update]:
         """Give the version its timestamp, and return its row and its companions."""
-        stamp = VersionTimestamp(clock, successor, self._version.timestamp.id)
         self._version = placed = ObjectVersion._make((stamp, *self._version[1:]))
         return [Update(object_row(self._prefix, stamp), placed.encode()), *self._companions(stamp)]
+
+    def _rows_at_clock(self, clock: int) -> list[Update]:
+        return self._rows_at(VersionTimestamp(clock, 0, self._version.timestamp.id))
 
     def _outdated(self) -> Outdated:
         sent = self._version.timestamp
         return Outdated(None if self._tables.known_absent(object_row(self._prefix, sent)) else sent)
 
-    async def write_blind(self) -> ObjectVersion:
-        """Commit by a blind write. Raises QuorumNotReached and the errors of the preconditions."""
-        tables, checks = self._tables, self._checks
-        try:
-            if self._commit is None:
-                await tables.write_small(self._rows_at, checks)
-            else:
-                rows = self._rows_at(tables.next_timestamp())
-                await self._commit(rows, None, checks=checks)
-        except WrittenLate as late:
-            companions = companion_rows(self._companions, self._version)
-            return await finish_late_write(
-                tables, self._prefix, self._version, companions, late.clock, checks
-            )
-        except VersioningChanged as changed:
-            raise self._outdated() from changed
-        return self._version
+    async def write(self, above: Awaitable[int] | None) -> ObjectVersion:
+        """Commit by a plain write. Raises QuorumNotReached and the errors of the preconditions.
 
-    async def write_at(self, clock: int, successor: int = 0) -> ObjectVersion:
-        """Commit with the given clock value. Raises the errors of `write_blind`.
-
-        `clock` must be above the result of a `clock_to_exceed` that started after this write began.
+        `above` is a `clock_to_exceed` that started after this write began, if there is one.
         """
+        tables = self._tables
+        if above is None and self._commit is None and tables.single_node:
+            try:
+                await tables.write_small(self._rows_at_clock, self._checks)
+            except VersioningChanged as changed:
+                raise self._outdated() from changed
+            return self._version
+        newest = await (above or tables.clock_to_exceed(self._prefix))
+        return await self.write_at(tables.version_timestamp(newest, self._version.id))
+
+    async def write_at(self, stamp: VersionTimestamp) -> ObjectVersion:
+        """Commit like `write`, with a timestamp that the write has already been given."""
         write = self._commit or self._tables.write
         try:
-            await write(self._rows_at(clock, successor), None, checks=self._checks, new=False)
+            await write(self._rows_at(stamp), None, checks=self._checks)
         except VersioningChanged as changed:
             raise self._outdated() from changed
         return self._version
@@ -196,38 +190,6 @@ class VersionCommit:
         except VersioningChanged as changed:
             raise Outdated from changed
         return self._version
-
-
-async def finish_late_write(
-    tables: TableCoordinator,
-    prefix: bytes,
-    late: ObjectVersion,
-    companions: Rows,
-    clock: int,
-    checks: Sequence[Precondition] = (),
-) -> ObjectVersion:
-    """Finish a blind write that was late at too many replicas.
-
-    On return, the write or a replacement with the same id is committed. `clock` is the highest
-    clock value seen, and `checks` are the write's preconditions. Raises `Outdated` and the errors
-    of the register's `decide`.
-    """
-    if tables.registers.linearizable:
-        cas_function = resolve_late_write(prefix, late, late.id, companions)
-        try:
-            return await tables.registers.decide(prefix, cas_function, checks)
-        except VersioningChanged as changed:
-            raise Outdated(late.timestamp) from changed
-    stamp = VersionTimestamp(tables.next_timestamp(clock), 0, late.id)
-    placed = late._replace(timestamp=stamp, replaces=late.timestamp)
-    row = Update(object_row(prefix, stamp), placed.encode())
-    try:
-        await tables.write(
-            [row, *(Update(*companion) for companion in companions)], checks=checks, new=False
-        )
-    except VersioningChanged as changed:
-        raise Outdated(stamp) from changed
-    return placed
 
 
 SUPERSEDES_BY_VERSIONING: Final[dict[int, Supersedes]] = {
@@ -363,14 +325,12 @@ async def commit_version(
 ) -> ObjectVersion:
     """Make `version`, which has a placeholder timestamp, current. It is durable on return.
 
-    The bucket's versioning state at commit time determines which older versions are superseded. A
-    blind write is ordered by its timestamp alone. A write that depends on existing versions is
-    ordered after them.
+    The bucket's versioning state at commit time determines which older versions are superseded.
 
     `companions` returns the rows to write with the version. `checks` are preconditions that every
     replica evaluates before it applies the write. A long write passes its own `commit` or `checks`.
-    It also passes either `above`, from a `prefetch_clock` that started after the write began, or a
-    `stamp` above such a result.
+    To save a round trip, it also passes either `above`, from a `prefetch_clock` that started after
+    the write began, or a `stamp` above such a result.
 
     Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit` and `checks`; in
     these cases no quorum has the version. Raises NoSuchBucket if the bucket was deleted in the
@@ -388,16 +348,12 @@ async def commit_version(
             required += (versioning_known(bucket),)
         attempt = VersionCommit(tables, prefix, version, companions, required, commit)
         try:
-            atomic = condition is not None or once is not None
-            if atomic or has_quotas(bucket):
-                rule = await _rule(tables, bucket, condition)
-                if atomic or not await tables.check_before_write(prefix, rule, version):
-                    return await attempt.compare_and_set(rule, once)
-            if stamp is not None:
-                return await attempt.write_at(stamp.clock, stamp.successor)
-            if above is not None:
-                return await attempt.write_at(tables.next_timestamp(await above))
-            return await attempt.write_blind()
+            limited = has_quotas(bucket)
+            if condition is not None or once is not None or (limited and tables.single_node):
+                return await attempt.compare_and_set(await _rule(tables, bucket, condition), once)
+            if limited and not is_retry:
+                above = await _check_quota_in_cluster(tables, bucket, prefix, version, above)
+            return await (attempt.write(above) if stamp is None else attempt.write_at(stamp))
         except Outdated as outdated:
             if is_retry:
                 raise
@@ -408,9 +364,28 @@ async def commit_version(
         bucket = await reload_versioning(tables, bucket)
         if await was_stored(tables, prefix, sent):
             bucket = as_if_suspended(bucket)
-        if stamp is not None:
-            stamp = VersionTimestamp(tables.next_timestamp(stamp.clock), 0, version.id)
+        if sent is not None:
+            stamp = rewritten_timestamp(sent)
         version, is_retry = version._replace(replaces=sent), True
+
+
+async def _check_quota_in_cluster(
+    tables: TableCoordinator,
+    bucket: Bucket,
+    prefix: bytes,
+    version: ObjectVersion,
+    above: Awaitable[int] | None,
+) -> Awaitable[int]:
+    """Check the quota against what a quorum has now, which is not worth a Paxos round.
+
+    Return the finished `clock_to_exceed`, which runs in the same round trip unless `above` is one.
+    """
+    newest = asyncio.ensure_future(above or tables.clock_to_exceed(prefix))
+    usage, rows, _ = await asyncio.gather(
+        read_counters(tables, bucket.id), tables.versions(prefix, ()), newest
+    )
+    check_quota(bucket, usage, live_versions(decode_versions(rows)), version)
+    return newest
 
 
 async def _rule(

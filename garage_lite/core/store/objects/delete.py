@@ -1,10 +1,10 @@
 """Deletes keys and versions, many per write.
 
 Deleting the current version of a key writes a marker that supersedes or hides the older versions.
-The marker is omitted if the key is known to have nothing to delete. Finding that out is not worth a
-round trip, so in a cluster it is written blindly and garbage-collected later. Deleting a version by
-id reads the version first, because its tombstone must record what it was. A conditional delete is a
-compare-and-set.
+It is a plain write (see `commit.py`), and one read finds the newest timestamps of a whole batch. A
+single node omits the marker if the key has nothing to delete. A cluster writes it regardless, and
+garbage-collects it later. Deleting a version by id reads the version first, because its tombstone
+must record what it was. A conditional delete is a compare-and-set.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.cluster.table.version_changes import (
     AddVersion,
     RemoveVersion,
@@ -37,10 +36,9 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
-    Outdated,
     as_if_suspended,
-    finish_late_write,
     live_version_by_id,
+    placeholder_timestamp,
     reload_versioning,
     version_by_id,
     version_row_keys,
@@ -48,6 +46,7 @@ from garage_lite.core.store.objects.commit import (
 )
 from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.table.cas import rewritten_timestamp
 from garage_lite.core.table.preconditions import Precondition, versioning_known
 from garage_lite.core.table.schema import Update
 
@@ -139,12 +138,14 @@ class _Deletion:
         """Return whether a delete marker would have no effect on a key with these live versions."""
         return self._versioning is Versioning.OFF and not (alive and alive[0].has_data)
 
-    def _marker(self, above: int = 0, replaces: VersionTimestamp | None = None) -> ObjectVersion:
-        clock = self._tables.next_timestamp(above)
+    def _new_id(self) -> VersionId:
+        return VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
+
+    def _marker(
+        self, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
+    ) -> ObjectVersion:
         return ObjectVersion(
-            timestamp=VersionTimestamp(
-                clock, 0, VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
-            ),
+            timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,
             mtime_ms=self._storage.now_ms(),
             null=self._versioning is not Versioning.ENABLED,
@@ -195,14 +196,19 @@ class _Deletion:
         """
         changes = []
         markers = []
-        for index, key in keys:
-            prefix = object_prefix(self._bucket.id, key)
+        prefixes = {index: object_prefix(self._bucket.id, key) for index, key in keys}
+        newest = await self._tables.newest_clocks([prefixes[i] for i in prefixes if i not in sent])
+        for index, prefix in prefixes.items():
             known = self._tables.peek_versions(prefix)
             if known is not None and self._has_nothing_to_hide(live_versions(known)):
                 results[index] = _EMPTY_RESULT
                 continue
-            marker = self._marker(known[0].timestamp.clock if known else 0, sent.get(index))
-            markers.append((index, key, marker))
+            if index in sent:
+                marker = self._marker(rewritten_timestamp(sent[index]), sent[index])
+            else:
+                above = known[0].timestamp.clock if known else newest.get(prefix, 0)
+                marker = self._marker(self._tables.version_timestamp(above, self._new_id()))
+            markers.append((index, marker))
             changes.append(Update(object_row(prefix, marker.timestamp), marker.encode()))
             results[index] = self._result_for_marker(marker)
         if not changes:
@@ -210,32 +216,15 @@ class _Deletion:
             return
         try:
             await self._tables.write(changes, checks=self._checks, deletes_only=True)
-        except WrittenLate as late:
-            finishing = (self._finish_late_marker(*one, late.clock, results) for one in markers)
-            await asyncio.gather(*finishing)
         except VersioningChanged:
             if sent:
                 raise
             maybe_stored = {
                 index: marker.timestamp
-                for (index, _, marker), row in zip(markers, changes, strict=True)
+                for (index, marker), row in zip(markers, changes, strict=True)
                 if not self._tables.known_absent(row.key)
             }
             await self._rewrite_markers(keys, results, maybe_stored)
-
-    async def _finish_late_marker(
-        self, index: int, key: bytes, marker: ObjectVersion, clock: int, results: Results
-    ) -> None:
-        prefix = object_prefix(self._bucket.id, key)
-        try:
-            async with self._lookups:
-                end = await finish_late_write(self._tables, prefix, marker, (), clock, self._checks)
-        except Outdated:
-            if marker.replaces is not None:
-                raise
-            await self._rewrite_markers([(index, key)], results, {index: marker.timestamp})
-            return
-        results[index] = self._result_for_marker(end)
 
     async def _rewrite_markers(
         self, keys: list[tuple[int, bytes]], results: Results, sent: Mapping[int, VersionTimestamp]
@@ -281,7 +270,7 @@ class _Deletion:
             if self._has_nothing_to_hide(alive):
                 raise _NothingThere
 
-        function = AddVersion(self._marker(), check)
+        function = AddVersion(self._marker(placeholder_timestamp(self._new_id())), check)
         try:
             marker = await self._tables.compare_and_set(prefix, function, self._checks)
         except _NothingThere:

@@ -1,7 +1,7 @@
 """Object operations: put, head, read and delete. Independent of HTTP.
 
-A small object is one write of two rows, with no read before it. A larger object is streamed through
-a `DataWriter` (`writer.py`) and becomes visible with its final write.
+A small object is one write of two rows. A larger object is streamed through a `DataWriter`
+(`writer.py`) and becomes visible with its final write.
 """
 
 from __future__ import annotations
@@ -173,7 +173,7 @@ class Objects:
         limited = has_quotas(request.bucket)
         short = request.body.size is not None and size <= self._inline_bytes
         prefix = object_prefix(request.bucket.id, request.key)
-        if short and not limited:
+        if short:
             # Sending a small body costs less than another round trip.
             rows = await self._tables.versions_if_local(prefix)
         else:

@@ -28,7 +28,6 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from concurrent.futures import Executor
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
-from functools import partial
 from types import TracebackType
 from typing import Final, Protocol
 
@@ -254,7 +253,6 @@ class DataWriter:
         *,
         checks: Sequence[Precondition] = (),
         by: WriteFunction | None = None,
-        new: bool = True,
     ) -> None:
         """Make the final write, which gives the data an owner and ends its pending state.
 
@@ -268,7 +266,7 @@ class DataWriter:
             if self._storage.now_ms() > self._lease_until_ms:
                 raise Unavailable("this upload took too long and was given up")
             checks = [Precondition(PreconditionKind.NOT_ABORTED, self._row), *checks]
-        write: WriteFunction = by or partial(self._write_pipelined, new=new)
+        write: WriteFunction = by or self._write_pipelined
         self._last_write = asyncio.create_task(_awaited(write(changes, guard, checks=checks)))
         await asyncio.shield(self._last_write)
         self._committed = True
@@ -290,20 +288,17 @@ class DataWriter:
         guard: Callable[[], None] | None,
         *,
         checks: Sequence[Precondition],
-        new: bool,
     ) -> None:
         offering: AbstractContextManager[Offered | None] = nullcontext()
         if self._can_pipeline:
             offering = self._storage.blocks.pipelined_commit.offer(
-                self._unacknowledged, changes, checks, new
+                self._unacknowledged, changes, checks
             )
         with offering as offered:
             self._only_pipelined = bool(offered)
             await self._wait_below(1)
             self._only_pipelined = False
-            await self._storage.tables.write(
-                changes, guard, checks=checks, new=new, offered=offered
-            )
+            await self._storage.tables.write(changes, guard, checks=checks, offered=offered)
 
     async def abandon(self) -> None:
         """Wait for the writes in flight, then hand all written data to the cascade for deletion."""

@@ -10,7 +10,6 @@ from typing import Final
 
 import pytest
 
-from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.errors import InvalidArgument, Unavailable
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.limits import GIB
@@ -48,7 +47,7 @@ class Clients:
         rows = version(key, at, where=where, kind=kind)
         try:
             await self.w[self._random.choice(self.nodes)].write(rows)
-        except (Unavailable, WrittenLate):
+        except Unavailable:
             self.failed += 1
             return
         self.written[where, key] = min(rows[0].key, self.written.get((where, key), b"\xff"))

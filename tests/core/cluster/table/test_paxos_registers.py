@@ -40,11 +40,12 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.paxos import NOTHING, Acceptor, Ballot, Proposal, Rows
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.cas import conditional_write, name_of, resolve_late_write
+from garage_lite.core.table.cas import conditional_write, name_of
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.core.workers.table.paxos_recovery import GC_AFTER_US, PaxosRecoveryWorker
+from tests.core.blind_writes import resolve_late_write
 from tests.core.cluster.replicas import Replicas, node_id
 from tests.sim.harness.loop import run
 

@@ -9,7 +9,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.cluster.table.quorum_io import WrittenLate
 from garage_lite.core.cluster.table.service import WriteFlags
 from garage_lite.core.errors import DiskFull, NoSuchUpload, QuorumNotReached
 from garage_lite.core.ids import BlockHash, DataId
@@ -34,6 +33,7 @@ from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
+from tests.core.blind_writes import write_blindly
 from tests.core.cluster.replicas import ROUND_TRIP, Replicas
 from tests.core.cluster.rows import (
     BUCKET,
@@ -363,48 +363,36 @@ async def test_a_check_that_a_quorum_refuses_fails_the_write() -> None:
 
 
 @simulated
-async def test_a_write_that_is_late_at_too_many_replicas_says_so() -> None:
+async def test_a_write_succeeds_although_replicas_have_newer_rows() -> None:
     async with Replicas(3) as w:
-        await w.members[1].plant(*small(9))
-        await w[0].write(small(5))  # late on one replica
-        await w.members[2].plant(*small(9))
-        with pytest.raises(WrittenLate) as late:
-            await w[0].write(small(6))
-        assert late.value.clock == stamp(9).clock
-        assert w[0].next_timestamp() > 0
-
-
-@simulated
-async def test_a_late_write_waits_for_a_silent_replica_no_longer_than_it_usually_takes() -> None:
-    async with Replicas(3) as w:
-        await w.members[1].plant(*small(9))
-        w.freeze(2)
-        with w.taken() as cost, pytest.raises(WrittenLate):
+        for member in w.members:
+            await member.plant(*small(9))
+        with w.taken() as cost:
             await w[0].write(small(5))
-        assert cost.round_trips == 6.0, "half of them to ask what was there when it began"
-        w.round_trips = dict.fromkeys([(0, 1), (0, 2), (1, 2)], 0.001)
-        with w.taken() as cost, pytest.raises(WrittenLate):
-            await w[0].write(small(6))
-        assert 0.2 <= cost.seconds < 0.3
-        for number, seconds in ((7, 0.09), (8, 0.15)):
-            asyncio.get_running_loop().call_later(seconds, w.thaw, 2)
-            await w[0].write(small(number))  # on time on two replicas after all
-            w.freeze(2)
+        assert cost.round_trips == 1.0
 
 
 @simulated
-async def test_a_write_that_a_reader_brought_in_time_stands_however_slow_it_was() -> None:
+async def test_replicas_tell_an_older_coordinator_that_its_write_is_late() -> None:
+    async with Replicas(3) as w:
+        await w.members[1].plant(*small(9))
+        assert await write_blindly(w[0], small(5))  # late on one replica
+        await w.members[2].plant(*small(9))
+        assert not await write_blindly(w[0], small(6))
+
+
+@simulated
+async def test_a_slow_blind_write_stands_if_read_repair_delivered_it_on_time() -> None:
     """The writer's own message reaches the reader's node after the write that replaced it."""
     async with Replicas(3) as w:
         w.freeze(2)
         w.round_trips[0, 1] = 1.0
-        writing = asyncio.create_task(w[0].write(small(5)))
+        writing = asyncio.create_task(write_blindly(w[0], small(5)))
         await asyncio.sleep(0.1)
         for number in (5, 9):
             await w[1].rows.write(small(number), (), WriteFlags.MERGE | WriteFlags.REPAIR)
-        await writing
-        with pytest.raises(WrittenLate):
-            await w[0].write(small(6))
+        assert await writing
+        assert not await write_blindly(w[0], small(6))
 
 
 @simulated
