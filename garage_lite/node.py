@@ -183,7 +183,7 @@ async def _start_services(
     storage = Storage(tables, blocks, clock, entropy, budget, key.node, boot, hashing, options)
     stop.push_async_callback(storage.wait_for_cleanups)
     directory = await CatalogCache.load(tables)
-    objects, uploads = Objects(storage), Uploads(storage)
+    objects, uploads = Objects(storage), Uploads(storage, features)
     background = _background(config, platform, storage, sync, state, layout)
     await sync.start()
     lifecycle = _add_timed_workers(

@@ -12,7 +12,8 @@ They are last-writer-wins, independently of what happens to the version in the m
 
     row = [1, kind, mtime_ms, size, etag, parts, flags, supersedes, extra]
     row = [2, kind, mtime_ms, size, etag, parts, flags, supersedes, extra, attributes], if any
-    flags: 1 null version, 2 removed, 4 order final, 8 aborted, 16 quorum confirmed
+    flags: 1 null version, 2 removed, 4 order final, 8 aborted, 16 quorum confirmed,
+           32 part lists by ETag
     extra: b"" or msgpack [headers, checksum, encryption, replaces, ballot], not parsed by LIST
     attributes: array of [name, microseconds, document], sorted by name
 """
@@ -156,6 +157,9 @@ class ObjectVersion(NamedTuple):
     """The version is known to be stored on a quorum, so it can no longer be aborted."""
     attributes: LwwMap[Any] = _NO_ATTRIBUTES
     """Documents by name. Those supplied when the version was created have timestamp 0."""
+    lists_by_etag: bool = False
+    """The keys of the part lists include the ETag, because the upload may have other completions
+    with different parts."""
 
     @property
     def id(self) -> VersionId:
@@ -165,6 +169,11 @@ class ObjectVersion(NamedTuple):
     def version_id(self) -> str:
         """The version id that clients see: "null", or the timestamp, which locates the row."""
         return NULL_VERSION_ID if self.null else self.timestamp.text
+
+    @property
+    def part_lists_name(self) -> bytes:
+        """What follows the upload id in the keys of the part lists. Named lists sort last."""
+        return b"\xff" + self.etag if self.lists_by_etag else b""
 
     @property
     def has_data(self) -> bool:
@@ -200,6 +209,7 @@ class ObjectVersion(NamedTuple):
             (1 if self.null else 0) | (2 if self.removed else 0) | (4 if self.order_final else 0)
         )
         flags |= (8 if self.aborted else 0) | (16 if self.quorum_confirmed else 0)
+        flags |= 32 if self.lists_by_etag else 0
         meta = self.meta
         extra = b""
         if meta != _NO_META or self.replaces or self.ballot:
@@ -262,6 +272,7 @@ class ObjectVersion(NamedTuple):
             bool(flags & 8),
             bool(flags & 16),
             attributes,
+            bool(flags & 32),
         )
 
     def merge(self, other: ObjectVersion) -> ObjectVersion:
@@ -290,7 +301,7 @@ class ObjectVersion(NamedTuple):
 
 _NO_META = ObjectMeta()
 _IMMUTABLE_FIELDS: Final = attrgetter(
-    "kind", "mtime_ms", "size", "etag", "parts", "null", "meta", "replaces"
+    "kind", "mtime_ms", "size", "etag", "parts", "null", "meta", "replaces", "lists_by_etag"
 )
 _WITHOUT_BLOCKS: Final = frozenset(
     bytes((kind,)) for kind in (VersionKind.INLINE, VersionKind.DELETE_MARKER)

@@ -400,14 +400,18 @@ def page_row(bucket: BucketId, data: DataId, *, end: int) -> bytes:
     return pages_prefix(bucket, data) + end.to_bytes(8, "big")
 
 
-def part_lists_prefix(bucket: BucketId, version: VersionId) -> bytes:
-    return in_bucket(Table.PART_LIST, bucket) + version
+def part_lists_prefix(bucket: BucketId, version: VersionId, name: bytes = b"") -> bytes:
+    """Return the key prefix of the part lists with this `ObjectVersion.part_lists_name`.
+
+    Without a name, a scan of the prefix finds the lists of all completions of the upload.
+    """
+    return in_bucket(Table.PART_LIST, bucket) + version + name
 
 
-def part_list_row(bucket: BucketId, version: VersionId, *, end: int) -> bytes:
+def part_list_row(bucket: BucketId, version: VersionId, name: bytes = b"", *, end: int) -> bytes:
     """Return the key of the part list whose last byte is at object offset `end` - 1. See
     `page_row`."""
-    return part_lists_prefix(bucket, version) + end.to_bytes(8, "big")
+    return part_lists_prefix(bucket, version, name) + end.to_bytes(8, "big")
 
 
 def end_of_page(row_key: bytes) -> int:

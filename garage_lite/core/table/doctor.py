@@ -219,7 +219,7 @@ class _RowChecker:
             self._check_parts(key, bucket, version)
 
     def _check_parts(self, key: bytes, bucket: BucketId, version: ObjectVersion) -> None:
-        prefix = part_lists_prefix(bucket, version.id)
+        prefix = part_lists_prefix(bucket, version.id, version.part_lists_name)
         parts = 0
         for _, value in self._rows.with_prefix(prefix):
             for part in decode_part_list(value) if value else []:

@@ -105,7 +105,7 @@ def check_all(checks: Sequence[Precondition], view: View, *, single_node: bool) 
         elif check.kind is PreconditionKind.NOT_REPLACED:
             _check_parts(check, view)
         elif check.kind is PreconditionKind.NO_PART_LISTS:
-            if any(value for _, value in view.with_prefix(check.key)):
+            if any(any(values) for _, values in view.scan(check.key, after_prefix(check.key))):
                 raise NoSuchUpload
         else:
             _check_row(check, view.get(check.key), single_node)

@@ -205,7 +205,7 @@ def rows_of_version(row: Update) -> tuple[bytes, bytes]:
             inline = inline_row(bucket, version.id)
             return inline, inline + b"\x00"
         if version.kind is VersionKind.MULTIPART and not version.removed:
-            lists = part_lists_prefix(bucket, version.id)
+            lists = part_lists_prefix(bucket, version.id, version.part_lists_name)
             return lists, after_prefix(lists)
     return b"", b""
 

@@ -23,6 +23,7 @@ class Feature(Enum):
     users."""
 
     FEATURE_LEVELS = 1, "Reporting of feature levels"
+    PART_LISTS_BY_ETAG = 2, "Separate part lists for each completion of an upload"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

@@ -116,6 +116,7 @@ versions = st.builds(
     ballot=st.none() | st.tuples(numbers, ids(32)),
     aborted=st.booleans(),
     quorum_confirmed=st.booleans(),
+    lists_by_etag=st.booleans(),
     attributes=maps(documents),
 )
 completions = st.builds(

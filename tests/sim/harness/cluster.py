@@ -47,11 +47,12 @@ class NodeDied(Exception):
 
 
 @functools.cache
-def config_for(copies: int, block_bytes: int) -> Config:
+def config_for(copies: int, block_bytes: int, mode: str) -> Config:
     table = {
         "metadata_dir": "/node/meta",
         "data_dir": "/node/data",
         "replication_factor": copies,
+        "consistency_mode": mode,
         "block_size": block_bytes,
         "disable_scrub": True,
         "rpc_bind_addr": "127.0.0.1:3901",
@@ -145,7 +146,7 @@ class SimNode:
         world = Platform(
             self.files, self.clock, entropy, None, unchecked_cluster(self.id, endpoints, peers)
         )
-        config = config_for(self._cluster.copies, self._cluster.block_bytes)
+        config = config_for(self._cluster.copies, self._cluster.block_bytes, self._cluster.mode)
         async with running_node(config, self.key, world, LOG_FILE_BYTES) as node:
             ready.set_result((node, peers))
             await self._stopping.wait()
@@ -224,12 +225,14 @@ class Cluster:
         spare: int = 0,
         weather: Weather | None = None,
         block_bytes: int = 4096,
+        mode: str = "consistent",
     ) -> None:
         """Create the machines. `spare` is the number of extra nodes that initially have no role."""
         self.loop = loop
         self.seed = seed
         self.copies = copies
         self.block_bytes = block_bytes
+        self.mode = mode
         self.random = random.Random(f"cluster {seed}")
         self.network = SimNetwork(loop, weather or Weather())
         self.nodes = [SimNode(self, number) for number in range(nodes + spare)]

@@ -85,6 +85,8 @@ class Workload:
     """Number of seeds that CI runs."""
     turn_seconds: tuple[float, ...] = ()
     """Values for `SimLoop.turn_seconds`; each run picks one. If empty, CPUs are infinitely fast."""
+    modes: tuple[str, ...] = ("consistent",)
+    """Values for `consistency_mode`, which the seeds take in turn."""
 
 
 class _Slips(logging.Handler):
@@ -105,7 +107,8 @@ class _Slips(logging.Handler):
 async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
     chance = random.Random(f"world {seed}")
     nodes, copies = chance.choice(workload.nodes), chance.choice(workload.copies)
-    cluster = Cluster(loop, seed, max(nodes, copies), copies, spare=workload.spare)
+    mode = workload.modes[seed % len(workload.modes)]
+    cluster = Cluster(loop, seed, max(nodes, copies), copies, spare=workload.spare, mode=mode)
     for node in cluster.nodes:
         node.clock.skew_us = int(chance.choice((0, 0, 1e3, 1e5, 5e6)) * chance.uniform(-1, 1))
     await cluster.start()

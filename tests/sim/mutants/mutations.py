@@ -31,6 +31,7 @@ from garage_lite.core.table import preconditions
 from garage_lite.core.table.preconditions import PreconditionKind
 from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
+from garage_lite.core.workers.table import cascade
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
 from tests.sim.mutants.paxos import BALLOTS
 from tests.sim.mutants.runner import Mutant, Patch
@@ -404,6 +405,10 @@ def _looks_for_none(self: RowService, changes: Any) -> list[Any]:
     return []
 
 
+async def _listed_on_a_quorum(tables: Any, bucket: Any, upload: Any, closing: Any) -> Any:
+    return await cascade._listed_data_ids(tables, bucket, upload)
+
+
 BLOCKS: Final = (
     Mutant(
         "an offer is taken before its blocks",
@@ -427,6 +432,16 @@ BLOCKS: Final = (
         "missing blocks are not put again",
         ("a copy needs blocks", "deduplicated", "copies"),
         around(BlockCoordinator, "add_references", _unreferred),
+    ),
+    Mutant(
+        "completions share their part lists",
+        ("two completions",),
+        setting(ObjectVersion, "part_lists_name", b""),
+    ),
+    Mutant(
+        "unlisted parts are deleted without asking every replica",
+        ("two completions",),
+        named("garage_lite.core.workers.table.cascade.listed_on_any_replica", _listed_on_a_quorum),
     ),
     Mutant(
         "tombstones are forgotten at once",

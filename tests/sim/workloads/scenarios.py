@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
-from tests.sim.workloads import aborts, directed
+from tests.sim.workloads import aborts, completions, directed
 from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, prompt, regular
 
 
@@ -81,6 +81,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a reader is slow": Workload(aborts.a_reader_is_slow, (), (), nodes=(4,), seeds=2),
     "a copy needs blocks": Workload(
         aborts.a_copy_needs_blocks, (regular,), (), nodes=(3,), seeds=3
+    ),
+    "two completions": Workload(
+        completions.two_completions, (), (), nodes=(3,), seeds=12, modes=("degraded", "dangerous")
     ),
     "answers end apart": Workload(
         directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3

@@ -517,6 +517,16 @@ class TableCoordinator:
         )
         return _TimedBatches(batches, table, self._replica.counts)
 
+    async def scan_all_replicas(
+        self, start: bytes, end: bytes, pushed_rows: Sequence[Update]
+    ) -> list[Row]:
+        """Return the rows of a small range, tombstones included, from every replica in a cluster.
+
+        Each replica stores `pushed_rows` before it responds, and has the result on return. Raises
+        QuorumNotReached if any replica does not respond.
+        """
+        return await self._quorum.scan_all_replicas(start, end, pushed_rows)
+
     def folded_reader(self) -> ReadFolded | None:
         """Return the function that reads a listing with a delimiter in few round trips.
 

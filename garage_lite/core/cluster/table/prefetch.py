@@ -75,7 +75,7 @@ def rows_to_prefetch(
     rows: list[Row] = []
     data = DataId(current.id)
     if current.kind is VersionKind.MULTIPART:
-        rows = view.with_prefix(part_lists_prefix(bucket, current.id), 1)
+        rows = view.with_prefix(part_lists_prefix(bucket, current.id, current.part_lists_name), 1)
         parts = [part for _, value in rows if value for part in decode_part_list(value)]
         if not parts:
             return ()

@@ -313,6 +313,25 @@ class QuorumTables:
             functools.partial(self._page, most=_PAGE_ROWS, pushed_rows=pushed_rows), start, end
         )
 
+    async def scan_all_replicas(
+        self, start: bytes, end: bytes, pushed_rows: Sequence[Update]
+    ) -> list[Row]:
+        async def read(first: bytes) -> MergedRead[NodeId]:
+            nodes = tuple(self.write_replicas(start))
+            everyone = NodeSet(0, nodes, len(nodes))
+            arguments = (ReadOp.RANGE, first, end, _PAGE_ROWS)
+            return await self._rows.read(
+                self._layout.lookup, everyone, [everyone], *arguments, pushed_rows=pushed_rows
+            )
+
+        rows: list[Row] = []
+        first: bytes | None = start
+        while first is not None:
+            merged = await retry_on_new_layout(functools.partial(read, first), self.pull_layout)
+            rows += sorted(merged.rows.items())
+            first = None if merged.covered_to is None else merged.covered_to + b"\x00"
+        return rows
+
     async def push_rows(self, node: NodeId, rows: Sequence[Update]) -> None:
         await self._rows.push_rows(self._layout.lookup, node, rows)
 

@@ -3,9 +3,13 @@
 The new version, the upload's final state and the part lists are one atomic write. If a completion
 races with an abort, one of them wins and nothing is left half done.
 
-Of two completions that name different parts, also only one wins, and a completion that reached only
-a few replicas must not mix with another. Each completion is therefore a compare-and-set, which is
-prepared while the parts are read. Outside the consistent mode it is a plain write.
+Two completions that name different parts must not mix, even if each reached only a few replicas. A
+completion is therefore a compare-and-set, which only one can win. It is prepared while the parts
+are read.
+
+Outside the consistent mode a completion is a plain write, and both may become versions. Their part
+lists are then stored under their ETags. The data of an unlisted part is deleted only after every
+replica has confirmed that no completion lists it (see core/workers/table/cascade.py).
 
 The parts' data is not moved. The result is stored in the upload's row, so that a client that missed
 the response gets it again on retry.
@@ -20,6 +24,7 @@ import asyncio
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from blake3 import blake3
@@ -122,12 +127,15 @@ _ETAG_BYTES_MAX: Final = 64
 _ATTEMPTS_MAX: Final = 16
 
 
-async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult:
+async def complete(
+    storage: Storage, request: CompleteRequest, *, lists_by_etag: bool
+) -> CompleteResult:
     """Make the parts the current version of the key. It is durable on return.
 
     A repeated request gets the original result. Raises NoSuchUpload, InvalidPartOrder, InvalidPart,
     EntityTooSmall, EntityTooLarge, BadDigest, NotAllowedHere (the size differs from the declared
     one), PreconditionFailed, NoSuchKey or QuotaExceeded. In these cases the upload is unchanged.
+    `lists_by_etag` says whether every node can read part lists that are stored under an ETag.
     """
     tables = storage.tables
     wanted = _digest_of(request.parts)
@@ -146,11 +154,10 @@ async def complete(storage: Storage, request: CompleteRequest) -> CompleteResult
                 return replayed
         # Planning 10,000 parts takes a while, so keep it off the event loop.
         planned = await asyncio.get_running_loop().run_in_executor(
-            storage.pool, _plan_completion, request, rows
+            storage.pool, _plan_completion, request, rows, lists_by_etag and not exclusive
         )
-        entries = planned.entries
-        _check_sizes(entries, storage.options.part_bytes_min, request.size)
-        version = _version(storage, request, upload, entries)
+        _check_sizes(planned.entries, storage.options.part_bytes_min, request.size)
+        version = _version(storage, request, upload, planned)
         stamp = _version_timestamp(storage, request, upload, above)
 
         def companions(
@@ -262,7 +269,11 @@ async def _replay_result(
     row = object_row(prefix, done.timestamp)
     rows = await storage.tables.versions(prefix, [row])
     versions = decode_versions(rows)
-    mine = [version for version in versions if version.id == request.upload_id]
+    mine = [
+        version
+        for version in versions
+        if version.id == request.upload_id and version.etag == done.etag
+    ]
     newer = any(
         v.supersedes is not Supersedes.NONE and v.timestamp > done.timestamp for v in versions
     )
@@ -288,9 +299,11 @@ class _CompletionPlan(NamedTuple):
     entries: list[PartEntry]
     lists: list[Update]
     current: Precondition
+    version: ObjectVersion
+    """The new version, with only the fields that follow from its parts."""
 
 
-def _plan_completion(request: CompleteRequest, rows: Rows) -> _CompletionPlan:
+def _plan_completion(request: CompleteRequest, rows: Rows, lists_by_etag: bool) -> _CompletionPlan:
     newest: dict[int, tuple[bytes, bytes]] = {}
     for key, value in rows:
         # the newest row of each part number comes first
@@ -298,8 +311,18 @@ def _plan_completion(request: CompleteRequest, rows: Rows) -> _CompletionPlan:
     entries = _select_parts(request.parts, {number: value for number, (_, value) in newest.items()})
     prefix = parts_prefix(request.bucket.id, request.upload_id)
     keys = [newest[entry.number][0] for entry in entries]
-    lists = _part_lists(request.bucket.id, request.upload_id, entries)
-    return _CompletionPlan(entries, lists, parts_not_replaced(prefix, keys))
+    etags = b"".join(entry.etag for entry in entries)
+    version = ObjectVersion(
+        timestamp=placeholder_timestamp(request.upload_id),
+        kind=VersionKind.MULTIPART,
+        mtime_ms=0,
+        size=sum(entry.size for entry in entries),
+        etag=hashlib.md5(etags, usedforsecurity=False).digest(),
+        parts=len(entries),
+        lists_by_etag=lists_by_etag,
+    )
+    lists = _part_lists(request.bucket.id, version, entries)
+    return _CompletionPlan(entries, lists, parts_not_replaced(prefix, keys), version)
 
 
 def _select_parts(claims: Sequence[CompletedPart], stored: Mapping[int, bytes]) -> list[PartEntry]:
@@ -340,22 +363,16 @@ def _check_sizes(entries: Sequence[PartEntry], smallest: int, announced: int | N
 
 
 def _version(
-    storage: Storage, request: CompleteRequest, upload: Upload, entries: Sequence[PartEntry]
+    storage: Storage, request: CompleteRequest, upload: Upload, planned: _CompletionPlan
 ) -> ObjectVersion:
-    checksum = whole_checksum(upload, entries)
+    checksum = whole_checksum(upload, planned.entries)
     given = request.checksum
     if given is not None and (
         checksum is None or given.algorithm != checksum.algorithm or given.value != checksum.value
     ):
         raise BadDigest
-    etags = b"".join(entry.etag for entry in entries)
-    return ObjectVersion(
-        timestamp=placeholder_timestamp(request.upload_id),
-        kind=VersionKind.MULTIPART,
+    return planned.version._replace(
         mtime_ms=storage.now_ms(),
-        size=sum(entry.size for entry in entries),
-        etag=hashlib.md5(etags, usedforsecurity=False).digest(),
-        parts=len(entries),
         meta=ObjectMeta(upload.meta.headers, checksum, upload.meta.encryption),
         attributes=upload.attributes,
     )
@@ -376,20 +393,23 @@ def whole_checksum(upload: Upload, entries: Sequence[PartEntry]) -> Checksum | N
     return Checksum(algorithm, composite(algorithm, values), ChecksumType.COMPOSITE)
 
 
-def _part_lists(bucket: BucketId, version: VersionId, entries: Sequence[PartEntry]) -> list[Update]:
+def _part_lists(
+    bucket: BucketId, version: ObjectVersion, entries: Sequence[PartEntry]
+) -> list[Update]:
     """Return the part list rows, each keyed by the end offset of its last part.
 
     An empty part stays in the same list as the part before it, because two lists with the same end
     offset would have the same row key.
     """
+    row = partial(part_list_row, bucket, version.id, version.part_lists_name)
     updates = []
     batch: list[PartEntry] = []
     end = 0
     for entry in entries:
         if len(batch) >= LIST_PARTS and entry.size:
-            updates.append(Update(part_list_row(bucket, version, end=end), encode_part_list(batch)))
+            updates.append(Update(row(end=end), encode_part_list(batch)))
             batch = []
         batch.append(entry)
         end += entry.size
-    updates.append(Update(part_list_row(bucket, version, end=end), encode_part_list(batch)))
+    updates.append(Update(row(end=end), encode_part_list(batch)))
     return updates

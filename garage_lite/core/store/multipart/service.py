@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import (
     BucketClosing,
@@ -60,6 +61,7 @@ from garage_lite.core.store.objects.sse_c import (
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, bucket_exists
 from garage_lite.core.table.schema import Update
+from garage_lite.core.wire.features import Feature
 
 _CACHE_BYTES: Final = 256 * 1024
 """Size of the cache of uploads in their initial state. It holds a few hundred."""
@@ -146,8 +148,10 @@ def _part_cipher(
 
 
 class Uploads:
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: Storage, features: FeatureGate | None = None) -> None:
+        """Without `features`, only the formats that every release can read are written."""
         self._storage = storage
+        self._features = features
         self._tables = storage.tables
         self._cache = ByteCache[Upload](_CACHE_BYTES)
         """Uploads by row key. An entry does not show whether the upload is still open; its other
@@ -271,7 +275,9 @@ class Uploads:
 
     async def complete(self, request: CompleteRequest) -> CompleteResult:
         """Complete an upload. See `complete.complete`."""
-        return await complete(self._storage, request)
+        features = self._features
+        by_etag = features is not None and features.supports(Feature.PART_LISTS_BY_ETAG)
+        return await complete(self._storage, request, lists_by_etag=by_etag)
 
     async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
         """Abort an upload and delete its parts. Raises NoSuchUpload, also if it was completed."""

@@ -87,8 +87,9 @@ async def parts_of(
         seen, reached = True, end_of_page(key)
     if seen and reached >= version.size:
         return
-    first = part_list_row(bucket, version.id, end=reached + 1 if reached or seen else 0)
-    end = after_prefix(part_lists_prefix(bucket, version.id))
+    name = version.part_lists_name
+    first = part_list_row(bucket, version.id, name, end=reached + 1 if reached or seen else 0)
+    end = after_prefix(part_lists_prefix(bucket, version.id, name))
     async for keys, values in storage.tables.scan(first, end):
         for key, value in zip(keys, values, strict=True):
             for placed in _with_offsets(decode_part_list(value), end_of_page(key), start):
@@ -108,9 +109,9 @@ def _local_part_lists(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int
 ) -> Iterator[Row]:
     """Yield the locally available part lists, like `_local_pages`."""
-    reached = start
-    first = part_list_row(bucket, version.id, end=start + 1 if start else 0)
-    for key, value in _local_rows(storage, first, part_lists_prefix(bucket, version.id)):
+    reached, name = start, version.part_lists_name
+    first = part_list_row(bucket, version.id, name, end=start + 1 if start else 0)
+    for key, value in _local_rows(storage, first, part_lists_prefix(bucket, version.id, name)):
         parts = decode_part_list(value) if value else []
         if not parts or end_of_page(key) - sum(part.size for part in parts) > reached:
             return

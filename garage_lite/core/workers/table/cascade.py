@@ -10,6 +10,9 @@ A cascade runs only once its cause is on a quorum and nothing else needs the dat
 the only one to know of a deletion may be wrong, because the deletion may have failed to reach a
 quorum. A quorum read spreads the replica's rows to the others by read repair, and the worker acts
 only on what still holds after that.
+
+Outside the consistent mode, any single replica may hold a completion that the others do not know.
+The data of a replaced or unlisted part is then kept until every replica has responded.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from enum import Enum
+from functools import partial
 from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -175,20 +179,23 @@ async def _check_part(
         cause, newer = rows[0]
         if UploadPart.decode(newer).data == data:
             return CascadeAction.DROP
+
+    async def listed() -> set[DataId]:
+        if tables.linearizable:
+            return await _listed_data_ids(tables, bucket, upload)
+        closing = [Update(cause, newer)] if newer else []
+        return await listed_on_any_replica(tables, bucket, upload, closing)
+
     if newer:
         try:
             check = Precondition(PreconditionKind.NO_PART_LISTS, lists)
             await tables.write([Update(cause, newer)], checks=[check], deletes_only=True)
         except NoSuchUpload:
-            named = await _listed_data_ids(tables, bucket, upload)
+            named = await listed()
             if not named:
                 return CascadeAction.WAIT
             return CascadeAction.DROP if data in named else CascadeAction.DELETE
-    return (
-        CascadeAction.DROP
-        if data in await _listed_data_ids(tables, bucket, upload)
-        else CascadeAction.DELETE
-    )
+    return CascadeAction.DROP if data in await listed() else CascadeAction.DELETE
 
 
 def live_parts(tables: TableCoordinator, row: bytes) -> list[tuple[bytes, bytes]]:
@@ -213,6 +220,18 @@ async def _listed_data_ids(
         for value in values:
             named.update(part.data for part in decode_part_list(value))
     return named
+
+
+async def listed_on_any_replica(
+    tables: TableCoordinator, bucket: BucketId, upload: VersionId, closing: Sequence[Update]
+) -> set[DataId]:
+    """Return the data ids that any completion of the upload lists. Raises Unavailable.
+
+    Each replica first stores `closing`, the rows that make it reject further completions.
+    """
+    prefix = rowkeys.part_lists_prefix(bucket, upload)
+    rows = await tables.scan_all_replicas(prefix, rowkeys.after_prefix(prefix), closing)
+    return {part.data for _, value in rows if value for part in decode_part_list(value)}
 
 
 BATCH_CHANGES: Final = 96
@@ -356,14 +375,14 @@ class CascadeWorker:
 
     async def _delete_data(self, key: bytes) -> None:
         bucket, removed, kind = rowkeys.cascade_of(key)
-        batches = {
+        by_kind: dict[bytes, Callable[[BucketId, bytes], AsyncIterator[list[Change]]]] = {
             CascadeKind.DATA: self._data,
             CascadeKind.PARTS: self._part_lists,
             CascadeKind.UPLOAD: self._upload,
-            CascadeKind.COMPLETED: self._completed,
-        }[kind]
+            CascadeKind.COMPLETED: partial(self._completed, key),
+        }
         batch: list[Change] = self._replaced(key)
-        async for changes in batches(bucket, removed):
+        async for changes in by_kind[kind](bucket, removed):
             batch += changes
             if len(batch) >= BATCH_CHANGES:
                 await self._write(batch)
@@ -411,15 +430,28 @@ class CascadeWorker:
         async for key, value in self._rows(rowkeys.parts_prefix(bucket, VersionId(removed))):
             yield [_cascade_data(bucket, UploadPart.decode(value).data), Update(key, b"")]
 
-    async def _completed(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
+    async def _completed(
+        self, cascade: bytes, bucket: BucketId, removed: bytes
+    ) -> AsyncIterator[list[Change]]:
         version = VersionId(removed)
         named: set[DataId] = set()
         async for _, value in self._rows(rowkeys.part_lists_prefix(bucket, version)):
             named.update(part.data for part in decode_part_list(value))
+        is_final = self._tables.linearizable
         async for key, value in self._rows(rowkeys.parts_prefix(bucket, version)):
             data = UploadPart.decode(value).data
+            if data not in named and not is_final:
+                closing = self._cause_rows(cascade)
+                named |= await listed_on_any_replica(self._tables, bucket, version, closing)
+                is_final = True
             unused = [] if data in named else [_cascade_data(bucket, data)]
             yield [*unused, Update(key, b"")]
+
+    def _cause_rows(self, cascade: bytes) -> list[Update]:
+        """Return the row that caused a cascade, if this node still has it."""
+        cause = self._tables.durable().get(cascade) or CONFIRMED
+        value = None if cause == CONFIRMED else self._tables.durable().get(cause)
+        return [Update(cause, value)] if value else []
 
     async def _rows(self, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
         async for keys, values in self._tables.scan(prefix, rowkeys.after_prefix(prefix)):

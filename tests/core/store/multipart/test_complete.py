@@ -33,7 +33,7 @@ def test_ten_thousand_parts_with_the_longest_checksums_fit_what_a_replica_accept
         stamp = VersionTimestamp(1_700_000_000_000_000 + number, 0, VersionId(data))
         rows.append((part_row(BUCKET.id, UPLOAD, number, stamp), part.encode()))
         claims.append(CompletedPart(number, etag.hex()))
-    planned = _plan_completion(CompleteRequest(BUCKET, _LONGEST_KEY, UPLOAD, claims), rows)
+    planned = _plan_completion(CompleteRequest(BUCKET, _LONGEST_KEY, UPLOAD, claims), rows, True)
     meta = ObjectMeta((("x-amz-meta-long", "v" * 8000),))
     version = ObjectVersion(
         VersionTimestamp(1, 0, UPLOAD), VersionKind.MULTIPART, 1, 1, bytes(16), 1, meta=meta
