@@ -40,6 +40,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.layout.roles import NodeRole
+from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
@@ -360,7 +361,8 @@ async def _assign_role(node: Node, plan: SetupPlan) -> None:
         await _wait_for_layout(node)
     if node.key.node in node.layout.history.current.roles:
         return
-    role = NodeRole(plan.zone, plan.capacity, plan.tags)
+    zones = {role.zone for role in node.layout.history.current.roles.values()}
+    role = NodeRole(existing_spelling(plan.zone, zones), plan.capacity, plan.tags)
     await node.layout.stage({node.key.node: role}, None)
     await node.layout.apply(node.layout.history.current.number + 1)
 

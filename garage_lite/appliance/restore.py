@@ -1,7 +1,8 @@
 """Restores the identity of a node that has lost its metadata, using its recovery kit.
 
 The kit restores the node's key and cluster membership. Once running, the node gets its rows from
-its peers. It keeps the blocks that are still on its data disks and fetches the rest.
+its peers. It keeps the blocks that are still on its data disks and fetches the rest. The kit holds
+no rows, so a node whose data has no other copy comes back empty.
 """
 
 from __future__ import annotations
@@ -41,8 +42,9 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResul
     directory = config.metadata_dir
     if files.exists(f"{directory}/metalog"):
         raise NodeIsThere(
-            f"{directory} holds a node's metadata. A recovery kit is for a node that has lost them:"
-            " give it an empty metadata_dir"
+            f"{directory} already holds a node's metadata, and a recovery kit is only for a node"
+            " that has lost it. Start that node without the kit. Do not delete the metadata: the"
+            " kit cannot replace it"
         )
     if config.rpc_secret is not None and config.rpc_secret.hex() != kit.rpc_secret:
         raise NodeIsThere(
@@ -56,6 +58,13 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResul
         write_joined(directory, kit.rpc_secret, mode, kit.peers)
     restore_node_key(files, directory, kit.node_key)
     return RestoreResult(key.node.hex(), tuple(adopted))
+
+
+def has_other_copies(kit: RecoveryKit) -> bool:
+    """Return whether other nodes had copies of this node's data when the kit was made."""
+    own = key_from_seed(kit.node_key[:32]).node.hex()
+    storing = [node for node, _, capacity, _ in kit.roles if capacity is not None]
+    return bool(kit.peers) and kit.copies != 1 and storing != [own]
 
 
 def _adopt(files: Files, path: str, node: str) -> bool:

@@ -354,13 +354,13 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "recovery-kit create",
-        "Save this node's key and place in a file that six words open",
+        "Save this node's identity in an encrypted file; not a backup of your files",
         value_option("--output", "FILE", "Where to write it", "-o", "file"),
         run="local.recovery:create",
     ),
     command(
         "recovery-kit restore",
-        "Bring a node back whose metadata are lost; it must not run",
+        "Restore a stopped node's identity; files come back only from other nodes",
         Positional("FILE", "Its recovery kit", kind="file"),
         run="local.recovery:restore",
     ),
@@ -425,7 +425,7 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "block purge",
-        "Delete all objects that need missing blocks",
+        "Permanently delete all objects that use these blocks",
         _YES,
         Positional("HASH", "Hashes", many=True),
         run="remote.blocks:block_purge",
@@ -491,7 +491,7 @@ REPAIRS: Final = {
     "block-rc": "Count block references again",
     "aliases": "Fix bucket aliases",
     "rebalance": "Move blocks to their right data directory",
-    "clear-resync-queue": "Empty the block resync queue",
+    "clear-resync-queue": "Empty the block resync queue; run `repair blocks` afterwards",
     "scrub": "Read and check every block: start, pause, resume or cancel",
 }
 SCRUB_STEPS: Final = {

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 Buffer = bytes | bytearray | memoryview
 
@@ -76,6 +76,15 @@ class File(Protocol):
     def close(self) -> None: ...
 
 
+class VolumeState(NamedTuple):
+    """What can prevent writing to a directory although its file system has free bytes."""
+
+    writable: bool = True
+    free_inodes: int = 0
+    total_inodes: int = 0
+    """0 for a file system without a fixed number of inodes."""
+
+
 class Files(Protocol):
     """A file system, addressed by absolute paths.
 
@@ -123,6 +132,8 @@ class Files(Protocol):
         ...
 
     def total_bytes(self, path: str) -> int: ...
+
+    def volume(self, path: str) -> VolumeState: ...
 
     def device(self, path: str) -> int:
         """Return a device number, which is the same for all paths of one file system."""

@@ -46,6 +46,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         features=node.features,
         metadata=node.metadata,
         metadata_space=metadata_space,
+        metadata_volume=lambda: files.volume(config.metadata_dir),
         background=node.background,
         cluster=node.cluster,
         access=_access(node),

@@ -87,6 +87,7 @@ async def open_listeners(
         _instrument(api, "api_admin", measured, spans)
         history = TrafficHistory(node.platform.clock, measured.listeners.values)
         node.background.runner.add(history, at_once=True)
+        node.background.check_presence()
         slow_hash = admin.access.tokens.hasher
         console_backend = AttachedNode(api, context, _s3_context(node), slow_hash, history)
         stop.enter_context(console_listeners.console.running(console_backend))
@@ -214,6 +215,9 @@ async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[S
             node_status = await status_for_peers(admin)
 
     mesh.publish_fact(STATUS_FACT, lambda: node_status)
+    mesh.publish_zones(
+        lambda: sorted({role.zone for role in admin.layout.history.current.roles.values()})
+    )
     async with in_background(refresh()):
         yield lambda: node_status
 

@@ -93,8 +93,9 @@ def running_fake() -> Iterator[FakeNode]:
 
 @pytest.fixture
 def node(running_fake: FakeNode, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
-    """Provide the fake node with no responses or recorded requests, in a time zone of UTC+1."""
+    """Provide the fake node with no troubles or recorded requests, in a time zone of UTC+1."""
     running_fake.answers.clear()
+    running_fake.answers["ListClusterTroubles"] = {"troubles": []}
     running_fake.asked.clear()
     monkeypatch.setenv("TZ", "UTC-1")
     time.tzset()

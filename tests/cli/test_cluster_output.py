@@ -85,7 +85,7 @@ def test_status_of_nodes_without_roles_and_without_life(quiet: FakeNode, cli: Cl
         b90a0fe8e46f883c  []    local  9.3 GiB
 
 
-        Please use `garage layout show` to check the proposed new layout and apply it.
+        Run `garage-lite layout show` to check the proposed layout and apply it.
 
         """)  # noqa: E501 - as wide as it is
 
@@ -139,7 +139,7 @@ def test_layout_show_with_changes(node: FakeNode, cli: Cli) -> None:
     assert cli("layout", "show")[1] == text("""
         ==== CURRENT CLUSTER LAYOUT ====
         No nodes currently have a role in the cluster.
-        See `garage status` to view available nodes.
+        See `garage-lite status` to view available nodes.
 
         Current cluster layout version: 0
 
@@ -162,7 +162,8 @@ def test_layout_show_with_changes(node: FakeNode, cli: Cli) -> None:
 
             garage layout apply --version 1
 
-        You can also revert all proposed changes with: garage layout revert
+        (Type `garage-lite` in place of `garage`.)
+        You can also revert all proposed changes with: garage-lite layout revert
         """)
     node.answers["PreviewClusterLayoutChanges"] = {"error": "too few nodes"}
     assert "Error while trying to compute the assignment: too few nodes" in cli("layout", "show")[1]
@@ -179,8 +180,8 @@ def test_layout_assign(quiet: FakeNode, cli: Cli) -> None:
     ):
         assert cli("layout", "assign", *line.split())[1] == text("""
             Role changes are staged but not yet committed.
-            Use `garage layout show` to view staged role changes,
-            and `garage layout apply` to enact staged changes.
+            Use `garage-lite layout show` to view staged role changes,
+            and `garage-lite layout apply` to enact staged changes.
             """)
         assert quiet.last("UpdateClusterLayout") == {"roles": [role]}
     assert cli("layout", "assign", "b90a", "--replace", "915e", "-z", "z", "-c", "1G")[0] == 0
@@ -198,7 +199,7 @@ def test_layout_assign(quiet: FakeNode, cli: Cli) -> None:
         ("assign b9 -z z -c 1G -g", "Please specify only -c or -g"),
         ("assign b9 -z z -c 0", "-c: a capacity of 0"),
         ("assign b9 -z z -c lots", "-c: 'lots' is no size"),
-        ("config", "Please specify an action for `garage layout config`"),
+        ("config", "Please specify an action for `garage-lite layout config`"),
         ("config -r some", "zone redundancy must be 'none'/'max' or an integer"),
         ("apply", "Please pass the new layout version number"),
         ("apply --version x", "--version: expected a number, got 'x'"),

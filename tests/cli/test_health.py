@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from garage_lite.cli import main
+from garage_lite.cli.local import doctor
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, seal
 from garage_lite.system import SystemEntropy
@@ -20,7 +21,11 @@ PHRASE = "tibo ramu kosa luni doga fimo"
 
 def test_events(node: FakeNode, cli: Cli) -> None:
     node.answers["ListClusterEvents"] = []
-    assert cli("events") == (0, "Nothing has gone wrong so far.\n", "")
+    assert cli("events") == (
+        0,
+        "No events have been recorded. For the current state, run `garage-lite troubles`.\n",
+        "",
+    )
     node.answers["ListClusterEvents"] = [{**OFF, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
     assert "attic is back, or has no role any more." in cli("events")[1]
 
@@ -33,7 +38,7 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
     assert cli("troubles") == (0, "Nothing is wrong.\n", "")
     node.answers["GetClusterStatus"] = {"nodes": [{"catchingUp": True}]}
     code, out, _ = cli("troubles")
-    assert code == 1 and "gets its data back" in out
+    assert code == 1 and "still receiving its data" in out
     actions = [
         {"name": "wait", "by": None, "refusal": None},
         {"name": "replace_node", "by": "cellar", "refusal": None},
@@ -53,9 +58,10 @@ def test_a_node_that_has_just_gone_is_not_nothing(node: FakeNode, cli: Cli) -> N
     node.answers["GetClusterHealth"] = {"status": "unavailable", "partitions": 256}
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 1 of 3. Reading fails, writing fails." in out
-    assert "A node has just gone" in out
+    assert "A node is offline" in out
     node.answers["GetClusterHealth"]["partitions"] = 0
-    assert cli("troubles")[:2] == (0, "Nothing is wrong.\n"), "nobody has a role yet"
+    code, out, _ = cli("troubles")
+    assert code == 1 and out.startswith("No layout has been applied")
 
 
 def test_reachable(node: FakeNode, cli: Cli) -> None:
@@ -114,3 +120,69 @@ def test_restoring_takes_over_this_nodes_blocks_alone(
     assert (tmp_path / "meta" / "node_key").read_bytes() == key.secret
     assert peers[0] in (tmp_path / "meta" / "joined.toml").read_text()
     assert main(command) == 0, "one that was broken off may be begun again"
+
+
+@pytest.mark.parametrize(("peers", "copies"), [([], 0), ([f"{'ab' * 32}@192.0.2.1:3901"], 1)])
+def test_restoring_a_node_with_the_only_copy_says_that_no_data_came_back(
+    peers, copies, tmp_path, monkeypatch, capsys
+) -> None:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "garage-lite-marker").touch()
+    for name in ("2026-01-01T00:00:00Z", "2026-02-01T00:00:00Z"):
+        (tmp_path / "snapshots" / name).mkdir(parents=True)
+        (tmp_path / "snapshots" / name / "manifest").touch()
+    (tmp_path / "garage.toml").write_text(
+        f'metadata_dir = "{tmp_path}/meta"\ndata_dir = "{tmp_path}/data"\nreplication_factor = 1\n'
+        f'metadata_snapshots_dir = "{tmp_path}/snapshots"\n'
+        f'rpc_bind_addr = "127.0.0.1:3901"\n[s3_api]\ns3_region = "garage"\n'
+    )
+    key = key_from_seed(b"1" * 32).secret
+    kit = RecoveryKit(0, "attic", "", key, "5e" * 32, "secret", peers, 1, [], [], "", copies)
+    (tmp_path / "kit").write_text(seal(kit, PHRASE, "a kit", SystemEntropy().token))
+    monkeypatch.setenv("GARAGE_LITE_RECOVERY_PHRASE", PHRASE)
+    assert (
+        main(["-c", f"{tmp_path}/garage.toml", "recovery-kit", "restore", f"{tmp_path}/kit"]) == 0
+    )
+    out = capsys.readouterr().out
+    assert "No data was restored" in out and "do not start the node yet" in out
+    assert f"cp -a {tmp_path}/snapshots/2026-02-01T00:00:00Z {tmp_path}/meta/metalog" in out
+    assert "Start it now" not in out
+
+
+def test_notices_and_zone_warnings_are_not_nothing(node: FakeNode, cli: Cli) -> None:
+    safety = {"copies": 3, "leastCopies": 3, "writable": True, "readable": True}
+    well = {"safety": safety, "troubles": [], "notices": [], "zoneWarnings": []}
+    node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
+    for more, expected in (
+        ({"notices": [{"kind": "retiring", "names": ["a\x1b"]}]}, "a\\x1b is being retired"),
+        ({"zoneWarnings": [{"zones": '"A", "a"', "command": "fix"}]}, "run `fix`"),
+    ):
+        node.answers["ListClusterTroubles"] = well | more
+        code, out, _ = cli("troubles")
+        assert code == 1 and expected in out
+
+
+def test_assigning_another_spelling_of_a_zone_works_and_warns(node: FakeNode, cli: Cli) -> None:
+    role = {"id": "ab" * 32, "zone": "Lyon", "capacity": 10**9, "tags": []}
+    node.answers["GetClusterLayout"] = {"roles": [role], "stagedRoleChanges": []}
+    node.answers["GetClusterStatus"] = {"nodes": [{"id": "cd" * 32}]}
+    node.answers["UpdateClusterLayout"] = {}
+    code, _, err = cli("layout", "assign", "-z", "lyon", "-c", "1G", "cd")
+    assert code == 0 and f"garage-lite layout assign -z Lyon {'cd' * 8}" in err
+    assert node.last("UpdateClusterLayout")["roles"][0]["zone"] == "lyon"
+    assert cli("layout", "assign", "-z", "lyon", "ab")[2] == "", "renaming the only node of a zone"
+
+
+@pytest.mark.parametrize(
+    ("check", "has_other_copies", "said", "unsaid"),
+    [
+        ("object", True, "fetches the rest", "backup"),
+        ("object", False, "only come from a backup", "fetches"),
+        ("node key", True, "cannot fix these", "fetches"),
+    ],
+)
+def test_doctor_promises_only_what_a_start_can_repair(check, has_other_copies, said, unsaid):
+    result = doctor.DoctorResult(has_other_copies=has_other_copies)
+    result.findings.damage(check, "somewhere", "it is damaged")
+    advice = doctor._advice(result, repaired=True)
+    assert said in advice and unsaid not in advice

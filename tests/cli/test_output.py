@@ -193,7 +193,7 @@ def test_no_expiry(cli: Cli, duration: str) -> None:
 
 def test_key_import_needs_a_yes(node: FakeNode, cli: Cli) -> None:
     code, _, err = cli("key", "import", "GKx", "secret")
-    assert code == 1 and "use `garage key create` instead" in err
+    assert code == 1 and "use `garage-lite key create` instead" in err
     node.answers["ImportKey"] = key()
     assert cli("key", "import", "--yes", "-n", "n", "GKx", "secret")[0] == 0
     assert node.last("ImportKey") == {

@@ -120,7 +120,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     safety = {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
 
     def answer(route: Route) -> None:
-        route.fulfill(json={"safety": safety, "troubles": [trouble]})
+        route.fulfill(json={**route.fetch().json(), "safety": safety, "troubles": [trouble]})
 
     page.route("**/v2/ListClusterTroubles", answer)
     page.goto(f"{node.url}/#/overview")

@@ -156,5 +156,6 @@ def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:
         page.get_by_label("The six words", exact=True).fill(made["phrase"])
         page.get_by_role("button", name="Next").click()
         title = page.get_by_role("heading", level=1)
-        expect(title).to_have_text("Your node is ready", timeout=60_000)
+        expect(title).to_have_text("Your node is back, without its files", timeout=60_000)
+        expect(page.get_by_text("No data was found.")).to_be_visible()
     assert second.cli("node", "id", "-q") == name

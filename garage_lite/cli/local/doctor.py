@@ -70,6 +70,8 @@ class DoctorResult:
     repairs: list[str] = field(default_factory=list)
     """A description of each repair that was made."""
     facts: dict[str, Any] = field(default_factory=dict)
+    has_other_copies: bool = False
+    """Whether the layout keeps copies of all data on other nodes."""
 
 
 def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
@@ -131,7 +133,9 @@ def _check_contents(
 
     to_resync = blocks.walk(partial(_is_needed, found), offline_node.verify, report_progress)
     offline_node.progress("Checking the rows")
+    _check_owner(offline_node, found, findings)
     owns = _ownership(found, findings)
+    result.has_other_copies = _has_other_copies(found)
 
     def place_of_block(block: BlockHash) -> BlockPresence:
         if not owns(block):
@@ -212,6 +216,27 @@ def _remembered(found: ExaminedStore, findings: Findings) -> dict[bytes, KnownDi
         return {}
 
 
+def _check_owner(offline_node: OfflineNode, found: ExaminedStore, findings: Findings) -> None:
+    """Check that the node key is the one that wrote the metadata, or the node will not start."""
+    try:
+        key = load_node_key(offline_node.files, offline_node.metadata_dir)
+    except (DataDirError, OSError):
+        return  # `_check_secrets` has reported this
+    owner = _state(found, "state/owner", Findings())
+    if key is not None and owner and owner != key.node:
+        text = f"the metadata belongs to node {owner.hex()[:16]}: put back that node's key"
+        findings.damage("node key", f"{offline_node.metadata_dir}/{SECRET_NAME}", text)
+
+
+def _has_other_copies(found: ExaminedStore) -> bool:
+    try:
+        stored = found.get(LAYOUT_ROW)
+        current = LayoutHistory.decode(stored).current if stored else None
+    except StorageFailed:
+        return False  # `_ownership` has reported this
+    return current is not None and current.ready and min(current.copies, current.data_copies) > 1
+
+
 def _ownership(found: ExaminedStore, findings: Findings) -> Callable[[BlockHash], bool]:
     """Return a predicate for whether the active layouts assign a block to this node.
 
@@ -236,6 +261,8 @@ EXIT_COULD_NOT_RUN: Final = 2
 _SHOWN_MAX: Final = 100
 """Maximum number of findings to print. The report file contains more."""
 _NICENESS: Final = 10
+_MANUAL_CHECKS: Final = frozenset({"node key", "secret", "data directory", "node state", "clock"})
+"""The checks whose findings `--repair` does not fix."""
 
 
 def doctor(context: Context) -> int:
@@ -259,7 +286,7 @@ def doctor(context: Context) -> int:
         sys.stdout.flush()
         print_error(error.message if isinstance(error, GarageLiteError) else str(error))
         return EXIT_COULD_NOT_RUN
-    _print(result, context.values["repair"])
+    _print(result, context.values["repair"], offline_node.verify)
     return EXIT_OK if result.findings.sound else EXIT_DAMAGED
 
 
@@ -284,7 +311,7 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
     )
 
 
-def _print(result: DoctorResult, repaired: bool) -> None:
+def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     findings = result.findings
     for finding in [f for f in findings.reported if f.severity is Severity.DAMAGE][:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
@@ -296,10 +323,30 @@ def _print(result: DoctorResult, repaired: bool) -> None:
     looked = f"{rows} rows and {result.facts['blockFiles']} block files"
     if findings.sound:
         print(f"Sound: {looked}.")
-    elif repaired:
-        print(f"Looked at {looked}. Repaired what can be: start the node, it fetches the rest.")
     else:
-        print(f"Looked at {looked}. Not sound; --repair mends what can be mended.")
+        print(f"Looked at {looked}. {_advice(result, repaired)}")
+    if not verified and result.facts["blockFiles"]:
+        print("The contents of the block files were not checked. Add --blocks to check them.")
+
+
+def _advice(result: DoctorResult, repaired: bool) -> str:
+    """Say what to do about a node that is not sound."""
+    damaged = {check for check, kind in result.findings.counts if kind == Severity.DAMAGE.value}
+    manual = ", ".join(sorted(damaged & _MANUAL_CHECKS))
+    sentences = ["Repaired what can be repaired." if repaired else "Not sound."]
+    if manual:
+        sentences.append(f"--repair cannot fix these, so fix them before you start: {manual}.")
+    if damaged <= _MANUAL_CHECKS:
+        return " ".join(sentences)
+    if not repaired:
+        sentences.append("--repair keeps what can be read and sets the rest aside.")
+    elif result.has_other_copies:
+        sentences.append("Once started, the node fetches the rest from the other nodes.")
+    if not result.has_other_copies and damaged - _MANUAL_CHECKS != {"counter"}:
+        sentences.append(
+            "No other node is known to have a copy, so lost data can only come from a backup."
+        )
+    return " ".join(sentences)
 
 
 def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) -> None:

@@ -7,15 +7,20 @@ from __future__ import annotations
 import asyncio
 import getpass
 import os
+import shlex
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from garage_lite.appliance.restore import restore_node
+from garage_lite.appliance.restore import has_other_copies, restore_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.terminal import printable
+from garage_lite.config import Config
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal
+from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN
 
 PHRASE_VARIABLE: Final = "GARAGE_LITE_RECOVERY_PHRASE"
 
@@ -30,6 +35,7 @@ async def create(context: Context, api: Api) -> None:
     print(f"The recovery kit is in {path}. These words open it:")
     print(f"\n    {made['phrase']}\n")
     print("Write them down; they are kept nowhere. Keep them and the file in different places.")
+    print(f"\n{made.get('scope', 'The kit is not a backup of your files.')}")
 
 
 def _write(name: str, text: str) -> Path:
@@ -61,11 +67,36 @@ def restore(context: Context) -> None:
     config = context.config
     with locked(config.metadata_dir):
         restored = restore_node(config, kit, LocalFiles())
-    print(f"This is node {restored.node[:16]} ({kit.hostname}) again. Start it now.")
+    print(f"This is node {restored.node[:16]} ({printable(kit.hostname)}) again.")
+    if not has_other_copies(kit):
+        _print_no_data(config, restored.adopted)
+        return
     for directory in restored.adopted:
         print(f"It keeps the blocks in {directory}.")
-    if kit.peers:
-        print("It gets its rows from the other nodes. If its blocks are lost, run afterwards:")
-        print("\n    garage-lite repair --yes blocks\n")
-    else:
-        print("No other node was known: what only this node had does not come back by this.")
+    print("Start it now. It gets its metadata and any missing blocks from the other nodes.")
+    print("`garage-lite troubles` shows when it has caught up.")
+
+
+def _print_no_data(config: Config, adopted: Sequence[str]) -> None:
+    print(
+        "\nNo data was restored: the kit is not a backup of your files, and no other node had a"
+        " copy\nof them when it was made. Started now, the node has none of its files."
+    )
+    for directory in adopted:
+        print(
+            f"\nThe blocks in {directory} cannot be read without the metadata. A node that runs"
+            "\nwithout it eventually deletes them as unused, so do not start the node yet."
+        )
+    snapshot = _newest_snapshot(config)
+    if snapshot is not None:
+        target = shlex.quote(f"{config.metadata_dir}/metalog")
+        print("\nTo go back to the newest metadata snapshot, run this and then start the node:")
+        print(f"\n    cp -a {shlex.quote(str(snapshot))} {target}")
+    print("\nTo restore a backup, use `garage-lite backup restore DIR` with empty directories.")
+
+
+def _newest_snapshot(config: Config) -> Path | None:
+    if config.metadata_snapshots_dir is None:
+        return None
+    found = Path(config.metadata_snapshots_dir).glob(f"{PRUNED_NAME_PATTERN}/manifest")
+    return max((path.parent for path in found), default=None)

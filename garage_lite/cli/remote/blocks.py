@@ -45,11 +45,11 @@ async def block_info(context: Context, api: Api) -> None:
     print_table(rows)
     if any(one["refDeleted"] != one["versionDeleted"] for one in info["versions"]):
         print("\nThere are inconsistencies between the block_ref and the version tables.")
-        print("Fix them by running `garage repair block-refs`")
+        print("Fix them by running `garage-lite repair block-refs`")
     if info["refcount"] != sum(not one["refDeleted"] for one in info["versions"]):
         print(
             "\nWarning: refcount does not match number of non-deleted versions, you should try"
-            " `garage repair block-rc`."
+            " `garage-lite repair block-rc`."
         )
 
 
@@ -73,7 +73,11 @@ def _deleted(deleted: Any) -> str:
 
 async def block_purge(context: Context, api: Api) -> None:
     if not context.values["yes"]:
-        raise CommandFailed("Pass the --yes flag to confirm block purge operation.")
+        raise CommandFailed(
+            "This permanently deletes every object that uses these blocks, even if a node that is"
+            " offline still has them. First switch all nodes on and run `garage-lite block"
+            " retry-now --all`. Pass the --yes flag to confirm block purge operation."
+        )
     done = await api.on_node("PurgeBlocks", context.values["hash"])
     print(
         f"Purged {done['blocksPurged']} blocks: deleted {done['blockRefsPurged']} block refs,"

@@ -8,9 +8,12 @@ from typing import Any
 
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
-from garage_lite.web.admin.health.messages import sentence_of
+from garage_lite.core.health.notices import NoticeKind
+from garage_lite.web.admin.handlers.durability import zone_warning_text
+from garage_lite.web.admin.health.messages import notice_text, sentence_of
 from garage_lite.web.i18n import translate
 
 LANGUAGE = "en"
@@ -19,7 +22,7 @@ LANGUAGE = "en"
 async def events(context: Context, api: Api) -> None:
     found = await api.call("ListClusterEvents")
     if not found:
-        print("Nothing has gone wrong so far.")
+        print("No events have been recorded. For the current state, run `garage-lite troubles`.")
         return
     rows: list[Row] = [("When", "What")]
     rows += [(format_time(each["at"]), _sentence(each)) for each in found]
@@ -27,39 +30,61 @@ async def events(context: Context, api: Api) -> None:
 
 
 async def troubles(context: Context, api: Api) -> int:
-    """Print the current problems and their remedies. The exit code is 1 if there are any."""
+    """Print the current problems with their remedies, and the notices. The exit code is 1 if there
+    are any."""
     found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
-    safety = found["safety"]
-    nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
-    is_caught_up = not any(node.get("catchingUp") for node in nodes)
-    is_healthy = (health["status"] == "healthy" and is_caught_up) or not health["partitions"]
-    if is_healthy and not found["troubles"]:
+    remarks = _remarks(found)
+    if "notices" not in found:  # the node runs a release that reports none
+        remarks += await _remarks_from_status(api, health)
+    if not (remarks or found["troubles"]):
         print("Nothing is wrong.")
         return 0
-    print(
-        f"Living copies: at least {safety['leastCopies']} of {safety['copies']}. Reading"
-        f" {'works' if safety['readable'] else 'fails'}, writing"
-        f" {'works' if safety['writable'] else 'fails'}."
-    )
-    if not found["troubles"]:
-        print("\nA node has just gone, or gets its data back: see `garage-lite status`.")
-    for each in found["troubles"]:
-        print(f"\n{_sentence({**each, 'turn': 'begun'})}")
-        for action in each["actions"]:
-            print(f"  - {_advice(action)}")
+    if health["partitions"]:
+        safety = found["safety"]
+        fails = "fails" if health["status"] == "unavailable" else "can fail"
+        print(
+            f"Living copies: at least {safety['leastCopies']} of {safety['copies']}. Reading"
+            f" {'works' if safety['readable'] else fails}, writing"
+            f" {'works' if safety['writable'] else fails}.\n"
+        )
+    paragraphs = [
+        "\n".join([_sentence({**each, "turn": "begun"}), *map(_advice, each["actions"])])
+        for each in found["troubles"]
+    ]
+    print("\n\n".join([*paragraphs, *remarks]))
     return 1
+
+
+async def _remarks_from_status(api: Api, health: dict[str, Any]) -> list[str]:
+    if not health["partitions"]:
+        return [notice_text(NoticeKind.NO_LAYOUT.value, [])]
+    nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
+    if health["status"] == "healthy" and not any(node.get("catchingUp") for node in nodes):
+        return []
+    return ["A node is offline or is still receiving its data. See `garage-lite status`."]
+
+
+def summary_lines(found: dict[str, Any]) -> list[str]:
+    """Return one line for each problem, notice and warning in a ListClusterTroubles response."""
+    return [*(_sentence({**each, "turn": "begun"}) for each in found["troubles"]), *_remarks(found)]
+
+
+def _remarks(found: dict[str, Any]) -> list[str]:
+    lines = [notice_text(each["kind"], each["names"]) for each in found.get("notices", ())]
+    lines += map(zone_warning_text, found.get("zoneWarnings", ()))
+    return [printable(line) for line in lines]
 
 
 def _sentence(event: dict[str, Any]) -> str:
     about = HealthCondition(ConditionKind(event["kind"]), event["node"], event["detail"])
-    return sentence_of(HealthEvent(0, Transition(event["turn"]), about), LANGUAGE)
+    return printable(sentence_of(HealthEvent(0, Transition(event["turn"]), about), LANGUAGE))
 
 
 def _advice(action: dict[str, Any]) -> str:
     text = translate(LANGUAGE, f"action.{action['name']}", by=action["by"] or "")
-    if action["refusal"] is None:
-        return text
-    return f"{text} Not now: {translate(LANGUAGE, 'refusal.' + action['refusal'])}"
+    if action["refusal"] is not None:
+        text += f" Not now: {translate(LANGUAGE, 'refusal.' + action['refusal'])}"
+    return f"  - {printable(text)}"
 
 
 async def reachable(context: Context, api: Api) -> int:

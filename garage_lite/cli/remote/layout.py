@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from typing import Any
 
@@ -9,10 +10,11 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, capacity, comma_separated, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
 from garage_lite.units import format_size, parse_size
+from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
 
 _HINT = (
-    "Use `garage layout show` to view staged role changes,\n"
-    "and `garage layout apply` to enact staged changes."
+    "Use `garage-lite layout show` to view staged role changes,\n"
+    "and `garage-lite layout apply` to enact staged changes."
 )
 
 
@@ -26,17 +28,18 @@ async def show(context: Context, api: Api) -> None:
     _print_roles(
         layout,
         "No nodes currently have a role in the cluster.\n"
-        "See `garage status` to view available nodes.",
+        "See `garage-lite status` to view available nodes.",
     )
     print(f"\nCurrent cluster layout version: {layout['version']}")
     if not print_staged_changes(layout):
+        _warn_about_zones({role["id"]: role["zone"] for role in layout["roles"]})
         return
     preview = await api.call("PreviewClusterLayoutChanges")
     if "error" in preview:
         print(
             f"Error while trying to compute the assignment: {preview['error']}\n"
             "This new layout cannot yet be applied.\n"
-            "You can also revert all proposed changes with: garage layout revert"
+            "You can also revert all proposed changes with: garage-lite layout revert"
         )
         return
     new = preview["newLayout"]
@@ -47,8 +50,10 @@ async def show(context: Context, api: Api) -> None:
         print(printable(line))
     print(
         "To enact the staged role changes, type:\n\n"
+        # Scripts written for Garage look for exactly this line.
         f"    garage layout apply --version {new['version']}\n\n"
-        "You can also revert all proposed changes with: garage layout revert"
+        "(Type `garage-lite` in place of `garage`.)\n"
+        "You can also revert all proposed changes with: garage-lite layout revert"
     )
 
 
@@ -84,6 +89,16 @@ async def assign(context: Context, api: Api) -> None:
         )
     await api.call("UpdateClusterLayout", {"roles": roles})
     print(f"Role changes are staged but not yet committed.\n{_HINT}")
+    in_order = (*layout["roles"], *layout["stagedRoleChanges"], *roles)
+    zones = {role["id"]: role.get("zone") for role in in_order}
+    _warn_about_zones({node: zone for node, zone in zones.items() if zone is not None})
+
+
+def _warn_about_zones(zones: dict[str, str]) -> None:
+    """Warn on stderr if the zones, given by node id, spell one place in several ways."""
+    sys.stdout.flush()
+    for warning in zone_warnings_of(zones):
+        print(f"\nWARNING: {printable(zone_warning_text(warning))}", file=sys.stderr)
 
 
 def _size(text: str | None) -> int | None:
@@ -108,7 +123,7 @@ async def remove(context: Context, api: Api) -> None:
 async def configure(context: Context, api: Api) -> None:
     text = context.values["redundancy"]
     if text is None:
-        raise CommandFailed("Please specify an action for `garage layout config`")
+        raise CommandFailed("Please specify an action for `garage-lite layout config`")
     if text in ("none", "max", "maximum"):
         redundancy: Any = "maximum"
     elif text.isascii() and text.isdigit():
@@ -126,7 +141,7 @@ async def apply(context: Context, api: Api) -> None:
         raise CommandFailed(
             "Please pass the new layout version number to ensure that you are writing the"
             " correct version of the cluster layout.\nTo know the correct value of the new"
-            " layout version, invoke `garage layout show` and review the proposed changes."
+            " layout version, invoke `garage-lite layout show` and review the proposed changes."
         )
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"--version: expected a number, got {text!r}")

@@ -72,8 +72,8 @@ async def admit(context: Context, api: Api) -> None:
 async def remove(context: Context, api: Api) -> None:
     if not context.values["yes"]:
         raise CommandFailed(
-            "The node will be shut out of the cluster, whatever data it holds. Add --yes to"
-            " really do it."
+            "The node will be shut out of the cluster, whatever data it holds. If it is only"
+            " offline, switch it on again instead. Add --yes to really do it."
         )
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+from garage_lite.cli.remote.health import summary_lines
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
@@ -26,11 +27,18 @@ _COLUMNS: Row = (
 
 _NO_ROLE = "NO ROLE ASSIGNED"
 _SKEW_MSEC = 10_000
+_SHOWN = frozenset({"no_layout", "node_off", "offline", "retiring", "clock_wrong"})
+"""The kinds of problems and notices that `status` shows in its own way."""
 
 
 async def status(context: Context, api: Api) -> None:
     cluster = await api.call("GetClusterStatus", {"details": True})
     layout = await api.call("GetClusterLayout")
+    troubles = await _troubles(api)
+    for node in cluster["nodes"]:
+        # The node's own report is newer than what it last sent to its peers.
+        if node["id"] in troubles.get("resyncQueueLens", ()):
+            node["resyncQueueLen"] = troubles["resyncQueueLens"][node["id"]]
     staged = {c["id"] for c in layout["stagedRoleChanges"] if not c.get("remove")}
     up = [node for node in cluster["nodes"] if node["isUp"]]
     down = [
@@ -58,9 +66,33 @@ async def status(context: Context, api: Api) -> None:
         # on stderr: common in new clusters, where scripts count the lines with ids
         if node.get("catchingUp"):
             print(f"Node {short_id(node['id'])} is still getting its copies.", file=sys.stderr)
+    _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):
-        print("\nPlease use `garage layout show` to check the proposed new layout and apply it.\n")
+        print("\nRun `garage-lite layout show` to check the proposed layout and apply it.\n")
+
+
+async def _troubles(api: Api) -> dict[str, Any]:
+    """Return the cluster's problems. The list of nodes is still useful if that fails."""
+    try:
+        return dict(await api.call("ListClusterTroubles"))
+    except CommandFailed as error:
+        print(f"The health check failed: {printable_lines(str(error))}", file=sys.stderr)
+        return {"troubles": []}
+
+
+def _print_troubles(found: dict[str, Any]) -> None:
+    """Print the problems that the tables do not show, to stderr because scripts parse stdout."""
+    lines = summary_lines(
+        {
+            "troubles": [each for each in found["troubles"] if each["kind"] not in _SHOWN],
+            "notices": [each for each in found.get("notices", ()) if each["kind"] not in _SHOWN],
+            "zoneWarnings": found.get("zoneWarnings", ()),
+        }
+    )
+    if lines:
+        sys.stdout.flush()
+        print("", *lines, "For details, run `garage-lite troubles`.", sep="\n", file=sys.stderr)
 
 
 def _warnings(nodes: list[dict[str, Any]]) -> list[str]:
@@ -143,6 +175,9 @@ async def health(context: Context, api: Api) -> None:
                 ("Fully healthy partitions:", str(found["partitionsAllOk"])),
             ]
         )
+        if found["status"] == "degraded" and found["storageNodesUp"] == found["storageNodes"]:
+            sys.stdout.flush()
+            print("For the cause, run `garage-lite troubles`.", file=sys.stderr)
     if found["status"] == "unavailable":
         raise CommandFailed("Cluster is currently unavailable")
 

@@ -7,6 +7,7 @@ core/cluster/block transfers them.
     markers          identifies data directories by their marker files
     refcount         counts the live references to a block
     resync           rows of the resync queue, and the decision for each block
+    resync_counts    the current length of the resync queue
     scrub            state and schedule of the scrub
     pacing           tranquility, bandwidth limits and batch sizes for background work
     replica_choice   latency estimates and Maglev hashing for choosing a replica to read

@@ -184,6 +184,11 @@ def _check_wanted(wanted: Sequence[DataDirectory]) -> None:
             )
 
 
+_TAKEOVER_WARNING: Final = (
+    "The node then eventually deletes every block there that its metadata does not refer to"
+)
+
+
 def _identity(
     directory: DataDirectory,
     here: PathState,
@@ -214,10 +219,10 @@ def _identity(
         raise DataDirError(
             f"the wrong disk is mounted at {path}: its marker says {id.hex()}, this node's data "
             f"there was {known.hex()}. Mount the right one, or empty the file "
-            f"{path}/{MARKER_NAME} to use this one instead"
+            f"{path}/{MARKER_NAME} to use this one instead. {_TAKEOVER_WARNING}"
         )
     raise DataDirError(
         f"{path} holds the data of another Garage Lite node, or of this one before its metadata "
         f"was lost. Check data_dir and metadata_dir; to take the directory over, empty the file "
-        f"{path}/{MARKER_NAME}"
+        f"{path}/{MARKER_NAME}. {_TAKEOVER_WARNING}"
     )

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
+from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
@@ -56,6 +57,7 @@ class Replica:
         self.cascades = asyncio.Event()
         """Set whenever a commit may have queued work for the cascade worker."""
         self.counts = TableMetrics()
+        self.resync_counts = ResyncCounts()
         self._store = store
         self._listeners: list[Listener] = []
         self.item_written: Callable[[bytes], None] = _ignored
@@ -104,7 +106,8 @@ class Replica:
             return
         # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
         # caller is cancelled in the meantime.
-        await self._store.commit(rows, reserve=deletes_only, then=partial(self._notify, rows))
+        notify = partial(self._notify, rows, self.resync_counts.changes(rows, self.latest.get))
+        await self._store.commit(rows, reserve=deletes_only, then=notify)
 
     async def barrier(self) -> None:
         """Wait until everything that `latest` shows now is durable.
@@ -115,7 +118,11 @@ class Replica:
         if self._store.busy:
             await self._store.commit((), reserve=True)
 
-    def _notify(self, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
+    def _notify(
+        self, rows: Sequence[tuple[bytes, bytes | None]], queued: Sequence[CountChange]
+    ) -> None:
+        if queued:
+            self.resync_counts.apply(queued)
         self.counts.record_changes(rows)
         for key, value in rows:
             table = key[TABLE_AT]

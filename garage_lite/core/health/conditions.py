@@ -20,6 +20,9 @@ FULL_PERCENT: Final = 5
 """Percentage of free space at which a disk is about to stop accepting data."""
 HYSTERESIS_PERCENT: Final = 2
 """Additional percentage that must be free before a disk space condition clears."""
+INODES_FREE_MIN: Final = 1000
+"""Number of free inodes below which a disk is about to stop accepting files. A small file system
+uses 2 % of its inodes instead."""
 SKEW_SECONDS: Final = 60
 """Clock skew that raises a condition, well below the 15 minutes at which S3 rejects requests."""
 
@@ -31,18 +34,33 @@ class ConditionKind(Enum):
     METADATA_DAMAGED = "metadata_damaged"
     DISK_LOW = "disk_low"
     DISK_FULL = "disk_full"
+    DISK_READ_ONLY = "disk_read_only"
+    NO_INODES = "no_inodes"
     CLOCK_WRONG = "clock_wrong"
     LAYOUT_STUCK = "layout_stuck"
     BLOCKS_DAMAGED = "blocks_damaged"
     """A scrub found corrupt blocks. They are repaired from other replicas where possible."""
     BLOCKS_MISSING = "blocks_missing"
-    """No node has some blocks that this node should store."""
+    """This node lacks blocks that it should store, and could not fetch them."""
 
 
 MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED})
 """Kinds that are reported as single events and have no duration."""
 REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_STUCK})
 """Kinds that the reporter records on behalf of other nodes."""
+LOSES_COPIES: Final = frozenset(
+    {ConditionKind.DISK_FAILED, ConditionKind.BLOCKS_MISSING, ConditionKind.METADATA_DAMAGED}
+)
+"""Kinds with which a node is not a complete replica."""
+FAILS_WRITES: Final = frozenset(
+    {
+        ConditionKind.DISK_FAILED,
+        ConditionKind.DISK_READ_ONLY,
+        ConditionKind.NO_INODES,
+        ConditionKind.METADATA_FAILED,
+    }
+)
+"""Kinds with which writes to a node can fail."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +97,10 @@ class DiskStatus:
     total: int
     failed: str | None = None
     """Reason why the disk no longer accepts data."""
+    writable: bool = True
+    free_inodes: int = 0
+    total_inodes: int = 0
+    """0 for a file system without a fixed number of inodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +121,11 @@ class Observations:
     """Total found over the lifetime of this node."""
     missing_blocks: int = 0
     """Blocks that this node needs and cannot fetch from any node."""
+    is_fetching: bool = False
+    """Whether this node lacks blocks that it has yet to get from other nodes."""
+    is_checking: bool = False
+    """Whether this node does not know yet if it has all of its blocks."""
+    compaction_error: str | None = None
     blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
     layout_version: int = 0
@@ -171,6 +198,10 @@ def _local_conditions(
     if failed is not None:
         detail = {**name, "path": failed.path, "reason": failed.failed}
         yield HealthCondition(ConditionKind.DISK_FAILED, me, detail)
+    read_only = next((disk for disk in observed.disks if not disk.writable), None)
+    if read_only is not None:
+        yield HealthCondition(ConditionKind.DISK_READ_ONLY, me, {**name, "path": read_only.path})
+    yield from _inode_conditions(observed, name, open_keys)
     yield from _space_conditions(observed, name, open_keys)
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
         yield HealthCondition(
@@ -187,6 +218,19 @@ def _local_conditions(
     all_up = all(seen.is_up for seen in observed.nodes)
     if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
+
+
+def _inode_conditions(
+    observed: Observations, name: dict[str, str], open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    for disk in observed.disks:
+        detail = {**name, "path": disk.path, "count": disk.free_inodes}
+        condition = HealthCondition(ConditionKind.NO_INODES, observed.me, detail)
+        # One block can need three inodes: its file and two directories.
+        limit = max(3, min(INODES_FREE_MIN, disk.total_inodes // 50))
+        if disk.total_inodes and disk.free_inodes < limit * (1 + (condition.key in open_keys)):
+            yield condition
+            return
 
 
 def _space_conditions(

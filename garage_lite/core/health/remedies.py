@@ -32,6 +32,8 @@ class UnavailableReason(Enum):
     """No connected node without a role is available as a replacement."""
     CHANGE_RUNNING = "change_running"
     """The previous layout change has not finished."""
+    LAST_COPY = "last_copy"
+    """Some data has no complete copy on a running node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +52,7 @@ class Safety(NamedTuple):
     """The current redundancy and availability of the stored data."""
 
     copies: int
-    """Required number of replicas."""
+    """Required number of replicas, of blocks or of metadata, whichever is lower."""
     least: int
     """Lowest number of live replicas of any data."""
     writable: bool
@@ -79,6 +81,8 @@ class Situation:
     layout_version: int
     change_running: bool
     """Whether more than one version of the layout is active."""
+    nodes_needed: int = 0
+    """The higher of the replication factors of blocks and of metadata, if they differ."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,10 +115,17 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             )
             yield RemedyAction("restart")
             yield RemedyAction("replace_disk")
-            yield RemedyAction("fetch_blocks", (repair,))
+            if situation.safety.copies > 1:
+                yield RemedyAction("fetch_blocks", (repair,))
+            else:
+                yield RemedyAction("restore_backup")
+        case ConditionKind.DISK_READ_ONLY:
+            yield RemedyAction("check_mount")
+        case ConditionKind.NO_INODES:
+            yield RemedyAction("free_inodes")
         case ConditionKind.METADATA_FAILED:
             yield RemedyAction("restart")
-            yield RemedyAction("restore_kit")
+            yield _restoration(situation)
             yield from _replacements(condition.node, situation)
         case ConditionKind.METADATA_DAMAGED:
             yield RemedyAction("doctor")
@@ -147,10 +158,19 @@ def _node_off(node: str, situation: Situation) -> Iterator[RemedyAction]:
         (AdminCall("ConnectClusterNodes", {"nodes": [f"{node}@$address"]}),),
         asks_for=("address",),
     )
-    yield RemedyAction("restore_kit")
-    yield from _replacements(node, situation)
-    yield from _removal(node, situation)
+    yield _restoration(situation)
+    stores = any(role.node == node and role.capacity is not None for role in situation.roles)
+    for action in (*_replacements(node, situation), *_removal(node, situation)):
+        if stores and not situation.safety.least and action.refusal is None:
+            yield replace(action, calls=(), refusal=UnavailableReason.LAST_COPY)
+        else:
+            yield action
     yield RemedyAction("shut_out", (AdminCall("RemoveClusterNode", {"id": node}),), is_final=True)
+
+
+def _restoration(situation: Situation) -> RemedyAction:
+    """Return the way to rebuild a node. A recovery kit helps only if other nodes have copies."""
+    return RemedyAction("restore_kit" if situation.safety.copies > 1 else "restore_backup")
 
 
 def _removal(node: str, situation: Situation) -> Iterator[RemedyAction]:
@@ -159,8 +179,9 @@ def _removal(node: str, situation: Situation) -> Iterator[RemedyAction]:
         return
     storing = [role for role in situation.roles if role.capacity is not None]
     left = sum(role.node != node for role in storing)
+    needed = max(situation.nodes_needed, situation.safety.copies)
     refusal = None
-    if any(role.node == node for role in storing) and left < situation.safety.copies:
+    if any(role.node == node for role in storing) and left < needed:
         refusal = UnavailableReason.TOO_FEW_NODES
     yield _layout_change("remove_node", [{"id": node, "remove": True}], situation, refusal)
 

@@ -9,5 +9,7 @@ no I/O and must not know connections or which nodes are up.
     trackers     each node's progress through a layout change
     election     Paxos state for choosing each version
     lookup       replicas and quorum sizes for reads and writes
+    zones        recognizes different spellings of one zone name
+    durability   which failures a version survives
     statistics   capacity and data movement of a computed version
 """

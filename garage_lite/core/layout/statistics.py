@@ -12,6 +12,7 @@ from garage_lite.core.errors import InvariantBroken
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.assign import Assignment
 from garage_lite.core.layout.version import LayoutVersion
+from garage_lite.core.layout.zones import place_of
 
 LOW_PARTITION_BYTES: Final = 100
 """Below this size, rounding matters and the capacities were probably given in the wrong unit."""
@@ -44,6 +45,7 @@ class Statistics:
 
     replication_factor: int
     effective_zone_redundancy: int
+    """Different spellings of one zone name count once."""
     partition_size: int
     previous_partition_size: int | None
     low_partition_size: bool
@@ -70,9 +72,11 @@ def statistics(version: LayoutVersion, previous: LayoutVersion | None) -> Statis
     effective = assignment.partition_size * PARTITIONS
     usable = effective * version.data_copies
     moved = sum(node.new_partitions for zone in zones for node in zone.nodes)
+    places = [place_of(version.roles[node].zone) for node in version.storage_nodes]
+    fewest = min(len({places[index] for index in held}) for held in set(assignment.replicas))
     return Statistics(
         replication_factor=version.data_copies,
-        effective_zone_redundancy=version.spread(version.data_copies),
+        effective_zone_redundancy=min(version.spread(version.data_copies), fewest),
         partition_size=assignment.partition_size,
         previous_partition_size=before.partition_size if before else None,
         low_partition_size=assignment.partition_size < LOW_PARTITION_BYTES,

@@ -15,6 +15,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
+from garage_lite.core.workers.block.presence import PresenceCheck
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
@@ -59,6 +60,7 @@ class Workers:
             store, blocks.fetcher.fetch, blocks.handoff.offer, blocks.costs.estimate
         )
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub)
+        self._presence: PresenceCheck | None = None
         store.files.on_corrupt = self._on_corrupt_block
 
         def minute() -> int:
@@ -104,6 +106,15 @@ class Workers:
     async def stop(self) -> None:
         """Let each worker finish its current step, and cancel those that take too long."""
         await self.runner.stop()
+
+    def check_presence(self) -> None:
+        """Start looking for the file of every block that this node should store."""
+        self._presence = PresenceCheck(self.store, self.resync)
+        self.runner.add(self._presence)
+
+    def is_checking(self) -> bool:
+        """Return whether the check that `check_presence` started has yet to finish."""
+        return self._presence is not None and not self._presence.is_done
 
     def sync_tables(self) -> None:
         """Start anti-entropy for all shards with all peers now."""

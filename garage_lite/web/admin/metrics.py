@@ -170,7 +170,7 @@ def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> 
         (
             "resync_queue_length",
             "Number of block hashes queued for local check and possible resync",
-            resync.left,
+            resync.length,
         ),
         (
             "resync_errored_blocks",

@@ -31,7 +31,7 @@ from garage_lite.web.admin.handlers import (
     tokens,
     workers,
 )
-from garage_lite.web.admin.health import alerts, events, network, recovery_kits
+from garage_lite.web.admin.health import alerts, events, network, recovery_kits, reports
 from garage_lite.web.admin.health import network as health_network
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
@@ -95,7 +95,7 @@ _PAGE: Final = ("offset", "limit")
 
 OPERATIONS: Final[dict[str, AdminOperation]] = {
     "GetClusterStatus": AdminOperation(cluster.get_status, query=("details",)),
-    "GetClusterHealth": AdminOperation(cluster.get_health),
+    "GetClusterHealth": AdminOperation(events.get_health),
     "GetClusterStatistics": AdminOperation(statistics.get_statistics),
     "ConnectClusterNodes": _post(peers.connect_nodes, body=BodyForm.LIST),
     "InviteClusterNode": _post(peers.invite_node),
@@ -105,6 +105,9 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "RemoveClusterNode": _post(peers.remove_node),
     "ListClusterEvents": AdminOperation(events.list_events),
     "ListClusterTroubles": AdminOperation(events.list_problems),
+    "GetNodeHealth": _on_node(
+        reports.get_node_health, "GET", BodyForm.NONE, seconds=reports.REPORT_SECONDS
+    ),
     "GetAlertSettings": AdminOperation(alerts.get_alert_settings),
     "UpdateAlertSettings": _post(alerts.update_alert_settings),
     "SendTestAlert": _post(alerts.send_test_alert, body=BodyForm.NONE),
@@ -112,10 +115,10 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetRouterPort": _post(health_network.set_router_port),
     "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),
     "ListRecoveryKits": AdminOperation(recovery_kits.get_kits),
-    "GetClusterLayout": AdminOperation(layout.get_layout),
+    "GetClusterLayout": AdminOperation(layout.get_layout, query=("details",)),
     "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),
-    "PreviewClusterLayoutChanges": _post(layout.preview_layout, body=BodyForm.NONE),
+    "PreviewClusterLayoutChanges": _post(layout.preview_layout, ("details",), BodyForm.NONE),
     "ApplyClusterLayout": _post(layout.apply_layout),
     "RevertClusterLayout": _post(layout.revert_layout, body=BodyForm.NONE),
     "ClusterLayoutSkipDeadNodes": _post(layout.skip_dead_nodes),

@@ -12,10 +12,14 @@ from hashlib import sha256
 from html import escape
 from typing import Final
 
+from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings
 from garage_lite.web.admin.handlers.statistics import stored_totals
+from garage_lite.web.admin.health.messages import notice_text, sentence_of
+from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 
 STYLE: Final = """
@@ -59,7 +63,7 @@ _STATES: Final = {
 async def status_page(context: AdminContext) -> str:
     """Render the complete HTML document."""
     facts = context.facts
-    tone, sentence, remarks = health_summary(context)
+    tone, sentence, remarks = await health_summary(context)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
     workers = "".join(_worker_row(status) for status in context.background.runner.status())
     return (
@@ -77,37 +81,32 @@ async def status_page(context: AdminContext) -> str:
     )
 
 
-def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]]:
+async def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]]:
     """Return the node's health: "good", "warn" or "bad", a one-sentence summary, and the problems
-    that need attention."""
-    metadata = context.metadata.status()
-    remarks = []
-    if metadata.failed:
-        remarks.append(f"The metadata store refuses writes: {metadata.failed}")
-    if metadata.disk_full:
-        remarks.append("The metadata disk is full: writes are refused, reads and deletes work.")
-    remarks += [f"Damaged metadata: {text}" for text in metadata.damage]
-    if metadata.compaction_error:
-        remarks.append(f"Compaction has stopped: {metadata.compaction_error}")
-    if context.data_space() is None:
-        remarks.append("A data disk does not answer.")
-    if context.background.resync.persistent_errors:
-        remarks.append(
-            f"{context.background.resync.persistent_errors} data blocks can't be restored."
-        )
+    that need attention. Anyone may load the page, so it sends no request to other nodes."""
+    state = await cluster_state(context, ask_peers=False)
+    remarks = [
+        sentence_of(HealthEvent(since_ms, Transition.BEGUN, problem), "en")
+        for problem, since_ms in state.problems
+    ]
     if not context.layout.ready:
         return (
             "warn",
             "This node has no role yet, so it stores nothing.",
             [*remarks, "Give it one: garage-lite layout assign, then garage-lite layout apply."],
         )
+    remarks += map(zone_warning_text, zone_warnings(context.layout.history.current))
+    needs_attention = bool(remarks)
+    remarks += [notice_text(notice.kind.value, notice.names) for notice in state.notices]
     status = health(context).status
     if status == "unavailable":
         return "bad", "This node can't serve requests.", remarks
     if status == "degraded":
         return "warn", "This node works, but some storage nodes don't answer.", remarks
+    if needs_attention:
+        return "warn", "This node is running, but something needs your attention.", remarks
     if remarks:
-        return "warn", "This node works, but something needs your attention.", remarks
+        return "warn", "This node is running, with checks or copies still to finish.", remarks
     return "good", "This node is working well.", remarks
 
 
@@ -135,7 +134,7 @@ async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
         rows.append(("Objects", f"{totals.objects} ({format_size(totals.total_bytes)})"))
     rows.append(("Data disks", _space_text(context.data_space())))
     rows.append(("Metadata disk", _space_text(context.try_metadata_space())))
-    rows.append(("Blocks to look at", str(context.background.resync.length)))
+    rows.append(("Resync queue", str(context.background.resync.length)))
     return rows
 
 

@@ -88,3 +88,12 @@ def test_data_is_given_up_only_by_an_action_of_its_own() -> None:
 )
 def test_there_is_advice_on_everything_that_lasts(kind: ConditionKind) -> None:
     assert actions(kind)
+
+
+def test_a_node_with_the_only_copy_is_neither_removed_nor_restored_from_a_kit() -> None:
+    one_copy = replace(SITUATION, safety=Safety(1, 0, False, False), spare=(("d", "new"),))
+    (trouble,) = problems_of([(HealthCondition(ConditionKind.NODE_OFF, "c"), 5)], one_copy)
+    offered = {action.name: action for action in trouble.actions}
+    assert "restore_backup" in offered and "restore_kit" not in offered
+    for name in ("remove_node", "replace_node:new"):
+        assert offered[name].refusal is UnavailableReason.LAST_COPY and not offered[name].calls

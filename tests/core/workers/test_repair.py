@@ -11,6 +11,7 @@ import pytest_asyncio
 
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.disk.block.locks import BlockLeases
+from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.access_keys import AccessKey
@@ -39,6 +40,7 @@ from garage_lite.core.workers.table.repair import (
     UploadRepair,
     VersionRepair,
 )
+from garage_lite.system import SystemClock
 from tests.core.blocks_on_disk import named, noise
 from tests.core.tables_on_disk import TablesOnDisk
 from tests.core.workers.block.block_node import Node
@@ -336,3 +338,22 @@ def test_the_resync_queue_is_cleared() -> None:
         await node.close()
 
     run(scenario())
+
+
+async def test_a_repair_whose_scan_failed_is_not_reported_as_finished(caplog) -> None:
+    class Broken:
+        name, scanned = "broken repair", 0
+
+        async def find(self):
+            yield []
+            raise StorageFailed("a segment is damaged")
+
+    worker = RepairWorker(Broken(), None, SystemClock())
+    await worker.work()
+    with pytest.raises(StorageFailed):
+        await worker.work()
+    with caplog.at_level("INFO"):
+        assert (await worker.work()).state is WorkerState.DONE
+    assert "incomplete" in caplog.text and "finished" not in caplog.text
+    assert worker.progress().progress.startswith("incomplete")
+    assert "a segment is damaged" in worker.progress().freeform[0]

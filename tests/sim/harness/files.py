@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.core.ports import Buffer, OpenMode, VolumeState
 from tests.sim.harness.disk import Directory, Disk, Inode, Operation
 
 PAGE_BYTES: Final = 4096
@@ -293,6 +293,9 @@ class SimFiles:
     def total_bytes(self, path: str) -> int:
         self.call("total_bytes", path)
         return self.capacity
+
+    def volume(self, path: str) -> VolumeState:
+        return VolumeState()
 
     def device(self, path: str) -> int:
         return 0

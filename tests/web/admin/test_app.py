@@ -304,10 +304,11 @@ async def test_the_page_of_a_working_node(port: Port) -> None:
 
 async def test_the_page_tells_what_is_wrong(port: Port) -> None:
     await give_role(port.lone)
-    port.lone.context.background.resync.persistent_errors = 3
+    (directory,) = port.lone.context.blocks.files.directories
+    directory.failed = "it broke"
     text = html.unescape((await port.ask("GET", "/", headers={}))[1])
     assert "something needs your attention" in text
-    assert "3 data blocks can't be restored." in text
+    assert "has failed" in text and "(it broke)" in text
 
 
 async def test_the_page_runs_nothing_and_asks_nobody(port: Port) -> None:

@@ -181,6 +181,8 @@ async def _cluster(answers: Answers) -> None:
     await answers.do("UpdateClusterLayout", {"roles": [{"id": HERE.hex(), "remove": True}]})
     await answers.do("ListClusterEvents")
     await answers.do("ListClusterTroubles")
+    await answers.here("GetNodeHealth")
+    await answers.do("GetClusterLayout", {"details": True})
     await answers.do("ListRecoveryKits")
     letter = {"host": "mail.example.org", "sender": "a@example.org", "to": ["b@example.org"]}
     await answers.do("UpdateAlertSettings", {"mail": letter, "webhook": {"url": "http://[::1]:1"}})

@@ -15,7 +15,6 @@ from garage_lite.web.console.state.wizard_state import (
     WizardState,
 )
 from garage_lite.web.console.wizard.bucket import PURPOSES
-from garage_lite.web.console.wizard.durability_text import describe_durability
 from garage_lite.web.console.wizard.snippets import (
     EXAMPLE_HOST,
     EXAMPLE_KEY,
@@ -72,21 +71,6 @@ def test_a_damaged_state_is_told() -> None:
 def test_who_is_a_neighbour(address: str | None, near: bool) -> None:
     assert is_local_client(address, ["Host", "Cookie"]) is near
     assert not is_local_client(address, ["Host", "X-Forwarded-For"])
-
-
-@pytest.mark.parametrize(
-    ("copies", "zones", "words"),
-    [
-        (1, 1, "copies.one"),
-        (1, 3, "copies.one"),
-        (3, 1, "copies.one_place"),
-        (3, 3, "copies.all_go_on"),
-        (2, 2, "copies.reads_go_on"),
-        (3, 2, "copies.nothing_lost"),
-    ],
-)
-def test_what_a_layout_survives(copies: int, zones: int, words: str) -> None:
-    assert describe_durability(copies, zones).key == words
 
 
 def test_some_space_is_left_for_the_system() -> None:

@@ -106,9 +106,9 @@ class BlockCoordinator:
         try:
             return await self.store.files.get(block)
         except (BlockMissing, BlockCorrupt, StorageFailed):
+            await self.store.queue_if_missing(block)
             if not self.fetcher.others(block):
                 raise
-            await self.store.queue_if_missing(block)
             return await self.fetcher.get(block)
 
     async def add_references(

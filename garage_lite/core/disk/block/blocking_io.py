@@ -7,6 +7,7 @@ atomic in the interpreter. OSError propagates, and `files.py` translates it.
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -44,6 +45,8 @@ CACHED_FILES_MAX: Final = 32
 once."""
 _STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * 1024
 """Maximum size of a block file. A longer file is read only this far and then found corrupt."""
+_DISK_ERRNOS: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
+"""Errors that mean that the disk or its file system is damaged."""
 
 
 class BlockCopy(NamedTuple):
@@ -244,6 +247,16 @@ class BlockIo:
 
     def write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
         """Write the stored bytes to a temporary file and rename it into place."""
+        try:
+            change = self._write(copy, buffers)
+        except OSError as error:
+            if error.errno in _DISK_ERRNOS:
+                copy.directory.write_error = error.strerror
+            raise
+        copy.directory.write_error = None
+        return change
+
+    def _write(self, copy: BlockCopy, buffers: Sequence[Buffer]) -> UnsyncedChange:
         block = copy.name.block
         leaf = leaf_of(block)
         temporary = f"{copy.directory.temporary_path}/{block.hex()}-{next(self._serial)}"

@@ -38,7 +38,7 @@ from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placemen
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
-from garage_lite.core.ports import Entropy, Files, OpenMode
+from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
 
 TEMPORARY: Final = "tmp"
 RESERVE_BYTES_MAX: Final = GIB
@@ -75,6 +75,8 @@ class BlockDirectory:
         self.reserve_bytes = reserve
         self.failed: str | None = None
         """Reason why the directory accepts no more blocks until the node restarts, or None."""
+        self.write_error: str | None = None
+        """The disk error that made the last write of a block fail, or None."""
         self._files = files
         self._durable_leaves = bytearray(LEAVES)
 
@@ -98,6 +100,10 @@ class BlockDirectory:
 
     def has_room(self, size: int) -> bool:
         return self._files.free_bytes(self.path) >= self.reserve_bytes + size
+
+    def volume(self) -> VolumeState:
+        """Raises OSError."""
+        return self._files.volume(self.path)
 
     def make_leaf(self, leaf: int) -> None:
         """Ensure that a leaf directory exists."""

@@ -325,6 +325,18 @@ class BlockFiles:
         except OSError as error:
             raise _failure(error, f"block {block.hex()} can't be looked for") from error
 
+    async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
+        """Return the blocks for which `has` is false, without blocking the event loop. Raises
+        StorageFailed, including when a disk is unmounted."""
+
+        def look() -> list[BlockHash]:
+            found = [block for block in blocks if not self.has(block)]
+            if found:
+                self._io.check_mounted()
+            return found
+
+        return await self._read(look)
+
     def stored_size(self, block: BlockHash) -> int | None:
         """Return the size of a file of this block, or None if there is none. Raises
         StorageFailed."""

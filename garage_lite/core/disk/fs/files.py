@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.core.ports import Buffer, OpenMode, VolumeState
 
 PAGE_BYTES: Final = 4 * KIB
 _BUFFERS_MAX: Final = 512
@@ -204,6 +204,10 @@ class LocalFiles:
     def total_bytes(self, path: str) -> int:
         figures = os.statvfs(path)
         return figures.f_blocks * figures.f_frsize
+
+    def volume(self, path: str) -> VolumeState:
+        figures = os.statvfs(path)
+        return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files)
 
     def device(self, path: str) -> int:
         return os.stat(path).st_dev

@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core.errors import Unavailable
+from garage_lite.core.layout.roles import NAME_CHARS_MAX, STORAGE_NODES_MAX
 from garage_lite.core.net.mesh.admission import InvitationExpired, InvitationUsed, Removed
 from garage_lite.core.net.mesh.authorization import JOIN, PREVIEW
 from garage_lite.core.net.rpc.identity import NodeKey
@@ -66,6 +67,8 @@ class ClusterPreview(NamedTuple):
     """Number of nodes that it is connected to, including itself."""
     skew_us: int
     """How far its clock is ahead of the local clock."""
+    zones: tuple[str, ...] = ()
+    """The zone names of its layout. Older releases send none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +178,10 @@ def _read_preview(response: Any, address: TcpAddress, now_us: int) -> ClusterPre
                 case {"hostname": str() as hostname, "garageVersion": str() as version}:
                     pass
             name = hostname[:_NAME_CHARS_MAX]
-            return ClusterPreview(address, name, version[:64], nodes, theirs_us - now_us)
+            sent = response.get("zones")
+            listed = sent[:STORAGE_NODES_MAX] if isinstance(sent, list) else []
+            zones = tuple(zone[:NAME_CHARS_MAX] for zone in listed if isinstance(zone, str))
+            return ClusterPreview(address, name, version[:64], nodes, theirs_us - now_us, zones)
     raise _unreadable()
 
 

@@ -21,7 +21,7 @@ from garage_lite.core.wire.peer_book import PeerBook
 log = logging.getLogger("garage_lite.core.cluster.reception")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class JoinServer:
     """The handlers of the join endpoints."""
 
@@ -29,6 +29,8 @@ class JoinServer:
     admission: Admission
     book: PeerBook
     connected: Callable[[], Collection[NodeId]]
+    zones: Callable[[], list[str]] = list
+    """Returns the zone names of the layout, which an invited node offers to its user."""
 
     async def preview(self, link: Link) -> Any:
         """Check that the invited node may join, and return a preview of the cluster.
@@ -39,6 +41,7 @@ class JoinServer:
         return {
             "now_us": self.local.clock.now_us(),
             "nodes": len(self.connected()) + 1,
+            "zones": self.zones(),
             "facts": self.local.current_facts(),
         }
 

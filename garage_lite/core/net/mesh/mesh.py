@@ -98,7 +98,7 @@ class Mesh:
             others=admission.network_keys,
             on_refused=warnings.refused,
         )
-        join_server = JoinServer(local, admission, book, links.connected)
+        self._join_server = join_server = JoinServer(local, admission, book, links.connected)
         self._invited = {PREVIEW: join_server.preview, JOIN: join_server.join}
         self._relays = relays = Relays(links, self._server.accept)
         self._hellos = HelloExchange(
@@ -125,6 +125,10 @@ class Mesh:
     def publish_fact(self, name: str, fact: Callable[[], Any]) -> None:
         """Send `fact()`, a small value, to every peer with each ping."""
         self._local.facts[name] = fact
+
+    def publish_zones(self, zones: Callable[[], list[str]]) -> None:
+        """Include `zones()` in the preview that an invited node gets."""
+        self._join_server.zones = zones
 
     def set_rate_limit(self, rate: Callable[[], int]) -> None:
         """Limit the total send rate to all peers to `rate()` bytes per second. 0 means

@@ -66,6 +66,8 @@ class RecoveryKit:
     data_dirs: list[str]
     config: str = field(repr=False)
     """The text of garage.toml, or "" if there is none."""
+    copies: int = 0
+    """The number of copies of the data, or 0 in a kit of a release that did not record it."""
 
 
 _TYPES: Final[dict[str, type]] = {
@@ -113,7 +115,8 @@ def unseal(text: str, phrase: str) -> RecoveryKit:
         raise InvalidArgument("The recovery kit can't be read.") from error
     if any(type(known[name]) is not kind for name, kind in _TYPES.items()):
         raise InvalidArgument("The recovery kit can't be read.")
-    return RecoveryKit(**known)
+    copies = found.get("copies")
+    return RecoveryKit(**known, copies=copies if isinstance(copies, int) else 0)
 
 
 def _parse_envelope(text: str) -> tuple[bytes, int, int, bytes]:

@@ -3,6 +3,7 @@ layout.
 
     resync           fetches missing blocks, and deletes or hands off surplus ones
     scrub            periodically verifies every block file
+    presence         looks for missing block files after a start, and counts them
     rebalance        moves blocks between data directories; queues all blocks for resync
     layout_change    queues the blocks of partitions that this node gained or lost
     drain            checks whether a removed node still stores blocks

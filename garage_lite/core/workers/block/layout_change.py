@@ -90,7 +90,7 @@ class BlockMoveWorker:
 
     async def _advance(self) -> bool:
         """Queue the next blocks of a partition. Return False if there is nothing to do now."""
-        if self._queue.left >= QUEUE_LENGTH_MAX:
+        if self._queue.length >= QUEUE_LENGTH_MAX:
             return False
         if self._blocks is None:
             changed = self._changed()

@@ -119,6 +119,7 @@ class BlockRepairWorker:
         self._store = store
         self._done = done
         self._met_all_references = False
+        self._is_incomplete = False
         self._blocks = self._all_blocks()
         self._rows: dict[BlockHash, list[Row]] = {}
         """Rows that are not yet written. They are kept so that a failed write can be retried."""
@@ -146,14 +147,19 @@ class BlockRepairWorker:
         return BUSY
 
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
-        async for block in self._store.referenced():
-            yield block
-        self._met_all_references = True
-        async for copy in walk(self._store):
-            yield copy.name.block
+        try:
+            async for block in self._store.referenced():
+                yield block
+            self._met_all_references = True
+            async for copy in walk(self._store):
+                yield copy.name.block
+        except NodeError:
+            self._is_incomplete = True
+            raise
 
     async def wait(self) -> None:
         return
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=[f"{self.queued} blocks queued"])
+        progress = "incomplete" if self._is_incomplete else None
+        return WorkerProgress(progress=progress, freeform=[f"{self.queued} blocks queued"])

@@ -39,10 +39,18 @@ class BlockCountRepair:
         self._store = store
         self._queue = queue
         self._blocks = self._all_blocks()
+        self._is_incomplete = False
         self.counted = 0
         self.queued = 0
 
     async def work(self) -> StepResult:
+        try:
+            return await self._step()
+        except Exception:
+            self._is_incomplete = True  # the rest of the batch or of the walk stays unchecked
+            raise
+
+    async def _step(self) -> StepResult:
         now_us = self._store.clock.now_us()
         rows: list[Row] = []
         examined = 0
@@ -59,7 +67,8 @@ class BlockCountRepair:
         self.queued += len(rows) // 2
         if examined:
             return BUSY
-        log.info("%s: finished, done %d, fixed %d", self.name, self.counted, self.queued)
+        outcome = "incomplete" if self._is_incomplete else "finished"
+        log.info("%s: %s, done %d, fixed %d", self.name, outcome, self.counted, self.queued)
         return DONE
 
     async def wait(self) -> None:
@@ -67,7 +76,7 @@ class BlockCountRepair:
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(
-            progress=f"{self.counted} ({self.queued})",
+            progress=f"{'incomplete: ' * self._is_incomplete}{self.counted} ({self.queued})",
             freeform=("no counters to repair: blocks are counted from their references",),
         )
 

@@ -32,6 +32,7 @@ from garage_lite.core.block.resync import (
     requeued_rows,
     stale_rows,
 )
+from garage_lite.core.block.resync_counts import SLICES, slice_range
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.errors import NodeError, StorageFailed, Unavailable
@@ -87,8 +88,7 @@ class ResyncQueue:
         self, store: BlockStore, fetch: Fetch, offer: OfferBlock, estimate: Estimate
     ) -> None:
         self.store = store
-        self.length = 0
-        self.persistent_errors = 0
+        self.counts = store.replica.resync_counts
         self.durations = Histogram()
         """Duration of each resync attempt since startup."""
         self.failed = 0
@@ -156,19 +156,23 @@ class ResyncQueue:
         return max(busy_us(costs, took_us), 1)
 
     def queued(self, count: int) -> None:
-        """Record that `count` blocks were queued at once."""
-        self.length += count
+        """Record that `count` blocks that are due now were queued, for `seconds_left`."""
         self._due += count
 
     @property
-    def left(self) -> int:
-        """The approximate number of blocks in the queue."""
-        return max(0, self.length - self._done)
+    def length(self) -> int:
+        """The number of blocks in the queue, including those that are not due yet."""
+        return self.counts.length
+
+    @property
+    def persistent_errors(self) -> int:
+        """The number of blocks whose last attempt failed."""
+        return self.counts.failed
 
     @property
     def seconds_left(self) -> int | None:
         """The time needed for the due blocks at the current rate, or None if unknown."""
-        left = self._due - self._done
+        left = min(self._due - self._done, self.length)
         return math.ceil(left / self._per_second) if self._per_second and left > 0 else None
 
     async def _take(self) -> list[_Due]:
@@ -325,23 +329,34 @@ class ResyncQueue:
         except ResyncEntryChanged:
             self._scan_from = _QUEUE_START
 
+    async def count(self) -> None:
+        """Count the entries unless the counts are exact already. Raises StorageFailed."""
+        if self.counts.is_exact:
+            return
+        rows = self.store.tables.durable()
+        for number in range(SLICES):
+            # No write can become durable between reading a slice and setting its counts.
+            values = [value for _, some in rows.scan(*slice_range(number)) for value in some]
+            self.counts.set_slice(number, values)
+            if len(values) > AHEAD_BLOCKS:
+                await asyncio.sleep(0)
+        self.counts.is_exact = True
+
     async def _measure(self) -> None:
-        """Count the entries, at most once a minute and yielding to other tasks."""
+        """Count the due entries and measure the rate, at most once a minute."""
         clock = self.store.clock
         start = clock.monotonic_us()
         if start < self._measure_us:
             return
-        length = errors = due = 0
+        await self.count()
+        due = 0
         now_us = clock.now_us()
         since_us = start - self._measured_us
-        for keys, values in self.store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
-            length += len(keys)
-            entries = [ResyncEntry.decode(value) for value in values]
-            errors += sum(entry.errors > 0 for entry in entries)
-            due += sum(entry.due_us <= now_us for entry in entries)
+        for _, values in self.store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+            due += sum(ResyncEntry.decode(value).due_us <= now_us for value in values)
             await asyncio.sleep(0)
         self._per_second = self._done * 1_000_000 / since_us if self._measured_us else 0.0
-        self.length, self.persistent_errors, self._due, self._done = length, errors, due, 0
+        self._due, self._done = due, 0
         self._measured_us = start
         took = clock.monotonic_us() - start
         self._measure_us = start + max(MEASURE_US_MIN, took * MEASURE_SHARE)
@@ -393,7 +408,7 @@ class ResyncWorker:
             return WorkerProgress(freeform=("not in use",))
         return WorkerProgress(
             tranquility=self._variables[RESYNC_TRANQUILITY],
-            queue_length=self._queue.left,
+            queue_length=self._queue.length,
             persistent_errors=self._queue.persistent_errors,
             freeform=_time_left(self._queue.seconds_left),
         )

@@ -17,6 +17,7 @@ from typing import Final, Protocol
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Change
@@ -77,6 +78,8 @@ class RepairWorker:
         self._clock = clock
         self._found = repair.find()
         self._scanning = True
+        self._failure: str | None = None
+        """The error that ended the scan early, or None."""
         self._suspects: dict[bytes, int] = {}
         """Monotonic time at which each suspect is due, in order of discovery and so ascending."""
         self._pace = Tranquilizer()
@@ -95,7 +98,10 @@ class RepairWorker:
         if self._scanning and len(self._suspects) < SUSPECTS_MAX:
             return await self._scan()
         if not self._suspects:
-            log.info("%s: finished, done %d, fixed %d", *self._numbers())
+            if self._failure is None:
+                log.info("%s: finished, done %d, fixed %d", *self._numbers())
+            else:
+                log.error("%s: incomplete, done %d, fixed %d: %s", *self._numbers(), self._failure)
             return DONE
         first = next(iter(self._suspects.values()))
         return StepResult(WorkerState.THROTTLED, min(first - now_us, REST_US_MAX))
@@ -106,6 +112,9 @@ class RepairWorker:
     def progress(self) -> WorkerProgress:
         _, scanned, fixed = self._numbers()
         lines = [f"{len(self._suspects)} wait to be looked at again"] if self._suspects else []
+        if self._failure is not None:
+            lines.append(f"The scan failed ({self._failure}). Fix the cause and repair again.")
+            return WorkerProgress(progress=f"incomplete: {scanned} ({fixed})", freeform=lines)
         return WorkerProgress(progress=f"{scanned} ({fixed})", freeform=lines)
 
     def _numbers(self) -> tuple[str, int, int]:
@@ -113,7 +122,13 @@ class RepairWorker:
 
     async def _scan(self) -> StepResult:
         start_us = self._clock.monotonic_us()
-        batch = await anext(self._found, None)
+        try:
+            batch = await anext(self._found, None)
+        except Exception as error:
+            # A generator that has raised cannot continue, and would look like a completed scan.
+            self._scanning = False
+            self._failure = error.message if isinstance(error, GarageLiteError) else repr(error)
+            raise
         if batch is None:
             self._scanning = False
             return BUSY

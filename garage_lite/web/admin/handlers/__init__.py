@@ -7,6 +7,7 @@ know how a request arrived.
     peers           connecting, inviting, admitting and removing nodes
     node            node information, snapshots and repairs
     workers         background workers and their variables
+    durability      what a layout survives, and warnings about its zone names
     blocks          resync errors, block references and purging
     objects         inspection of one object
     buckets         buckets, aliases and permissions

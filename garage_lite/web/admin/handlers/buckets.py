@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
-from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.policy import EVERYTHING, PUBLIC_READ, PolicyDocument
 from garage_lite.core.store.buckets import LocalAlias, Setting
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
@@ -227,6 +227,8 @@ async def bucket_json(context: StoreContext, wanted: BucketId) -> dict[str, Any]
         shown["corsRules"] = cors_json(bucket.cors.value)
     if bucket.lifecycle.value is not None:
         shown["lifecycleRules"] = lifecycle_json(bucket.lifecycle.value)
+    if bucket.versioning.value:
+        shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public

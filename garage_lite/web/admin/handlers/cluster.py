@@ -98,21 +98,6 @@ def is_catching_up(context: AdminContext, node: NodeId) -> bool:
     return False
 
 
-async def get_health(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
-    found = health(context)
-    return {
-        "status": found.status,
-        "knownNodes": found.known_nodes,
-        "connectedNodes": found.connected_nodes,
-        "storageNodes": found.storage_nodes,
-        "storageNodesUp": found.storage_nodes_up,
-        "partitions": found.partitions,
-        "partitionsQuorum": found.partitions_quorum,
-        "partitionsAllOk": found.partitions_all_ok,
-    }
-
-
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Return the status of all nodes.
 
@@ -166,7 +151,7 @@ def _node_json(
             "garageVersion": context.facts.version,
             "addr": context.facts.rpc_address,
             "hostname": context.facts.hostname,
-            "resyncQueueLen": context.background.resync.left,
+            "resyncQueueLen": context.background.resync.length,
             "resyncSecsLeft": context.background.resync.seconds_left,
             "alarms": _alarms(context),
         }
@@ -187,7 +172,7 @@ async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
-        "resyncQueueLen": context.background.resync.left,
+        "resyncQueueLen": context.background.resync.length,
         "resyncSecsLeft": context.background.resync.seconds_left,
         "empty": context.background.drain.empty,
         "recovering": context.background.is_recovering(),
@@ -250,6 +235,18 @@ def was_retired(context: AdminContext, node: NodeId) -> bool:
     return node not in history.nodes() and any(
         node in version.storage_nodes for version in history.retired
     )
+
+
+def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
+    """Return whether a retired node is up and reports that it has blocks left to hand over."""
+    if node not in context.up or not was_retired(context, node):
+        return False
+    if node == context.facts.node:
+        return context.background.drain.empty is False
+    match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
+        case {"empty": False}:
+            return True
+    return False
 
 
 def partitions_json(context: AdminContext) -> dict[str, Any]:

@@ -4,6 +4,7 @@ format.
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
 from garage_lite.core.cluster.layout.state import ZoneRedundancy
@@ -14,9 +15,17 @@ from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.units import format_size
+from garage_lite.web.admin.handlers.durability import (
+    durability_json,
+    zone_warning_text,
+    zone_warnings,
+    zone_warnings_of,
+)
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
+
+log = logging.getLogger(__name__)
 
 
 def message_lines(found: Statistics, metadata_copies: int) -> list[str]:
@@ -113,8 +122,22 @@ def _percent(part: int, whole: int) -> str:
 
 
 async def get_layout(context: AdminContext, fields: AdminFields) -> Any:
+    """Return the layout. Only with `details` does it have fields that Garage does not."""
+    details = fields.query_flag("details")
     fields.end()
-    return layout_json(context.layout.history)
+    history = context.layout.history
+    return layout_json(history) | (_details(context, history) if details else {})
+
+
+def _details(context: AdminContext, history: LayoutHistory) -> dict[str, Any]:
+    return {
+        "durability": durability_json(history.current, context.layout.mode),
+        "zoneWarnings": zone_warnings(history.current),
+    }
+
+
+def _warning_lines(history: LayoutHistory) -> list[str]:
+    return [f"WARNING: {zone_warning_text(each)}" for each in zone_warnings(history.current)]
 
 
 async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
@@ -157,19 +180,24 @@ async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     redundancy = fields.inner("parameters", _zone_redundancy)
     fields.end()
     await context.layout.stage(changes, redundancy)
+    history = context.layout.history
+    roles = history.staging.applied_to(history.current.roles)
+    for warning in zone_warnings_of({node.hex(): role.zone for node, role in roles.items()}):
+        log.warning("%s", zone_warning_text(warning))
     return layout_json(context.layout.history)
 
 
 async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
+    details = fields.query_flag("details")
     fields.end()
     try:
         history, found = await context.layout.preview()
     except NotAllowedHere as error:
         return {"error": error.message}
     return {
-        "message": message_lines(found, history.current.copies),
+        "message": [*message_lines(found, history.current.copies), *_warning_lines(history)],
         "statistics": statistics_json(found),
-        "newLayout": layout_json(history),
+        "newLayout": layout_json(history) | (_details(context, history) if details else {}),
     }
 
 
@@ -177,8 +205,9 @@ async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     version = fields.number("version")
     fields.end()
     found = await context.layout.apply(version)
+    history = context.layout.history
     return {
-        "message": message_lines(found, context.layout.history.current.copies),
+        "message": [*message_lines(found, history.current.copies), *_warning_lines(history)],
         "statistics": statistics_json(found),
         "layout": layout_json(context.layout.history),
     }

@@ -101,7 +101,7 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
         "tableStats": _table_stats(status.rows_by_table),
         "blockManagerStats": {
             "rcEntries": status.rows_by_table.get(Table.BLOCK_REF, 0),
-            "resyncQueueLen": context.background.resync.left,
+            "resyncQueueLen": context.background.resync.length,
             "resyncErrors": context.background.resync.persistent_errors,
         },
     }

@@ -4,7 +4,8 @@ recovery. The rules that decide what counts as a problem are in core/health.
     monitor         periodic check that records events and sends alerts
     probes          collects the node's current state
     event_log       stores events in the cluster settings
-    events          operations that list events and current problems
+    reports         each node's own report, and the cluster's state derived from them
+    events          operations that report health, events and current problems
     alerts          alert settings and their operations
     messages        events as translated text
     webhook         alert channels, and delivery to a webhook

@@ -1,17 +1,21 @@
-"""Operations that list past events, and current problems with their remedies."""
+"""Operations that report the cluster's health, its past events, and its current problems with
+their remedies.
+"""
 
 from __future__ import annotations
 
 import json
 from typing import Any, Final
 
-from garage_lite.core.health.conditions import MOMENTARY, REPORTER_KINDS, conditions
-from garage_lite.core.health.events import still_open
+from garage_lite.core.health.conditions import FAILS_WRITES, LOSES_COPIES
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
+from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
 from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.health.event_log import EventLog
 from garage_lite.web.admin.health.messages import event_json
-from garage_lite.web.admin.health.probes import observe, safety, situation
+from garage_lite.web.admin.health.probes import safety, situation
+from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 
@@ -26,30 +30,49 @@ async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     return [event_json(event) for event in found[:EVENTS_SHOWN_MAX]]
 
 
-async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
-    """List the current problems with their remedies, as observed by this node or recorded by
-    others."""
+async def get_health(context: AdminContext, fields: AdminFields) -> Any:
+    """Return Garage's health fields.
+
+    The status is also "degraded" if all nodes are up but one has a fault in its storage, or if this
+    node lacks blocks or has not finished looking for them.
+    """
     fields.end()
-    opened = still_open(EventLog(cluster_settings(context), context.facts.node.hex()).events())
-    seen = await observe(context)
-    found = conditions(seen, set(opened), to_show=True)
-    present = {condition.key: condition for condition in found}
-    for key, event in opened.items():
-        # Other nodes know more about their own disks and clocks. This node observes everything else
-        # itself.
-        if event.about.node != seen.me and event.about.kind not in REPORTER_KINDS:
-            present.setdefault(key, event.about)
-    since = {key: event.at_ms for key, event in opened.items()}
-    ongoing = [
-        (condition, since.get(key, context.now_ms()))
-        for key, condition in sorted(present.items())
-        if condition.kind not in MOMENTARY
-    ]
+    state = await cluster_state(context, ask_peers=False)
+    found = health(context)
+    own = state.reports.get(context.facts.node.hex(), {})
+    has_fault = any(problem.kind in LOSES_COPIES | FAILS_WRITES for problem, _ in state.problems)
+    is_degraded = has_fault or own.get("checking") or own.get("fetching")
     return {
-        "safety": _safety_json(safety(context)),
-        "troubles": [
-            _problem_json(problem) for problem in problems_of(ongoing, situation(context))
-        ],
+        "status": "degraded" if found.status == "healthy" and is_degraded else found.status,
+        "knownNodes": found.known_nodes,
+        "connectedNodes": found.connected_nodes,
+        "storageNodes": found.storage_nodes,
+        "storageNodesUp": found.storage_nodes_up,
+        "partitions": found.partitions,
+        "partitionsQuorum": found.partitions_quorum,
+        "partitionsAllOk": found.partitions_all_ok,
+    }
+
+
+async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
+    """List the current problems of all nodes with their remedies, and the notices."""
+    fields.end()
+    state = await cluster_state(context, ask_peers=True)
+    fetching = {node for node, report in state.reports.items() if report.get("fetching")}
+    found = safety(context, [problem for problem, _ in state.problems], fetching)
+    problems = problems_of(state.problems, situation(context, found))
+    current = context.layout.history.current
+    return {
+        "safety": _safety_json(found),
+        "troubles": [_problem_json(problem) for problem in problems],
+        "notices": [{"kind": each.kind.value, "names": list(each.names)} for each in state.notices],
+        "durability": durability_json(current, context.layout.mode),
+        "zoneWarnings": zone_warnings(current),
+        "resyncQueueLens": {
+            node: report["resyncQueueLen"]
+            for node, report in state.reports.items()
+            if isinstance(report.get("resyncQueueLen"), int)
+        },
     }
 
 

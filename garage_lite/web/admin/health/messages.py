@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.events import HealthEvent, Transition
@@ -41,6 +42,11 @@ def sentence_of(event: HealthEvent, language: str) -> str:
     """Describe an event in one sentence."""
     what = "ended" if event.turn is Transition.ENDED else "text"
     return translate(language, f"alert.{event.about.kind.value}.{what}", **_values(event))
+
+
+def notice_text(kind: str, names: Sequence[str], language: str = "en") -> str:
+    """Describe a notice (core/health/notices.py)."""
+    return translate(language, f"notice.{kind}", n=len(names), names=", ".join(names))
 
 
 def sample_message(language: str, cluster: str, node: str) -> AlertMessage:

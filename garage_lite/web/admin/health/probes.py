@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+from collections.abc import Collection, Sequence
+from dataclasses import replace
 from statistics import median
 from typing import Final
 
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
+    FAILS_WRITES,
+    LOSES_COPIES,
+    ConditionKind,
     DiskStatus,
+    HealthCondition,
     NodeObservation,
     Observations,
 )
@@ -18,11 +25,15 @@ from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
+from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, is_catching_up, quorum_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 
+log = logging.getLogger(__name__)
+
 ALERTS: Final = "alerts"
 """The name of the cluster setting that configures where and when alerts are sent."""
+_METADATA: Final = "metadata_dir"
 DISK_MISSING: Final = "its disk is not there"
 
 
@@ -33,6 +44,15 @@ async def observe(context: AdminContext) -> Observations:
     event loop.
     """
     disks = await asyncio.to_thread(_disks, context)
+    # Read this first: a check that finishes later may queue blocks that the count does not see.
+    is_checking = context.background.is_checking()
+    try:
+        missing = await missing_blocks(context.background.resync)
+    except NodeError as error:
+        log.debug("missing blocks cannot be counted: %s", error.message)
+        missing, is_checking = MissingBlocks(context.background.resync.persistent_errors, 0), True
+    if len(context.known) == 1:  # no node exists that a waiting block could come from
+        missing = MissingBlocks(sum(missing), 0)
     history = context.layout.history
     up = context.up
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
@@ -51,6 +71,8 @@ async def observe(context: AdminContext) -> Observations:
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
+    if metadata.disk_full:
+        disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
@@ -61,7 +83,10 @@ async def observe(context: AdminContext) -> Observations:
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
         damaged_blocks=context.background.scrub.state.corruptions,
-        missing_blocks=context.background.resync.persistent_errors,
+        missing_blocks=missing.failed,
+        is_fetching=any(missing),
+        is_checking=is_checking,
+        compaction_error=metadata.compaction_error or None,
         blocking_nodes=tuple(node.hex() for node in history.nodes() if moving and node not in up),
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
@@ -103,27 +128,28 @@ def display_name(context: AdminContext, node: NodeId) -> str:
 def _disks(context: AdminContext) -> list[DiskStatus]:
     disks = []
     try:
-        directories, _ = context.blocks.files.status()
-        gone = {each.path for each in context.blocks.files.directories if not each.mounted()}
-        disks = [
-            DiskStatus(
-                each.path,
-                each.free_bytes,
-                each.total_bytes,
-                each.failed or (DISK_MISSING if each.path in gone else None),
-            )
-            for each in directories
-            if not each.read_only
-        ]
+        spaces = {each.path: each for each in context.blocks.files.status()[0]}
+        for each in context.blocks.files.directories:
+            failed = each.failed or each.write_error or (None if each.mounted() else DISK_MISSING)
+            if not each.read_only:
+                free, total = spaces[each.path].free_bytes, spaces[each.path].total_bytes
+                disks.append(DiskStatus(each.path, free, total, failed, *each.volume()))
+            elif failed:
+                disks.append(DiskStatus(each.path, 0, 0, failed))
     except GarageLiteError as error:
         disks.append(DiskStatus("data_dir", 0, 0, error.message))
-    space = context.try_metadata_space()
-    if space is not None:
-        disks.append(DiskStatus("metadata_dir", space.available, space.total))
+    except OSError as error:
+        disks.append(DiskStatus("data_dir", 0, 0, error.strerror or str(error)))
+    try:
+        space = context.metadata_space()
+        volume = context.metadata_volume()
+        disks.append(DiskStatus(_METADATA, space.available, space.total, None, *volume))
+    except OSError as error:
+        disks.append(DiskStatus(_METADATA, 0, 0, error.strerror or str(error)))
     return disks
 
 
-def situation(context: AdminContext) -> Situation:
+def situation(context: AdminContext, found: Safety) -> Situation:
     history = context.layout.history
     current, up = history.current, context.up
     roles = tuple(
@@ -134,18 +160,25 @@ def situation(context: AdminContext) -> Situation:
     )
     spare = sorted(up - set(history.nodes()))
     return Situation(
-        safety(context),
+        found,
         roles,
         tuple((node.hex(), display_name(context, node)) for node in spare),
         current.number,
         len(history.active) > 1,
+        max(current.copies, current.data_copies),
     )
 
 
-def safety(context: AdminContext) -> Safety:
-    """Return the redundancy of the worst partition, considering both rows and blocks."""
+def safety(
+    context: AdminContext, problems: Sequence[HealthCondition] = (), fetching: Collection[str] = ()
+) -> Safety:
+    """Return the redundancy of the worst partition, considering both rows and blocks.
+
+    `fetching` are the hex ids of the nodes that are known to lack blocks.
+    """
     lookup, up = context.layout.lookup, quorum_nodes(context)
-    copies = context.layout.history.current.copies
+    current = context.layout.history.current
+    copies = min(current.copies, current.data_copies)
     if not lookup.ready:
         return Safety(copies, 0, writable=False, readable=False)
     writers: list[NodeSet] = []
@@ -154,12 +187,17 @@ def safety(context: AdminContext) -> Safety:
         for data in (False, True):
             writers += lookup.write_sets(partition, data=data)
             readers.append(lookup.read_set(partition, data=data))
-    behind = {node for node in up if is_catching_up(context, node)}
-    replicas = [up.intersection(replica_set.nodes) for replica_set in writers]
+
+    def without(kinds: Collection[ConditionKind]) -> set[NodeId]:
+        affected = {problem.node for problem in problems if problem.kind in kinds}
+        return {node for node in up if node.hex() not in affected}
+
+    intact, able = without(LOSES_COPIES), without(FAILS_WRITES)
+    behind = {node for node in up if node.hex() in fetching or is_catching_up(context, node)}
+    replicas = [intact.intersection(replica_set.nodes) for replica_set in writers]
     # If all replicas are catching up, each gets its missing data from another, so together they
     # count as one copy.
     live_copies = [len(nodes - behind) or min(len(nodes), 1) for nodes in replicas]
-    able = up - {context.facts.node} if context.metadata.status().failed else up
     writable = all(
         sum(node in able for node in replica_set.nodes) >= replica_set.needed
         for replica_set in writers
@@ -167,6 +205,7 @@ def safety(context: AdminContext) -> Safety:
     readable = all(
         replica_set is not None
         and sum(node in up for node in replica_set.nodes) >= replica_set.needed
+        and not intact.isdisjoint(replica_set.nodes)
         for replica_set in readers
     )
     return Safety(copies, min(live_copies), writable, readable)

@@ -7,6 +7,7 @@ Only a node itself can create its kit, because the kit contains the node's key. 
 from __future__ import annotations
 
 import asyncio
+import textwrap
 from typing import Any, Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -21,6 +22,7 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.i18n import translate
 
 KITS: Final = "recovery-kits"
+_LINE_CHARS: Final = 72
 
 
 async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
@@ -35,6 +37,7 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     title = (
         f"Recovery kit of {name}{f', cluster {kit.cluster}' if kit.cluster else ''}, made"
         f" {format_date(1000 * kit.made_s)[:10]}\n"
+        f"{textwrap.fill(_scope(kit), _LINE_CHARS, break_on_hyphens=False)}\n"
         "Keep this file and its six words in different places. To use it: choose\n"
         f'"{translate("en", "cluster.restore")}" when you set up a new box or a new disk,\n'
         "or run: garage-lite recovery-kit restore FILE"
@@ -48,7 +51,14 @@ async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
         ),
         "kit": text,
         "phrase": phrase,
+        "scope": _scope(kit),
     }
+
+
+def _scope(kit: RecoveryKit) -> str:
+    """Say what the kit can and cannot restore."""
+    more = "kit.copies" if kit.copies > 1 else "kit.one_copy"
+    return f"{translate('en', 'kit.hint')} {translate('en', more)}"
 
 
 async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
@@ -89,6 +99,7 @@ def _kit(context: AdminContext, mesh: Mesh, config: str) -> RecoveryKit:
         ],
         data_dirs=[directory.path for directory in context.blocks.files.directories],
         config=config[:CONFIG_CHARS_MAX],
+        copies=min(current.copies, current.data_copies) if current.ready else 1,
     )
 
 

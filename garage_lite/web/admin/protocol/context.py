@@ -17,7 +17,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.ports import Clock
+from garage_lite.core.ports import Clock, VolumeState
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -96,6 +96,8 @@ class AdminContext(StoreContext):
     """Renders the response of /metrics, or None if metrics are not served."""
     port_keeper: PortMapper | None = None
     """Maintains the port mapping on the router, or None if the node has no port of its own."""
+    metadata_volume: Callable[[], VolumeState] = VolumeState
+    """Returns the state of the metadata file system. May block, and raises OSError."""
     started_us: int = 0
     """The start of this process on the monotonic clock."""
     config_text: Callable[[], str] = str

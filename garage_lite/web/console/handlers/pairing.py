@@ -19,6 +19,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
@@ -56,6 +57,7 @@ async def preview_join(ctx: RequestContext) -> web.StreamResponse:
             **invitation_json(invitation, console.clock.now_us()),
             "address": str(preview.address),
             "nodes": preview.nodes,
+            "zones": list(preview.zones),
             "version": preview.version,
             "sameVersion": preview.version == __version__,
             "skewSeconds": skew,
@@ -118,6 +120,9 @@ async def pair(ctx: RequestContext) -> web.StreamResponse:
             raise bad_request("`host`, `port` and `code` are needed")
     if not isinstance(zone, str) or len(zone) > 100 or not 0 < port < 65_536:
         raise bad_request("`zone` or `port` can't be read")
+    roles = ctx.node.admin.layout.history.current.roles
+    # The new machine may run a release that does not do this itself.
+    zone = existing_spelling(" ".join(zone.split()), {role.zone for role in roles.values()})
     hostname = await pair_with(ctx.node, ctx.console.entropy, PairingTarget(host, port), code, zone)
     return as_json({"hostname": hostname})
 

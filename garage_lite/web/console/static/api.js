@@ -14,6 +14,7 @@ export class ApiError extends Error {
   }
 
   get text() {
+    if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : this.message;
   }

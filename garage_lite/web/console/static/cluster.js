@@ -7,45 +7,51 @@ export const PARTITIONS = 256;
 export const nodeName = (node) =>
   node.role?.tags.find((tag) => !tag.includes(":")) ?? node.hostname ?? node.id.slice(0, 8);
 
-/**
- * Return {copies, places, zones} for a layout: the number of replicas, the number of zones that
- * each partition is spread over, and the number of zones that store data.
- */
-export function redundancy(layout) {
-  const holding = layout.roles.filter((role) => role.storedPartitions);
-  const copies = Math.round(holding.reduce((sum, role) => sum + role.storedPartitions, 0) / PARTITIONS);
-  const zones = new Set(holding.map((role) => role.zone)).size;
-  const wanted = layout.parameters.zoneRedundancy;
-  const places = wanted === "maximum" ? Math.min(copies, zones) : wanted.atLeast;
-  return { copies, places, zones };
+const UNDECOMPOSED = { "\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0127": "h" };
+const tidy = (zone) => zone.trim().replace(/\s+/g, " ");
+
+/** Return a key that is equal for all spellings of a place, like `place_of` in core/layout/zones.py. */
+const placeOf = (zone) => tidy(zone.normalize("NFKD").toLowerCase().toUpperCase().toLowerCase().normalize("NFKD")
+  .replace(/[\u0300-\u036f]/g, "").replace(/./g, (letter) => UNDECOMPOSED[letter] ?? letter));
+
+/** Return the current and staged zone names of all nodes except the one with the id `except`. */
+export function zoneNames(layout, except) {
+  const zones = new Map([...layout.roles, ...layout.stagedRoleChanges].map(({ id, zone }) => [id, zone]));
+  zones.delete(except);
+  return [...new Set(zones.values())].filter(Boolean).sort();
 }
 
-/** Return a sentence that says which failures a cluster with this redundancy survives. */
-export function durabilityText({ copies, places }) {
-  if (!copies) return t("survives.nothing");
-  if (copies === 1) return t("survives.single");
-  const kind = places >= copies ? "all" : places > 1 ? "some" : "one_place";
-  return t(copies === 2 ? `survives.two_${kind}` : `survives.more_${kind}`, { n: copies, places });
-}
+/** Return the name in `zones` that means the same place as `typed`, or else `typed` itself. */
+export const existingSpelling = (typed, zones) =>
+  zones.find((zone) => zone === typed) ?? zones.find((zone) => placeOf(zone) === placeOf(typed)) ?? tidy(typed);
 
 /**
- * Return the overview's headline as {kind, title, text}. `whole` is set if all replicas are
- * available.
+ * Say which failures a layout survives, given its `durability`. `pending` means that some nodes are
+ * offline or lack copies.
  */
-export function healthSummary(health, nodes, problems) {
-  const off = nodes.filter((node) => node.role && !node.isUp).map(nodeName);
-  const names = off.join(", ");
+export function durabilityText(durability, pending = false) {
+  const sentences = [t(`survives.${durability.survival}`, durability)];
+  if (durability.mayLoseRecentWrites) sentences.push(t("survives.recent_writes"));
+  if (pending && durability.copies > 1) sentences.unshift(t("survives.pending"));
+  return sentences.join(" ");
+}
+
+/** Return whether a response of ListClusterTroubles shows that copies may be lacking. */
+export const lacksCopies = ({ safety, notices }) => safety.leastCopies < safety.copies || notices.length > 0;
+
+/** Return the overview's headline as {kind, title, text}, given a response of ListClusterTroubles. */
+export function healthSummary(health, current) {
+  const { safety, troubles, notices, zoneWarnings, durability } = current;
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
-  const behind = nodes.filter((node) => node.catchingUp).map(nodeName);
-  if (behind.length && !off.length && health.status !== "unavailable") {
-    const text = t("health.behind", { n: behind.length, names: behind.join(", ") });
-    return { kind: "warn", title: t("health.copying"), text: `${text} ${t("health.copying_text")}` };
-  }
-  if (health.status === "healthy") {
-    const [kind, title] = problems.length ? ["warn", t("health.troubled")] : ["good", t("health.good")];
-    return { kind, title, text: t("health.good_text"), whole: true };
-  }
-  const text = off.length ? t("health.off", { n: off.length, names }) : t("health.look");
-  if (health.status === "degraded") return { kind: "warn", title: t("health.degraded"), text: `${text} ${t("health.degraded_text")}` };
-  return { kind: "bad", title: t("health.bad"), text };
+  const kinds = notices.map(({ kind }) => kind);
+  const text = notices.map(({ kind, names }) => t(`notice.${kind}`, { n: names.length, names: names.join(", ") })).join(" ");
+  const summary = (kind, title, more = "") => ({ kind, title: t(title), text: `${text} ${more}`.trim() || t("health.look") });
+  if (health.status === "unavailable" || !safety.readable || !safety.writable) return summary("bad", "health.bad");
+  if (kinds.includes("offline")) return summary("warn", "health.degraded", t("health.degraded_text"));
+  const promise = durabilityText(durability, lacksCopies(current));
+  const stalled = kinds.includes("no_report") || kinds.includes("compaction_stopped");
+  if (troubles.length || zoneWarnings.length || stalled) return summary("warn", "health.troubled", promise);
+  if (kinds.some((kind) => kind !== "checking")) return summary("warn", "health.copying", promise);
+  if (kinds.length) return summary("warn", "health.checking");
+  return summary("good", "health.good", `${t("health.good_text")} ${promise}`);
 }

@@ -1,4 +1,5 @@
 // Setup wizard: a clickable map that stores the position and suggests the nearest town as the zone.
+import { request } from "./api.js";
 import { TOWNS } from "./towns.js";
 import { loadTexts, t } from "./texts.js";
 
@@ -15,6 +16,17 @@ list.id = "towns";
 list.append(...TOWNS.map(([name]) => new Option(name)));
 zone.setAttribute("list", list.id);
 zone.after(list);
+
+/** Offer the places of the cluster that this node joins. The node reuses their spelling. */
+async function offerPlaces(joinString) {
+  const { zones } = await request("/api/pairing/look", { body: { joinString } });
+  if (!zones.length) return;
+  list.prepend(...zones.map((name) => new Option(name)));
+  const textContent = t("zones.existing", { names: zones.join(", ") });
+  list.after(Object.assign(document.createElement("p"), { className: "hint", textContent }));
+}
+// If the cluster is unreachable, starting the node reports that.
+if (zone.dataset.join) offerPlaces(zone.dataset.join).catch(console.warn);
 
 const world = await (await fetch("/static/world.svg")).text();
 const map = document.importNode(new DOMParser().parseFromString(world, "image/svg+xml").documentElement, true);

@@ -10,5 +10,4 @@ bucket            step 5: first bucket and access key
 connect           step 6: application settings and a test
 snippets          configuration snippets for applications
 smoke_test        stores, reads and deletes an object over S3
-durability_text   describes which failures a layout survives
 """

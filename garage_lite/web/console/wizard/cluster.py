@@ -67,7 +67,7 @@ async def _restore(
         return _page(ctx, RESTORE, "", failure=error.message)
     await progress.advance(WizardEvent.LAID_OUT)
     await progress.advance(WizardEvent.FINISHED)
-    return see_other("/setup/done")
+    return see_other("/setup/done?restored")
 
 
 def _plan(progress: WizardProgress, machine: Machine, kit: RecoveryKit) -> SetupPlan:

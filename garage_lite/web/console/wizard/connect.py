@@ -10,11 +10,17 @@ from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.admin.handlers.access_keys import existing_key
+from garage_lite.web.admin.handlers.durability import (
+    durability_json,
+    durability_text,
+    zone_warning_text,
+    zone_warnings,
+)
+from garage_lite.web.admin.health.reports import cluster_state
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
-from garage_lite.web.console.wizard.durability_text import describe_durability
 from garage_lite.web.console.wizard.smoke_test import run_smoke_test
 from garage_lite.web.console.wizard.snippets import EXAMPLE_DOMAIN, BucketAccess, Snippet, snippets
 from garage_lite.web.console.wizard.steps import step, step_page
@@ -133,23 +139,33 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     progress = ctx.console.progress
     if progress is None or progress.state is not WizardState.DONE:
         return see_other("/")
-    t = ctx.t
-    current = ctx.node.admin.layout.history.current
-    words = describe_durability(
-        current.copies, len({current.roles[node].zone for node in current.storage_nodes})
-    )
-    single_zone = words.key in ("copies.one", "copies.one_place")
+    t, admin = ctx.t, ctx.node.admin
+    state = await cluster_state(admin, ask_peers=True)
+    current = admin.layout.history.current
+    found = durability_json(current, admin.layout.mode)
+    has_one_copy = found["copies"] <= 1
+    promise = durability_text(ctx.language, found)
+    if not has_one_copy and (state.notices or state.problems):
+        promise = f"{t('survives.pending')} {promise}"
+    warnings = [zone_warning_text(each, ctx.language) for each in zone_warnings(current)]
+    is_empty = "restored" in ctx.request.query and has_one_copy
+    if is_empty:
+        warnings.insert(0, t("done.restored_empty"))
+    steps = ["kit", *["backup"] * has_one_copy, *["second"] * (found["places"] <= 1), "alerts"]
     todo = "".join(
         f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(t(f'done.{name}_why'))}</li>"
-        for name in ("kit", *(["second"] if single_zone else []), "alerts")
+        for name in steps
     )
+    manual = f'<p><a href="/manual/backup" target="_blank">{escape(t("kit.backups"))}</a></p>'
     body = (
-        f"{notice(t(words.key, **words.values))}"
+        f"{''.join(notice(text, 'warn') for text in warnings)}{notice(promise)}"
         f'<section class="card stack"><h2>{escape(t("done.next"))}</h2>'
-        f'<ul class="stack">{todo}</ul><div id="kit"></div></section>'
-        f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
+        f'<ul class="stack">{todo}</ul>{manual if has_one_copy else ""}<div id="kit"></div>'
+        f'</section><p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
-    return document(ctx, t("done.title"), body, back="/setup/done", scripts=("done.js",))
+    title = t("done.restored_title" if is_empty else "done.title")
+    back = "/setup/done?restored" if is_empty else "/setup/done"
+    return document(ctx, title, body, back=back, scripts=("done.js",))
 
 
 ROUTES: Final = (

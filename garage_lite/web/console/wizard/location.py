@@ -70,6 +70,7 @@ def _page(
             "zone",
             t("place.zone"),
             f'type="text" required maxlength="{NAME_LENGTH_MAX}" autocomplete="off"'
+            f' data-join="{escape(drafts.get("join", ""))}"'
             f' value="{escape(drafts.get("zone", ""))}"',
             hint=t("place.zone_hint"),
             wrong=wrong_zone,

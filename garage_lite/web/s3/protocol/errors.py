@@ -122,6 +122,10 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
 """A class that is not listed gets the code of its nearest listed ancestor."""
 
 INTERNAL_MESSAGE: Final = "We encountered an internal error. Please try again."
+DATA_LOST_MESSAGE: Final = (
+    "Part of this object's data is missing or damaged, and no other copy was found."
+    " The administrator can run `garage-lite troubles` for details."
+)
 
 
 class S3Error(Exception):
@@ -145,6 +149,8 @@ def as_s3_error(error: BaseException) -> S3Error:
     InternalError."""
     if isinstance(error, S3Error):
         return error
+    if isinstance(error, core.BlockMissing | core.BlockCorrupt):
+        return S3Error("InternalError", DATA_LOST_MESSAGE)
     if isinstance(error, core.GarageLiteError):
         for kind in type(error).__mro__:
             code = CODES.get(kind)

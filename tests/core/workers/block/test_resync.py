@@ -476,3 +476,26 @@ def test_a_stale_index_row_is_forgotten() -> None:
         assert node.tables.latest().get(entry_key(block)) is None
 
     run(scenario())
+
+
+def test_the_length_is_current_after_every_write_and_after_a_restart() -> None:
+    async def scenario() -> None:
+        node = await Node.open()
+        await node.queue.step()
+        contents = [noise(number, 8) for number in range(40)]
+        for number, plain in enumerate(contents):
+            await node.refer(named(plain), number)
+            await node.store.queue_resync(named(plain))
+            await node.store.queue_resync(named(plain))
+            assert node.queue.length == number + 1
+        node.peer = {named(plain): plain for plain in contents[:30]}
+        await node.drain()
+        assert (node.queue.length, node.queue.persistent_errors) == (10, 10)
+        await node.close()
+        node = await Node.open(node.disk)
+        await node.store.queue_resync(named(contents[-1]))
+        await node.queue.count()
+        assert (node.queue.length, node.queue.persistent_errors) == (10, 9)
+        await node.close()
+
+    run(scenario())

@@ -36,7 +36,7 @@ async def test_a_disk_that_is_gone_is_noticed_and_back_is_back(lone: Lone) -> No
     (trouble,) = (await kinds(lone)).values()
     assert trouble["kind"] == "disk_failed" and trouble["detail"]["name"] == "attic"
     offered = [action["name"] for action in trouble["actions"]]
-    assert offered == ["restart", "replace_disk", "fetch_blocks"]
+    assert offered == ["restart", "replace_disk", "restore_backup"], "no node has another copy"
     shutil.move(f"{directory.path}.away", directory.path)
     assert await kinds(lone) == {}
 
@@ -84,9 +84,6 @@ async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> Non
     assert await kinds(lone) == {}
     await lone.context.blocks.queue_resync(block)
     assert await lone.context.background.resync.step()
-    # The queue is measured once a minute.
-    lone.disk.clock.us += 61_000_000
-    await lone.context.background.resync.step()
     (trouble,) = (await kinds(lone)).values()
     assert trouble["kind"] == "blocks_missing" and trouble["detail"]["count"] == 1
     assert trouble["actions"]

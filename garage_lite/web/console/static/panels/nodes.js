@@ -1,9 +1,10 @@
 // The nodes panel: each node's state and role, and the effects of staged layout changes.
 import { change, read, useQuery } from "../api.js";
-import { durabilityText, nodeName, redundancy } from "../cluster.js";
+import { durabilityText, lacksCopies, nodeName } from "../cluster.js";
 import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
+import { ZoneWarnings } from "../parts/problems.js";
 import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
@@ -15,9 +16,9 @@ import { Staged } from "./nodes/staged.js";
 import { NodeState } from "./overview.js";
 
 const fetchNodes = async () => {
-  const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout")];
-  const [status, layout] = await Promise.all(requests);
-  return { nodes: status.nodes, layout };
+  const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles")];
+  const [status, layout, current] = await Promise.all(requests);
+  return { nodes: status.nodes, layout, pending: lacksCopies(current) };
 };
 
 export function Panel() {
@@ -26,13 +27,14 @@ export function Panel() {
   const [leaving, setLeaving] = useState(null);
   return html`
     <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
-    <${QueryResult} result=${result}>${({ nodes, layout }) => {
+    <${QueryResult} result=${result}>${({ nodes, layout, pending }) => {
       const shown = nodes.map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;
       return html`
-        ${staged && html`<${Staged} nodes=${nodes} layout=${layout} reload=${result.reload} />`}
+        ${staged && html`<${Staged} nodes=${nodes} layout=${layout} pending=${pending} reload=${result.reload} />`}
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
-        ${nodes.every((node) => node.isUp || !node.role) && html`<p class="soft">${durabilityText(redundancy(layout))}</p>`}
+        <${ZoneWarnings} warnings=${layout.zoneWarnings} />
+        <p class="soft">${durabilityText(layout.durability, pending)}</p>
         ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
         <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} leave=${() => setLeaving(node)} />`)}</ul>
         ${leaving && html`<${RemoveNodeDialog} node=${leaving} close=${() => setLeaving(null)} reload=${result.reload} />`}

@@ -1,10 +1,10 @@
 // The overview panel: health, capacity, nodes and activity.
 import { onNode, read, request, useQuery } from "../api.js";
-import { durabilityText, healthSummary, nodeName, redundancy } from "../cluster.js";
+import { healthSummary, nodeName } from "../cluster.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
 import { Plot } from "../parts/plot.js";
-import { Events, Problems } from "../parts/problems.js";
+import { Events, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -15,14 +15,14 @@ import { kitState } from "./settings/kit.js";
 const SPANS = ["hour", "day", "month"];
 
 async function fetchOverview() {
-  const [health, status, layout, statistics, workers, current, events] = await Promise.all([
-    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("GetClusterLayout"), fetchStatistics(),
+  const [health, status, statistics, workers, current, events] = await Promise.all([
+    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), fetchStatistics(),
     onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterTroubles"), read("ListClusterEvents"),
   ]);
   // A node can be up but unable to serve reads, for example during recovery. The failed request is
   // better evidence than the reported health.
   if (!statistics) health.status = "unavailable";
-  return { health, nodes: status.nodes, layout, statistics, workers, problems: current.troubles, events };
+  return { health, nodes: status.nodes, statistics, workers, current, events };
 }
 
 /**
@@ -42,9 +42,10 @@ export function Panel() {
   const result = useQuery(fetchOverview, [], 5);
   return html`
     <${Title}>${t("shell.overview")}<//>
-    <${QueryResult} result=${result}>${({ health, nodes, layout, statistics, workers, problems, events }) => html`
-      <${Health} ...${healthSummary(health, nodes, problems)} more=${durabilityText(redundancy(layout))} />
-      <${Problems} problems=${problems} reload=${result.reload} />
+    <${QueryResult} result=${result}>${({ health, nodes, statistics, workers, current, events }) => html`
+      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary(health, current)} />
+      <${Problems} problems=${current.troubles} reload=${result.reload} />
+      <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${KitReminder} />
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
       <${Nodes} nodes=${nodes} />
@@ -53,9 +54,9 @@ export function Panel() {
     <${Traffic} />`;
 }
 
-const Health = ({ kind, title, text, whole, more }) => html`
+const Health = ({ kind, title, text }) => html`
   <section class="health ${kind}" role="status"><${Icon} name=${kind === "good" ? "good" : "warn"} />
-    <div><h2>${title}</h2><p>${text} ${whole && more}</p></div></section>`;
+    <div><h2>${title}</h2><p>${text}</p></div></section>`;
 
 /** Remind the user to create a recovery kit until there is a current one. */
 function KitReminder() {
@@ -106,7 +107,7 @@ export function NodeState({ node }) {
   if (node.alarms?.length) return html`<${Tag} kind="warn">${node.alarms[0]}<//>`;
   if (!node.role) return html`<${Tag}>${t(node.draining ? "nodes.draining" : "nodes.no_role")}<//>`;
   if (node.resyncSecsLeft) return html`<${Tag} kind="good">${t("nodes.syncing_for", { time: inMinutes(node.resyncSecsLeft) })}<//>`;
-  return html`<${Tag} kind="good">${t(node.catchingUp || node.resyncQueueLen > 0 ? "nodes.syncing" : "nodes.on")}<//>`;
+  return html`<${Tag} kind="good">${t(node.catchingUp ? "nodes.syncing" : "nodes.on")}<//>`;
 }
 
 const Workers = ({ workers }) => html`

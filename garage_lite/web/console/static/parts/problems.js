@@ -7,11 +7,16 @@ import { dateTime, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Field, FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
+import { Notice } from "./status.js";
 
 const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], set_clock: ["settings"] };
 
 export const Problems = ({ problems, reload }) => problems.length > 0 && html`
   <section class="stack">${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.node} problem=${problem} reload=${reload} />`)}</section>`;
+
+/** A warning for each place that the layout spells in several ways. */
+export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`
+  <${Notice} key=${warning.zones} kind="warn">${t("zones.variants", warning)}<//>`);
 
 function Problem({ problem, reload }) {
   const [remedy, setRemedy] = useState(null);

@@ -3,9 +3,15 @@ import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
-import { t } from "../../texts.js";
+import { bytes, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { nameOf } from "./name.js";
+
+function hint(bucket) {
+  if (bucket.objects) return t("remove.not_empty", { n: bucket.objects });
+  if (!bucket.versioning) return t("remove.hint");
+  return bucket.bytes ? t("remove.versions", { size: bytes(bucket.bytes) }) : t("remove.markers");
+}
 
 export function DeleteBucket({ bucket }) {
   const [confirming, setConfirming] = useState(false);
@@ -18,7 +24,7 @@ export function DeleteBucket({ bucket }) {
   };
   return html`
     <section class="card stack"><div><h2>${t("remove.title")}</h2>
-      <p class="hint">${t(bucket.objects ? "remove.not_empty" : "remove.hint", { n: bucket.objects })}</p></div>
+      <p class="hint">${hint(bucket)}</p></div>
       <div class="actions"><button class="button danger" disabled=${bucket.objects > 0} onClick=${() => setConfirming(true)}>${t("remove.title")}</button></div>
       ${confirming && html`<${FormDialog} title=${t("remove.sure", { name })} action=${t("delete")} danger close=${() => setConfirming(false)} submit=${submit}>
         <${Field} label=${t("remove.type", { name })} name="again" required autocomplete="off" autocapitalize="none" /><//>`}

@@ -7,6 +7,7 @@ import { sanitizeName, t } from "../../texts.js";
 import { html, useRef, useState } from "../../view.js";
 
 const KEYS = 100;
+const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspended" };
 
 export function DeleteDialog({ bucket, names, close, changed }) {
   const [gone, setGone] = useState(null);
@@ -42,7 +43,7 @@ export function DeleteDialog({ bucket, names, close, changed }) {
   const what = [files.length && t("deleting.files", { n: files.length }), folders.length && t("deleting.folders", { n: folders.length })];
   return html`
     <${Dialog} title=${t("deleting.title")} close=${leave}>
-      <p>${what.filter(Boolean).join(" ")} ${t("deleting.forever")}</p>
+      <p>${what.filter(Boolean).join(" ")} ${t(CONSEQUENCES[bucket.versioning] ?? "deleting.forever")}</p>
       <ul class="names">${names.slice(0, 6).map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>
       ${names.length > 6 && html`<p class="soft">${t("uploads.more", { n: names.length - 6 })}</p>`}
       <${ErrorNotice} error=${error} />

@@ -1,5 +1,6 @@
 // Lists unclaimed machines on the local network, which can be added with their setup code.
-import { request, useQuery } from "../../api.js";
+import { read, request, useQuery } from "../../api.js";
+import { zoneNames } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
@@ -22,5 +23,13 @@ export function Nearby() {
       ${chosen && html`<${FormDialog} title=${t("nearby.take_in")} action=${t("nearby.take_in")} close=${() => setChosen(null)} submit=${pair}>
         <p>${t("nearby.hint")}</p>
         <${Field} label=${t("nearby.code")} name="code" required autofocus autocomplete="off" autocapitalize="characters" spellcheck="false" placeholder="7KQ2-9MXV" />
-        <${Field} label=${t("nearby.zone")} hint=${t("nearby.zone_hint")} name="zone" required maxlength="100" /><//>`}</section>`;
+        <${ZoneField} /><//>`}</section>`;
+}
+
+/** The field for the new node's place, which offers the existing ones. The node reuses their spelling. */
+function ZoneField() {
+  const { data: zones = [] } = useQuery(async () => zoneNames(await read("GetClusterLayout")), []);
+  const hint = zones.length ? t("zones.existing", { names: zones.join(", ") }) : t("nearby.zone_hint");
+  return html`<${Field} label=${t("nearby.zone")} hint=${hint} name="zone" required maxlength="100" list="nearby-zones" autocomplete="off" />
+    <datalist id="nearby-zones">${zones.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>`;
 }

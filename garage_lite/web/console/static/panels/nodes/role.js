@@ -1,7 +1,7 @@
 // Edits a node's role: its zone, position and capacity. Changes are only staged, and no data moves
 // until they are applied.
 import { change } from "../../api.js";
-import { nodeName } from "../../cluster.js";
+import { existingSpelling, nodeName, zoneNames } from "../../cluster.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { geoTag, positionOf, WorldMap } from "../../parts/map.js";
 import { bytes, t } from "../../texts.js";
@@ -14,14 +14,14 @@ export function Role({ node, nodes, layout, close, reload }) {
   const role = staged && !staged.remove ? staged : layout.roles.find(({ id }) => id === node.id);
   const [kind, setKind] = useState(role && role.capacity === null ? "gateway" : "storage");
   const [place, setPlace] = useState(positionOf(role?.tags));
-  const zones = [...new Set(layout.roles.map(({ zone }) => zone))];
+  const zones = zoneNames(layout, node.id);
   const room = node.dataPartition?.total;
   const proposed = role?.capacity ?? (room ? Math.floor((room * 0.9) / GB) * GB : null);
   const submit = async ({ zone, capacity }) => {
     const tags = (role?.tags ?? []).filter((tag) => !tag.startsWith("geo:"));
     if (place) tags.push(geoTag(place));
     const size = kind === "gateway" ? null : Math.round(Number(capacity) * GB);
-    await change("UpdateClusterLayout", { roles: [{ id: node.id, zone, capacity: size, tags }] });
+    await change("UpdateClusterLayout", { roles: [{ id: node.id, zone: existingSpelling(zone, zones), capacity: size, tags }] });
     await reload();
   };
   const remove = async () => {

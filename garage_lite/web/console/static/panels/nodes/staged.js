@@ -1,8 +1,9 @@
 // Staged layout changes: what they are, how much data would move and how long that would take, and
 // which failures the cluster survives before and after.
 import { change, read, useQuery } from "../../api.js";
-import { durabilityText, nodeName, PARTITIONS, redundancy } from "../../cluster.js";
+import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
+import { ZoneWarnings } from "../../parts/problems.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { bytes, duration, t } from "../../texts.js";
@@ -17,13 +18,14 @@ export function incomingBytes(statistics, storedBytes) {
     .map((node) => ({ id: node.id, bytes: (storedBytes * node.newPartitions) / PARTITIONS }));
 }
 
-export function Staged({ nodes, layout, reload }) {
+export function Staged({ nodes, layout, pending, reload }) {
   const changes = JSON.stringify([layout.stagedRoleChanges, layout.stagedParameters]);
   const result = useQuery(async () => {
-    const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges"), read("GetClusterStatistics")]);
+    const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges", undefined, { details: true }), read("GetClusterStatistics")]);
     return { preview, stored: statistics.totalObjectBytes ?? 0 };
   }, [changes]);
   const names = Object.fromEntries(nodes.map((node) => [node.id, nodeName(node)]));
+  const offline = nodes.filter((node) => node.role?.capacity && !node.isUp).map(nodeName).join(", ");
   const discard = () => withToast(async () => {
     await change("RevertClusterLayout");
     await reload();
@@ -33,9 +35,10 @@ export function Staged({ nodes, layout, reload }) {
     <section class="card stack staged"><div><h2>${t("staged.title")}</h2><p class="hint">${t("staged.hint")}</p></div>
       <ul class="names">${layout.stagedRoleChanges.map((role) => html`<li key=${role.id}>
         <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${describeChange(role, layout)}</span></li>`)}</ul>
+      ${offline && html`<${Notice} kind="warn">${t("staged.offline", { names: offline })}<//>`}
       <${QueryResult} result=${result}>${({ preview, stored }) => preview.error
         ? html`<${Notice} kind="warn">${preview.error}<//><div class="actions">${drop}</div>`
-        : html`<${ChangePreview} ...${{ preview, stored, names, layout, reload, drop }} />`}<//>
+        : html`<${ChangePreview} ...${{ preview, stored, names, layout, pending, reload, drop }} />`}<//>
     </section>`;
 }
 
@@ -46,7 +49,7 @@ function describeChange(role, layout) {
   return t(before ? "staged.changed" : "staged.added", { zone: role.zone, size });
 }
 
-function ChangePreview({ preview, stored, names, layout, reload, drop }) {
+function ChangePreview({ preview, stored, names, layout, pending, reload, drop }) {
   const [speed, setSpeed] = useState(50);
   const [confirming, setConfirming] = useState(false);
   const moves = incomingBytes(preview.statistics, stored);
@@ -59,9 +62,10 @@ function ChangePreview({ preview, stored, names, layout, reload, drop }) {
   };
   return html`
     <div class="grid compare">
-      <div><h3>${t("staged.before")}</h3><p>${durabilityText(redundancy(layout))}</p></div>
-      <div><h3>${t("staged.after")}</h3><p>${durabilityText(redundancy(preview.newLayout))}</p>
+      <div><h3>${t("staged.before")}</h3><p>${durabilityText(layout.durability, pending)}</p></div>
+      <div><h3>${t("staged.after")}</h3><p>${durabilityText(preview.newLayout.durability, true)}</p>
         <p class="soft">${t("staged.room", { size: bytes(preview.statistics.effectiveCapacity) })}</p></div></div>
+    <${ZoneWarnings} warnings=${preview.newLayout.zoneWarnings} />
     ${moves.length > 0 && html`
       <div class="stack tight"><h3>${t("staged.moves")}</h3>
         <ul class="names">${moves.map((move) => html`<li key=${move.id}><strong>${names[move.id] ?? move.id.slice(0, 8)}</strong>

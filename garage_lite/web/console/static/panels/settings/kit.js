@@ -18,6 +18,7 @@ export async function kitState() {
 
 export function Kit() {
   const result = useQuery(kitState, []);
+  const { data: layout } = useQuery(() => read("GetClusterLayout", { details: true }), []);
   const [made, setMade] = useState(null);
   const make = () => withToast(async () => {
     const kit = await change("CreateRecoveryKit");
@@ -26,6 +27,8 @@ export function Kit() {
     await result.reload();
   });
   return html`<section class="card stack"><div><h2>${t("kit.title")}</h2><p class="hint">${t("kit.hint")}</p></div>
+    ${layout && (layout.durability.copies > 1 ? html`<p class="hint">${t("kit.copies")}</p>`
+      : html`<p class="hint">${t("kit.one_copy")} <a href="/manual/backup" target="_blank">${t("kit.backups")}</a></p>`)}
     ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : "warn"}>${t(`kit.${result.data}`)}<//>`}
     <div><${AsyncButton} class="button" run=${make}>${t("kit.make")}<//></div>
     ${made && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>

@@ -1,0 +1,86 @@
+"""Describes the states of a cluster that raise no alert, but in which not all is well. No I/O.
+
+Unlike a condition, a notice is not recorded as an event. Most notices end by themselves. A cluster
+may be called healthy only if it has neither a condition nor a notice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import NamedTuple
+
+
+class NoticeKind(Enum):
+    """The kinds of notices, most urgent first."""
+
+    NO_LAYOUT = "no_layout"
+    OFFLINE = "offline"
+    NO_REPORT = "no_report"
+    RECOVERING = "recovering"
+    JOINING = "joining"
+    RETIRING = "retiring"
+    REBALANCING = "rebalancing"
+    COPYING = "copying"
+    CHECKING = "checking"
+    COMPACTION_STOPPED = "compaction_stopped"
+
+
+class Notice(NamedTuple):
+    kind: NoticeKind
+    names: tuple[str, ...] = ()
+    """Display names of the nodes that it is about."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeProgress:
+    """What one node is doing, as far as it is known."""
+
+    name: str
+    is_up: bool = True
+    is_joining: bool = False
+    """It stores data in the newest layout version, but not in the oldest active one."""
+    is_retiring: bool = False
+    """It stores no data in the newest layout version, and still has data to hand over."""
+    is_recovering: bool = False
+    is_copying: bool = False
+    is_checking: bool = False
+    is_silent: bool = False
+    """It is connected, but did not report its state."""
+    has_stopped_compacting: bool = False
+
+
+def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: bool) -> list[Notice]:
+    """Return the current notices. `is_changing` means that several layout versions are active."""
+    if not has_layout:
+        return [Notice(NoticeKind.NO_LAYOUT)]
+    about = [(kind, node.name) for node in nodes for kind in _kinds(node)]
+    kinds = {kind for kind, _ in about}
+    if is_changing and kinds.isdisjoint({NoticeKind.JOINING, NoticeKind.RETIRING}):
+        kinds.add(NoticeKind.REBALANCING)
+    return [
+        Notice(kind, tuple(name for each, name in about if each is kind))
+        for kind in NoticeKind
+        if kind in kinds
+    ]
+
+
+def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
+    if not node.is_up:
+        yield NoticeKind.OFFLINE
+        return
+    if node.is_silent:
+        yield NoticeKind.NO_REPORT
+    if node.is_joining:
+        yield NoticeKind.JOINING
+    elif node.is_retiring:
+        yield NoticeKind.RETIRING
+    elif node.is_recovering:
+        yield NoticeKind.RECOVERING
+    elif node.is_copying:
+        yield NoticeKind.COPYING
+    if node.is_checking:
+        yield NoticeKind.CHECKING
+    if node.has_stopped_compacting:
+        yield NoticeKind.COMPACTION_STOPPED

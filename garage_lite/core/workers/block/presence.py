@@ -1,0 +1,149 @@
+"""Finds out whether this node lacks blocks that it should store, for the health reports.
+
+A node cannot tell from its metadata alone that a data disk was emptied or that the metadata comes
+from an old snapshot. After each start, `PresenceCheck` therefore looks for the file of every
+referenced block, without reading it, and queues the missing ones for resync. `missing_blocks` then
+derives the current numbers from the resync queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import aclosing
+from itertools import islice
+from typing import Final, NamedTuple
+
+from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.refcount import references
+from garage_lite.core.block.resync import ResyncEntry, due_key, due_of, resync_rows
+from garage_lite.core.block.resync_counts import slice_range
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.model.block_lists import Pending, PendingState
+from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
+from garage_lite.core.workers.block.resync import ResyncQueue
+from garage_lite.core.workers.runtime.runner import DONE, StepResult, WorkerProgress, WorkerState
+
+BATCH_BLOCKS: Final = 256
+TRANQUILITY: Final = 1
+SAMPLE_BLOCKS: Final = 64
+"""Maximum number of failed entries, and of due entries, that one report examines."""
+_SCAN_BATCHES_MAX: Final = 64
+"""Bounds the scan for due entries, which may have to skip many deleted rows."""
+
+
+class PresenceCheck:
+    """A worker that looks for the files of one batch of referenced blocks per step."""
+
+    name = "Block presence check"
+
+    def __init__(self, store: BlockStore, queue: ResyncQueue) -> None:
+        self._store = store
+        self._queue = queue
+        self._pace = Tranquilizer()
+        self._last: BlockHash | None = None
+        """The last block of the last completed step. A step that fails is repeated."""
+        self.checked = 0
+        self.missing = 0
+        self.is_done = False
+
+    async def work(self) -> StepResult:
+        store = self._store
+        start_us = store.clock.monotonic_us()
+        batch = await self._next_batch()
+        if batch:
+            absent = [one for one in await store.files.absent(batch) if _is_missing(store, one)]
+            now_us = store.clock.now_us()
+            new = [block for block in absent if store.entry(block) is None]
+            if new:
+                await store.write([row for block in new for row in resync_rows(block, now_us)])
+                self._queue.queued(len(new))
+                self._queue.notify()
+            self._last = batch[-1]
+            self.checked += len(batch)
+            self.missing += len(absent)
+        if len(batch) < BATCH_BLOCKS:
+            self.is_done = True
+            return DONE
+        took_us = store.clock.monotonic_us() - start_us
+        return StepResult(WorkerState.THROTTLED, self._pace.rest_us(took_us, TRANQUILITY))
+
+    async def _next_batch(self) -> list[BlockHash]:
+        batch: list[BlockHash] = []
+        async with aclosing(self._store.referenced(self._last)) as blocks:
+            async for block in blocks:
+                batch.append(block)
+                if len(batch) == BATCH_BLOCKS:
+                    break
+        return batch
+
+    async def wait(self) -> None:
+        return
+
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=[f"{self.checked} blocks checked, {self.missing} missing"])
+
+
+class MissingBlocks(NamedTuple):
+    """Blocks that this node should store and does not. Large numbers are estimates."""
+
+    failed: int
+    """Those that an attempt to fetch did not bring."""
+    waiting: int
+    """Those that are due to be fetched. At most SAMPLE_BLOCKS are counted."""
+
+
+async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
+    """Return the missing blocks among the queue's entries. Raises StorageFailed.
+
+    An entry alone proves nothing: its block may have been stored again since, or the failed attempt
+    may have been a handoff. A sample of the entries is therefore checked against the disk.
+    """
+    store = queue.store
+    await queue.count()
+    total = queue.persistent_errors
+    failed = list(islice(_failed_blocks(queue), SAMPLE_BLOCKS))
+    due = list(islice(_due_blocks(store), SAMPLE_BLOCKS))
+    if not (failed or due):
+        return MissingBlocks(0, 0)
+    missing = set()
+    for block in await store.files.absent([*failed, *due]):
+        if _is_missing(store, block):
+            missing.add(block)
+        await asyncio.sleep(0)
+    estimate = -(-total * len(missing.intersection(failed)) // len(failed)) if failed else 0
+    return MissingBlocks(estimate, len(missing.intersection(due).difference(failed)))
+
+
+def _failed_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
+    for number in queue.counts.failed_slices():
+        for keys, values in queue.store.tables.durable().scan(*slice_range(number)):
+            for key, value in zip(keys, values, strict=True):
+                if ResyncEntry.decode(value).errors:
+                    yield block_of(key)
+
+
+def _due_blocks(store: BlockStore) -> Iterator[BlockHash]:
+    """Yield the due blocks that have not failed yet."""
+    start, end = (due_key(at_us, BlockHash(b"")) for at_us in (0, store.clock.now_us() + 1))
+    for keys, _ in islice(store.tables.durable().scan(start, end), _SCAN_BATCHES_MAX):
+        for key in keys[:SAMPLE_BLOCKS]:
+            _, block = due_of(key)
+            entry = store.entry(block)
+            if entry is not None and not entry.errors:
+                yield block
+
+
+def _is_missing(store: BlockStore, block: BlockHash) -> bool:
+    """Return whether a block belongs here, has no file, and is not just part of an unfinished
+    upload. A reference is written before its block, so a crash can leave one without a file."""
+    if not store.owns(block):
+        return False
+    rows = store.tables.latest()
+    for reference in references(rows.with_prefix(block_refs_prefix(block))):
+        if not reference.deleted:
+            pending = rows.get(pending_row(reference.bucket, reference.data))
+            if pending is None or Pending.decode(pending).state is PendingState.DONE:
+                return not store.files.has(block)
+    return False

@@ -1,0 +1,58 @@
+"""What a layout survives and which of its zone names are ambiguous, as JSON and as text."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from typing import Any
+
+from garage_lite.core.layout.durability import durability
+from garage_lite.core.layout.version import LayoutVersion
+from garage_lite.core.layout.zones import spelling_variants
+from garage_lite.core.quorum import Consistency
+from garage_lite.web.i18n import translate
+
+
+def durability_json(version: LayoutVersion, mode: Consistency) -> dict[str, Any]:
+    found = durability(version, mode)
+    return {
+        "survival": found.survival.value,
+        "copies": found.copies,
+        "places": found.places,
+        "mayLoseRecentWrites": found.may_lose_recent_writes,
+    }
+
+
+def durability_text(language: str, found: Mapping[str, Any]) -> str:
+    """Describe a result of `durability_json`, as web/console/static/cluster.js does."""
+    text = translate(language, f"survives.{found['survival']}", **found)
+    if found["mayLoseRecentWrites"]:
+        return f"{text} {translate(language, 'survives.recent_writes')}"
+    return text
+
+
+def zone_warnings(version: LayoutVersion) -> list[dict[str, str]]:
+    return zone_warnings_of({node.hex(): role.zone for node, role in version.roles.items()})
+
+
+def zone_warnings_of(zones: Mapping[str, str]) -> list[dict[str, str]]:
+    """Return the values of the text `zones.variants` for each place that has several spellings.
+
+    `zones` maps the hex id of each node to its zone.
+    """
+    found = []
+    for names in spelling_variants(zones.values()):
+        nodes = " ".join(sorted(node[:16] for node, zone in zones.items() if zone in names[1:]))
+        # An option's value that starts with a hyphen must be attached to the option.
+        option = "--zone=" if names[0].startswith("-") else "-z "
+        found.append(
+            {
+                "zones": ", ".join(f'"{name}"' for name in names),
+                "command": f"garage-lite layout assign {option}{shlex.quote(names[0])} {nodes}",
+            }
+        )
+    return found
+
+
+def zone_warning_text(warning: Mapping[str, str], language: str = "en") -> str:
+    return translate(language, "zones.variants", **warning)

@@ -1,0 +1,141 @@
+"""Each node's report of its own health, and the state of the cluster that follows from them.
+
+The event logs are up to half a minute old, so the nodes are asked directly. The event log stands in
+for a node that is down or runs a release without GetNodeHealth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.health.conditions import (
+    MOMENTARY,
+    REPORTER_KINDS,
+    ConditionKind,
+    HealthCondition,
+    Observations,
+    conditions,
+)
+from garage_lite.core.health.events import HealthEvent, still_open
+from garage_lite.core.health.notices import NodeProgress, Notice, notices
+from garage_lite.core.ids import NodeId
+from garage_lite.web.admin.fan_out import on_nodes
+from garage_lite.web.admin.handlers.cluster import is_catching_up, quorum_nodes, still_holds_blocks
+from garage_lite.web.admin.health.alerts import cluster_settings
+from garage_lite.web.admin.health.event_log import EventLog
+from garage_lite.web.admin.health.probes import display_name, observe
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.fields import AdminFields
+
+REPORT_SECONDS: Final = 3.0
+"""How long a connected node has to report."""
+_KINDS: Final = {kind.value: kind for kind in ConditionKind}
+
+
+class ClusterState(NamedTuple):
+    problems: list[tuple[HealthCondition, int]]
+    """The ongoing conditions, each with the time in milliseconds at which it began."""
+    notices: list[Notice]
+    reports: Mapping[str, Mapping[str, Any]]
+    """The response of each node that reported, by hex id."""
+
+
+async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
+    """Return what this node knows about its own disks, blocks and clock."""
+    fields.end()
+    seen = await observe(context)
+    return _report(context, seen, conditions(seen, _open_events(context)))
+
+
+def _report(
+    context: AdminContext, seen: Observations, found: list[HealthCondition]
+) -> dict[str, Any]:
+    return {
+        "troubles": [
+            {"kind": each.kind.value, "detail": each.detail}
+            for each in found
+            if each.node == seen.me and each.kind not in MOMENTARY
+        ],
+        "checking": seen.is_checking,
+        "fetching": seen.is_fetching,
+        "compactionError": seen.compaction_error,
+        "resyncQueueLen": context.background.resync.length,
+    }
+
+
+def _open_events(context: AdminContext) -> dict[str, HealthEvent]:
+    return still_open(EventLog(cluster_settings(context), context.facts.node.hex()).events())
+
+
+async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterState:
+    """Return the current problems and notices. Without `ask_peers`, no request is sent."""
+    opened, seen = _open_events(context), await observe(context)
+    found = conditions(seen, opened, to_show=True)
+    members = {node.id for node in seen.nodes}
+
+    async def own_report() -> Any:
+        return _report(context, seen, found)
+
+    asked = [node for node in context.up if node.hex() in members and ask_peers]
+    targets = sorted({context.facts.node, *asked})
+    responses = await on_nodes(context, "GetNodeHealth", targets, own_report, {}, REPORT_SECONDS)
+    reports = {node: each for node, each in responses["success"].items() if isinstance(each, dict)}
+    silent = {node for node, error in responses["error"].items() if "NoSuchEndpoint" not in error}
+
+    present = {condition.key: condition for condition in found}
+    for node, report in reports.items():
+        for condition in _reported_conditions(node, report):
+            present.setdefault(condition.key, condition)
+    for key, event in opened.items():
+        about = event.about
+        if about.node in members - reports.keys() and about.kind not in REPORTER_KINDS:
+            present.setdefault(key, about)
+    problems = [
+        (condition, opened[key].at_ms if key in opened else context.now_ms())
+        for key, condition in sorted(present.items())
+        if condition.kind not in MOMENTARY
+    ]
+    progress = [
+        _progress(context, node, reports.get(node.hex(), {}), present, node.hex() in silent)
+        for node in context.known
+        if node.hex() in members or still_holds_blocks(context, node)
+    ]
+    is_changing = len(context.layout.history.active) > 1
+    pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
+    return ClusterState(problems, pending, reports)
+
+
+def _reported_conditions(node: str, report: Mapping[str, Any]) -> list[HealthCondition]:
+    """Return the conditions in a report, without the kinds that only a newer release knows."""
+    found = []
+    for each in report.get("troubles") or ():
+        match each:
+            case {"kind": str(kind), "detail": dict(detail)} if kind in _KINDS:
+                found.append(HealthCondition(_KINDS[kind], node, detail))
+    return found
+
+
+def _progress(
+    context: AdminContext,
+    node: NodeId,
+    report: Mapping[str, Any],
+    present: Mapping[str, HealthCondition],
+    is_silent: bool,
+) -> NodeProgress:
+    history = context.layout.history
+    stores = node in history.current.storage_nodes
+    stored = [node in version.storage_nodes for version in history.active if version.ready]
+    has_given_up = HealthCondition(ConditionKind.BLOCKS_MISSING, node.hex()).key in present
+    is_fetching = bool(report.get("fetching")) and not has_given_up
+    return NodeProgress(
+        display_name(context, node) or node.hex()[:16],
+        is_up=node in context.up,
+        is_joining=stores and not all(stored),
+        is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
+        is_recovering=node not in quorum_nodes(context),
+        is_copying=is_fetching or is_catching_up(context, node),
+        is_checking=bool(report.get("checking")),
+        is_silent=is_silent,
+        has_stopped_compacting=bool(report.get("compactionError")),
+    )

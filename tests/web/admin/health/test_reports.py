@@ -1,0 +1,160 @@
+"""Tests that a node is not called healthy while something is wrong or unknown."""
+
+from __future__ import annotations
+
+import errno
+import os
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from blake3 import blake3
+
+from garage_lite.core.disk.fs.files import LocalFile
+from garage_lite.core.errors import BlockMissing, StorageFailed
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.ports import VolumeState
+from garage_lite.core.wire.pairing.recovery_kit import unseal
+from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.status_page import health_summary
+from garage_lite.web.s3.protocol.errors import as_s3_error
+from tests.core.net.mesh.mesh_world import nodes, until
+from tests.web.admin.conftest import HERE, lone
+from tests.web.admin.handlers.test_objects import put
+from tests.web.admin.handlers.test_peers import beside
+
+__all__ = ["lone"]
+
+CONTENT = b"x" * 100_000
+BLOCK = BlockHash(blake3(CONTENT).digest())
+
+
+async def lay_out(lone, *zones):
+    ids = [HERE.hex(), "ab" * 32, "cd" * 32]
+    roles = [{"id": ids[n], "zone": z, "capacity": 10**9, "tags": []} for n, z in enumerate(zones)]
+    await lone.do("UpdateClusterLayout", {"roles": roles})
+    return await lone.do("ApplyClusterLayout", {"version": 1})
+
+
+async def verdicts(context):
+    """Return the kinds of troubles and notices, the health, and the tone of the status page."""
+    found = await call(context, "ListClusterTroubles", None)
+    kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
+    status = (await call(context, "GetClusterHealth", None))["status"]
+    tone, _, remarks = await health_summary(context)
+    if kinds & {"disk_low", "disk_full"}:  # the disk of the machine that runs the tests
+        tone = "good" if len(remarks) == 1 else tone
+    return kinds - {"disk_low", "disk_full"}, status, tone
+
+
+ALL_WELL = (set(), "healthy", "good")
+
+
+async def test_a_node_without_a_layout_is_not_well(lone):
+    assert await verdicts(lone.context) == ({"no_layout"}, "unavailable", "warn")
+    await lay_out(lone, "z")
+    assert await verdicts(lone.context) == ALL_WELL
+
+
+@pytest.mark.parametrize(
+    ("volume", "kind"),
+    [(VolumeState(True, 0, 600), "no_inodes"), (VolumeState(False), "disk_read_only")],
+)
+async def test_a_disk_that_takes_no_files(lone, volume, kind, monkeypatch):
+    await lay_out(lone, "z")
+    on_metadata = replace(lone.context, metadata_volume=lambda: volume)
+    assert await verdicts(on_metadata) == ({kind}, "degraded", "warn")
+    monkeypatch.setattr(lone.context.blocks.files.directories[0], "volume", lambda: volume)
+    assert await verdicts(lone.context) == ({kind}, "degraded", "warn")
+    safety = (await lone.do("ListClusterTroubles"))["safety"]
+    assert safety["readable"] and not safety["writable"]
+
+
+async def test_a_disk_whose_writes_fail(lone, monkeypatch):
+    await lay_out(lone, "z")
+    files = lone.context.blocks.files
+
+    def fail(*_):
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(LocalFile, "write_at", fail)
+        with pytest.raises(StorageFailed):
+            await files.put(BLOCK, [CONTENT], compress=False, verify=False)
+    assert await verdicts(lone.context) == ({"disk_failed"}, "degraded", "warn")
+    await files.put(BLOCK, [CONTENT], compress=False, verify=False)
+    assert await verdicts(lone.context) == ALL_WELL
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_bytes(b"rotten")])
+async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tmp_path):
+    await lay_out(lone, "z")
+    bucket = await lone.bucket()
+    await put(lone, bucket, b"a", CONTENT)
+    harm(next(tmp_path.rglob(f"{BLOCK.hex()}*")))
+    with pytest.raises(StorageFailed) as caught:
+        await lone.context.storage.blocks.get(BLOCK)
+    answer = as_s3_error(caught.value)
+    assert answer.status == 500 and "missing or damaged" in answer.message
+    assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
+    found = await lone.do("ListClusterTroubles")
+    assert (found["safety"]["leastCopies"], found["safety"]["readable"]) == (0, False)
+    assert found["resyncQueueLens"] == {HERE.hex(): 1}
+    await put(lone, bucket, b"b", CONTENT)
+    assert await verdicts(lone.context) == ALL_WELL, "storing the content again repairs it"
+
+
+async def test_missing_blocks_are_found_after_a_start(lone):
+    await lay_out(lone, "z")
+    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.context.blocks.files.delete(BLOCK)
+    background = lone.context.background
+    background.check_presence()
+    assert await verdicts(lone.context) == ({"checking"}, "degraded", "warn")
+    background.start()
+    await until(lambda: not background.is_checking())
+    assert await verdicts(lone.context) == ({"blocks_missing"}, "degraded", "warn")
+
+
+async def test_an_interrupted_upload_is_no_missing_block(lone, monkeypatch):
+    await lay_out(lone, "z")
+    background, seen = lone.context.background, []
+
+    async def crash(*_, **__):
+        background.check_presence()
+        await background._presence.work()
+        seen.append((background._presence.checked, background._presence.missing))
+        raise BlockMissing
+
+    monkeypatch.setattr(lone.context.blocks.files, "put", crash)
+    with pytest.raises(BlockMissing):
+        await put(lone, await lone.bucket(), b"a", CONTENT)
+    assert seen == [(1, 0)]
+
+
+async def test_two_spellings_of_a_zone_are_kept_and_warned_about(lone, caplog):
+    applied = await lay_out(lone, "Lyon 7", "lyon  7", "Paris")
+    command = f"garage-lite layout assign -z 'Lyon 7' {'ab' * 8}"
+    assert command in caplog.text and command in applied["message"][-1]
+    layout = await lone.do("GetClusterLayout")
+    assert {role["zone"] for role in layout["roles"]} == {"Lyon 7", "lyon  7", "Paris"}
+    assert "zoneWarnings" not in layout, "clients of Garage's API may reject other fields"
+    (warning,) = (await lone.do("ListClusterTroubles"))["zoneWarnings"]
+    assert warning["command"] == command
+
+
+async def test_a_kit_says_that_it_is_no_backup(lone):
+    await lay_out(lone, "z")
+    async with nodes(1) as (node,):
+        made = await call(beside(lone, node), "CreateRecoveryKit", None)
+    for text in (made["scope"], " ".join(made["kit"].split())):
+        assert "not a backup of your files" in text and "garage-lite backup create" in text
+    assert unseal(made["kit"], made["phrase"]).copies == 1
+
+
+async def test_a_bucket_says_that_it_keeps_versions(lone):
+    bucket = await lone.bucket()
+    assert "versioning" not in await lone.do("GetBucketInfo", {"id": bucket})
+    await lone.context.buckets.set_versioning(bytes.fromhex(bucket), Versioning.ENABLED)
+    assert (await lone.do("GetBucketInfo", {"id": bucket}))["versioning"] == "Enabled"
