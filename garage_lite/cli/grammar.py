@@ -570,7 +570,7 @@ _LAYOUT: Final = (
         "layout skip-dead-nodes",
         "Go on without nodes that will not come back",
         Option(("--version",), "Version to go on to", "N", required=True),
-        flag("--allow-missing-data", "Even if data may be lost"),
+        flag("--allow-missing-data", "Also give up data that only they have"),
         run="remote.layout:skip_dead_nodes",
     ),
 )

@@ -61,7 +61,7 @@ def test_status_of_nodes_without_roles_and_without_life(quiet: FakeNode, cli: Cl
         up(TWO),
         up("cc" * 32, role=gateway, hostname=None),
         up("dd" * 32, role=ROLE, **down),
-        up("ee" * 32, **{**down, "lastSeenSecsAgo": None, "draining": True}),
+        up("ee" * 32, **{**down, "lastSeenSecsAgo": None, "draining": True}, layoutWaitsFor="ack"),
     ]
     quiet.answers["GetClusterLayout"] = layout(stagedRoleChanges=[{"id": TWO, **ROLE}])
     assert cli("status")[1] == text("""
@@ -76,9 +76,8 @@ def test_status_of_nodes_without_roles_and_without_life(quiet: FakeNode, cli: Cl
         dddddddddddddddd  localhost  []    local  9.3 GiB              2 hours ago
         eeeeeeeeeeeeeeee  localhost               draining metadata..  never seen
 
-        Your cluster is expecting to drain data from nodes that are currently unavailable.
-        If these nodes are definitely dead, please review the layout history with
-        `garage layout history` and use `garage layout skip-dead-nodes` to force progress.
+        A layout change waits for nodes that are down. Switch them on again.
+        If they are gone for good, `garage-lite layout history` shows how to go on.
 
         ==== STAGED ROLE CHANGES ====
         ID                Tags  Zone   Capacity
@@ -271,7 +270,8 @@ def test_layout_history(node: FakeNode, cli: Cli) -> None:
             Your cluster is currently in a stable state with a single live layout version.
             """)
     )
-    node.answers["GetClusterStatus"] = {"nodes": [up(ONE), up(TWO, isUp=False)]}
+    dead = up(TWO, isUp=False, draining=True, layoutWaitsFor="data")
+    node.answers["GetClusterStatus"] = {"nodes": [up(ONE), dead]}
     trackers = {
         TWO: {"ack": 2, "sync": 1, "syncAck": 1},
         ONE: {"ack": 2, "sync": 1, "syncAck": 1},
@@ -290,19 +290,29 @@ def test_layout_history(node: FakeNode, cli: Cli) -> None:
 
         Waiting for these nodes to sync their data to version #2: 915ea2a3ce71ff09, b90a0fe8e46f883c (not connected)
 
-        If some nodes are not catching up to the latest layout version in the update trackers,
-        it might be because they are offline or unable to complete a sync successfully.
-        You may force progress using `garage layout skip-dead-nodes --version 2 --allow-missing-data`.
+        The change waits for nodes that are down: b90a0fe8e46f883c
+        Switch them on again, and it continues by itself.
+        They may have the only copy of some writes. If they are gone for good, give those up:
+        `garage-lite layout skip-dead-nodes --version 2 --allow-missing-data`
         """)  # noqa: E501 - as wide as it is
     )
     trackers[TWO]["ack"] = 1
+    dead["layoutWaitsFor"] = "ack"
     node.answers["GetClusterLayoutHistory"]["minAck"] = 1
     _, out, _ = cli("layout", "history")
     assert "to acknowledge version #2: b90a0fe8e46f883c (not connected)\n" in out
-    assert out.endswith("using `garage layout skip-dead-nodes --version 2`\n")
+    assert out.endswith("without them: `garage-lite layout skip-dead-nodes --version 2`\n")
+    dead.update(layoutWaitsFor="role", role=ROLE)
+    _, out, _ = cli("layout", "history")
+    assert "still have a role in version #2: b90a0fe8e46f883c" in out and "skip-dead" not in out
+    node.answers["GetClusterStatus"] = {"nodes": [up(ONE), up(TWO)]}
+    _, out, _ = cli("layout", "history")
+    assert out.endswith("All nodes are up. The change finishes by itself.\n")
+    assert "skip-dead" not in out
 
 
 def test_skip_dead_nodes(node: FakeNode, cli: Cli) -> None:
+    node.answers["GetClusterStatus"] = {"layoutVersion": 3, "nodes": [up(ONE), up(TWO)]}
     node.answers["ClusterLayoutSkipDeadNodes"] = {"ackUpdated": [ONE], "syncUpdated": [ONE, TWO]}
     _, out, _ = cli("layout", "skip-dead-nodes", "--version", "3", "--allow-missing-data")
     assert out == text("""
@@ -313,10 +323,13 @@ def test_skip_dead_nodes(node: FakeNode, cli: Cli) -> None:
     assert node.last("ClusterLayoutSkipDeadNodes") == {"version": 3, "allowMissingData": True}
     node.answers["ClusterLayoutSkipDeadNodes"] = {"ackUpdated": [], "syncUpdated": []}
     code, _, err = cli("layout", "skip-dead-nodes", "--version", "3")
-    assert code == 1 and err.startswith("Error: Nothing was done, try passing the")
+    assert code == 1 and err.startswith("Error: Nothing was done") and "--allow" not in err
     assert node.last("ClusterLayoutSkipDeadNodes") == {"version": 3, "allowMissingData": False}
     code, _, err = cli("layout", "skip-dead-nodes", "--version", "3", "--allow-missing-data")
-    assert code == 1 and err.startswith("Error: Sorry, there is nothing I can do for you.")
+    assert code == 1 and err.startswith("Error: Nothing was done") and "All nodes are up" in err
+    node.answers["GetClusterStatus"]["nodes"][1].update(isUp=False, layoutWaitsFor="givingUp")
+    code, out, _ = cli("layout", "skip-dead-nodes", "--version", "3", "--allow-missing-data")
+    assert code == 0 and "as soon as the running nodes have synced theirs: b90a0fe8e46f883c" in out
 
 
 def test_a_named_node(node: FakeNode, cli: Cli) -> None:

@@ -168,6 +168,7 @@ async def history(context: Context, api: Api) -> None:
         rows.append((f"#{version['version']}", version["status"].capitalize(), *counts))
     print_table(rows)
     print()
+    status = await api.call("GetClusterStatus", {"details": True})
     if not found.get("updateTrackers"):
         print(
             "Your cluster is currently in a stable state with a single live layout version.\n"
@@ -175,10 +176,10 @@ async def history(context: Context, api: Api) -> None:
             " tracked,\nso you might want to keep old nodes online until their data directories"
             " become empty."
         )
-        print_drained(await api.call("GetClusterStatus", {"details": True}))
+        print_drained(status)
         return
-    status = await api.call("GetClusterStatus")
     _print_trackers(found, {node["id"] for node in status["nodes"] if node["isUp"]})
+    print(f"\n{_advice(status, found['currentVersion'])}")
 
 
 def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
@@ -192,16 +193,51 @@ def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
         rows.append((short_id(node), f"#{t['ack']}", f"#{t['sync']}", f"#{t['syncAck']}"))
     print_table(rows)
     print(f"\n{_describe_transition(found, up)}")
-    forced = f"garage layout skip-dead-nodes --version {found['currentVersion']}"
-    if found["minAck"] >= found["currentVersion"]:
-        forced += " --allow-missing-data`."
-    else:
-        forced += "`"
-    print(
-        "\nIf some nodes are not catching up to the latest layout version in the update trackers,\n"
-        "it might be because they are offline or unable to complete a sync successfully.\n"
-        f"You may force progress using `{forced}"
+
+
+def _advice(status: dict[str, Any], version: int) -> str:
+    """Return what the operator can do about the nodes that are down and block the layout change."""
+    blocking = [node for node in status["nodes"] if node.get("layoutWaitsFor")]
+    if not blocking:
+        if all(
+            node["isUp"] or not (node.get("role") or node.get("draining"))
+            for node in status["nodes"]
+        ):
+            return "All nodes are up. The change finishes by itself."
+        return "There is no node to skip. Switch on the nodes that are not connected, if you can."
+    reasons = {node["layoutWaitsFor"] for node in blocking}
+    if reasons == {"givingUp"}:
+        return _giving_up(blocking)
+    command = f"garage-lite layout skip-dead-nodes --version {version}"
+    lines = [
+        f"The change waits for nodes that are down: {_ids(blocking)}",
+        "Switch them on again, and it continues by itself.",
+    ]
+    if "ack" in reasons:
+        lines.append(f"If they are gone for good, go on without them: `{command}`")
+    elif "data" in reasons:
+        lines += [
+            "They may have the only copy of some writes. If they are gone for good, give those up:",
+            f"`{command} --allow-missing-data`",
+        ]
+    if with_role := [node for node in blocking if node.get("role")]:
+        lines += [
+            f"These still have a role in version #{version}: {_ids(with_role)}",
+            "The change can't end until they are back, or you remove or replace them in a new"
+            " layout version.",
+        ]
+    return "\n".join(lines)
+
+
+def _giving_up(nodes: list[dict[str, Any]]) -> str:
+    return (
+        "The data that only these nodes have is given up as soon as the running nodes have synced"
+        f" theirs: {_ids(nodes)}\nKeep this node running. The change finishes by itself."
     )
+
+
+def _ids(nodes: list[dict[str, Any]]) -> str:
+    return ", ".join(short_id(node["id"]) for node in nodes)
 
 
 def _describe_transition(found: dict[str, Any], up: set[str]) -> str:
@@ -241,17 +277,15 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
         print(f"Increased the ACK tracker for node {short_id(node)}")
     for node in updated["syncUpdated"]:
         print(f"Increased the SYNC tracker for node {short_id(node)}")
-    if updated["ackUpdated"] or updated["syncUpdated"]:
-        return
-    if not allow:
+    status = await api.call("GetClusterStatus", {"details": True})
+    pending = [node for node in status["nodes"] if node.get("layoutWaitsFor") == "givingUp"]
+    if allow and pending:
+        print(_giving_up(pending))
+    elif not (updated["ackUpdated"] or updated["syncUpdated"]):
         raise CommandFailed(
-            "Nothing was done, try passing the `--allow-missing-data` flag to force progress even"
-            " when not enough nodes can complete a metadata sync."
+            "Nothing was done: this command affects only nodes that are down and were not skipped"
+            f" before.\n{_advice(status, status['layoutVersion'])}"
         )
-    raise CommandFailed(
-        "Sorry, there is nothing I can do for you. Please wait patiently. If you ask for help,"
-        " please send the output of the `garage layout history` command."
-    )
 
 
 def print_staged_changes(layout: dict[str, Any]) -> bool:

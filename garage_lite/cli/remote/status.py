@@ -53,12 +53,10 @@ async def status(context: Context, api: Api) -> None:
         print("\n==== FAILED NODES ====")
         head: Row = ("ID", "Hostname", "Tags", "Zone", "Capacity", "Last seen")
         print_table([head, *(_failed(node, staged) for node in down)])
-        if any(node.get("draining") and not node.get("role") for node in down):
+        if any(node.get("layoutWaitsFor") not in (None, "givingUp") for node in down):
             print(
-                "\nYour cluster is expecting to drain data from nodes that are currently"
-                " unavailable.\nIf these nodes are definitely dead, please review the layout"
-                " history with\n`garage layout history` and use `garage layout skip-dead-nodes`"
-                " to force progress."
+                "\nA layout change waits for nodes that are down. Switch them on again.\n"
+                "If they are gone for good, `garage-lite layout history` shows how to go on."
             )
     for line in _warnings(cluster["nodes"]):
         print_warning(line)

@@ -8,7 +8,7 @@ reason. Removing anything is always a separate action, never a step of another.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple
@@ -83,6 +83,10 @@ class Situation:
     """Whether more than one version of the layout is active."""
     nodes_needed: int = 0
     """The higher of the replication factors of blocks and of metadata, if they differ."""
+    to_skip: Collection[str] = ()
+    """The nodes that are down and have not acknowledged the newest layout version."""
+    to_give_up: Collection[str] = ()
+    """The nodes that are down, and whose data the layout change needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,12 +228,14 @@ def _layout_change(
 def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the remedies for a node that blocks a layout change.
 
-    Skipping a dead node helps only once it has no role in the newest layout.
+    Skipping a dead node ends the change only if the node has no role in the newest layout. Giving
+    up its data is offered only if skipping it was not enough.
     """
-    yield RemedyAction("wait")
+    yield RemedyAction("switch_on")
     removal = tuple(_removal(node, situation))
     yield from removal
-    ways = {"give_up_data": True} if removal else {"skip_dead": False, "give_up_data": True}
-    for name, allow in ways.items():
+    allow = node in situation.to_give_up
+    if not removal and (allow or node in situation.to_skip):
         body = {"version": situation.layout_version, "allowMissingData": allow}
-        yield RemedyAction(name, (AdminCall("ClusterLayoutSkipDeadNodes", body),), is_final=True)
+        call = AdminCall("ClusterLayoutSkipDeadNodes", body)
+        yield RemedyAction("give_up_data" if allow else "skip_dead", (call,), is_final=True)

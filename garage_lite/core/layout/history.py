@@ -27,6 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass, replace
+from enum import Enum
 from typing import Final
 
 from garage_lite.core.codec import decode, encode
@@ -42,6 +43,20 @@ TAG: Final = 1
 RETIRED_MAX: Final = 5
 """Number of retired versions to keep, as in Garage. They serve only to find blocks that have not
 moved yet."""
+
+
+class Obstacle(Enum):
+    """Why a layout change waits for a node that is down. The values appear in the Admin API."""
+
+    ACK = "ack"
+    """It has not acknowledged the newest version. Skipping it loses nothing."""
+    DATA = "data"
+    """Too few of the other replicas of its partitions are left, so it may have the only copy of an
+    acknowledged write."""
+    GIVING_UP = "givingUp"
+    """Its data will be given up when the other replicas have synced. The operator need not act."""
+    ROLE = "role"
+    """It has a role in the newest version, so it must come back or be removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,24 +105,66 @@ class LayoutHistory:
         """
         if len(self.active) == 1:
             return self.current.number
-        safe = self.current.number
-        seen: set[frozenset[NodeId]] = set()
-        for version in self.active[:-1]:
-            if not version.ready:
-                continue
-            names = version.storage_nodes
-            for assignment, needed in _write_quorums(version):
-                for replicas in set(assignment):
-                    nodes = frozenset(names[index] for index in replicas)
-                    if nodes not in seen:
-                        seen.add(nodes)
-                        safe = min(safe, self._pushed(nodes, needed))
-        return max(safe, self.floor)
+        sets = self._replica_sets_before(self.current.number)
+        return min((self._pushed(*one) for one in sets.items()), default=self.current.number)
+
+    def _replica_sets_before(self, number: int) -> dict[frozenset[NodeId], int]:
+        """Return the distinct replica sets of the active versions before `number`, each with the
+        size of its write quorum."""
+        sets: dict[frozenset[NodeId], int] = {}
+        for version in self.active:
+            if version.ready and version.number < number:
+                names = version.storage_nodes
+                for assignment, needed in _write_quorums(version):
+                    for replicas in set(assignment):
+                        sets[frozenset(names[index] for index in replicas)] = needed
+        return sets
 
     def _pushed(self, nodes: Collection[NodeId], needed: int) -> int:
         """Return the newest version to which at least `needed` of `nodes` have synced."""
         reached = sorted(self.trackers.get(Tracker.SYNC, node, self.floor) for node in nodes)
         return reached[len(reached) - needed]
+
+    def unsynced(self, number: int) -> list[NodeId]:
+        """Return the replicas of older versions that have not synced to version `number`."""
+        replicas = {node for nodes in self._replica_sets_before(number) for node in nodes}
+        return sorted(node for node in replicas if self._is_behind(Tracker.SYNC, node, number))
+
+    def _is_behind(self, tracker: Tracker, node: NodeId, number: int) -> bool:
+        return self.trackers.get(tracker, node, self.floor) < number
+
+    def lacks_most_nodes(self, down: Collection[NodeId]) -> bool:
+        """Return whether more than half of the nodes of the newest version are `down`.
+
+        Skipping nodes cannot complete the change then, and it may be the observer that is cut off.
+        """
+        return 2 * sum(node in down for node in self.current.roles) > len(self.current.roles)
+
+    def obstacles(
+        self, down: Collection[NodeId], giving_up: Collection[NodeId] = ()
+    ) -> dict[NodeId, Obstacle]:
+        """Return those of the nodes that are `down` without which the layout change cannot end.
+
+        `giving_up` are the nodes whose data the operator has already agreed to give up.
+        """
+        if len(self.active) == 1 or not down:
+            return {}
+        number, roles = self.current.number, self.current.roles
+        waited = [node for node in self.nodes() if node in down]
+        found = {
+            node: Obstacle.ROLE
+            for node in waited
+            if node in roles and self._is_behind(Tracker.SYNC_ACK, node, number)
+        }
+        if self.lacks_most_nodes(down):
+            return found
+        unsynced = {node for node in waited if self._is_behind(Tracker.SYNC, node, number)}
+        for nodes, needed in self._replica_sets_before(number).items():
+            if len(nodes - unsynced) < needed:
+                found = dict.fromkeys(sorted(nodes & unsynced), Obstacle.DATA) | found
+        found |= dict.fromkeys(sorted(unsynced.intersection(giving_up)), Obstacle.GIVING_UP)
+        silent = (node for node in waited if self._is_behind(Tracker.ACK, node, number))
+        return found | dict.fromkeys(silent, Obstacle.ACK)
 
     # --- operator actions
 
@@ -153,30 +210,41 @@ class LayoutHistory:
         """Return the history with all staged changes discarded."""
         return replace(self, staging=self.staging.emptied(self.current.parameters, now_us))
 
-    def skipping_dead(
-        self, number: int, alive: Collection[NodeId], allow_missing_data: bool
-    ) -> LayoutHistory:
-        """Return the history as if the nodes that are not `alive` had acknowledged version
-        `number`.
-
-        With `allow_missing_data`, all nodes also count as synced to it, which abandons data that
-        only dead nodes store. Raises InvalidArgument.
-        """
+    def check_transition(self, number: int) -> None:
+        """Raise InvalidArgument unless a change to version `number` is in progress."""
         if len(self.active) == 1:
             raise InvalidArgument(
-                "This command cannot be called when there is only one live cluster layout version"
+                "This command cannot be called when there is only one live cluster layout version."
+                " No layout change is in progress, and nothing was changed."
             )
         if not self.floor < number <= self.current.number:
             valid = " ".join(str(version.number) for version in self.active[1:])
             raise InvalidArgument(
                 f"Invalid version, you may use the following version numbers: {valid}"
             )
+
+    def skipping_dead(
+        self, number: int, alive: Collection[NodeId], allow_missing_data: bool
+    ) -> LayoutHistory:
+        """Return the history as if the nodes that are not `alive` had acknowledged version
+        `number`. The trackers of the other nodes never change.
+
+        With `allow_missing_data`, a dead node also counts as synced, which abandons data that only
+        dead nodes store. That happens only once all living replicas of its partitions have synced.
+        Otherwise dead nodes could make up a write quorum, and reads would move to the new version
+        before the rows of the living ones. Raises InvalidArgument.
+        """
+        self.check_transition(number)
+        pushing = {node for node in self.unsynced(number) if node in alive}
+        deferred = {
+            node for nodes in self._replica_sets_before(number) if nodes & pushing for node in nodes
+        }
         trackers = self.trackers
         for node in self.nodes():
-            if allow_missing_data or node not in alive:
+            if node not in alive:
                 trackers = trackers.raised(Tracker.ACK, node, number)
-            if allow_missing_data:
-                trackers = trackers.raised(Tracker.SYNC, node, number)
+                if allow_missing_data and node not in deferred:
+                    trackers = trackers.raised(Tracker.SYNC, node, number)
         return replace(self, trackers=trackers)
 
     # --- node updates

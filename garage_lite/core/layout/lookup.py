@@ -6,7 +6,7 @@ Where order matters, the caller supplies a distance function.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
 from garage_lite.core.ids import NodeId
@@ -22,6 +22,11 @@ class NodeSet(NamedTuple):
     version: int
     nodes: tuple[NodeId, ...]
     needed: int
+
+    def without(self, gone: Collection[NodeId]) -> NodeSet:
+        """Return the set without these nodes. If too few are left for a quorum, all are needed."""
+        left = tuple(node for node in self.nodes if node not in gone)
+        return NodeSet(self.version, left, min(self.needed, len(left)))
 
 
 class _VersionReplicas(NamedTuple):

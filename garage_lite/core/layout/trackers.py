@@ -1,7 +1,7 @@
 """Tracks each node's progress from one layout version to the next.
 
 Each node has three trackers, and each tracker is a layout version number. A node raises only its
-own trackers, and copies merge by maximum.
+own trackers, unless an operator skips a node that is down. Copies merge by maximum.
 
     ack        none of the node's in-flight writes began under an older version
     sync       the node has pushed its rows of older versions to their new replicas

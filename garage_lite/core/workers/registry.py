@@ -29,6 +29,7 @@ from garage_lite.core.workers.runtime.variables import (
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
+from garage_lite.core.workers.table.dead_nodes import DeadNodeWorker
 from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 
@@ -86,6 +87,8 @@ class Workers:
         self.runner.add(TombstoneGcWorker(sync))
         self.runner.add(AbandonedWriteWorker(tables, node, boot, store.clock))
         self.runner.add(PaxosRecoveryWorker(tables, store.clock))
+        self.dead_nodes = DeadNodeWorker(sync, layout, state)
+        self.runner.add(self.dead_nodes)
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

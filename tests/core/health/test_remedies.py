@@ -53,7 +53,7 @@ FOUR = replace(SITUATION, roles=(*ROLES, ROLES[0]._replace(node="d")))
 
 def test_a_fourth_node_may_go_also_while_a_change_waits_for_it() -> None:
     """This happens when a new node joins before the dead one has been removed."""
-    moving = replace(FOUR, change_running=True)
+    moving = replace(FOUR, change_running=True, to_skip=["c"])
     for situation in (FOUR, moving):
         assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].calls
     assert actions(ConditionKind.LAYOUT_STUCK, moving)["remove_node"].calls
@@ -72,15 +72,20 @@ def test_a_gateway_may_always_go() -> None:
     assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].refusal is None
 
 
-def test_data_is_given_up_only_by_an_action_of_its_own() -> None:
-    offered = actions(
-        ConditionKind.LAYOUT_STUCK, replace(SITUATION, roles=ROLES[:2], change_running=True)
-    )
-    bodies = {name: action.calls[0].parameters for name, action in offered.items() if action.calls}
-    assert bodies == {
-        "skip_dead": {"version": 4, "allowMissingData": False},
-        "give_up_data": {"version": 4, "allowMissingData": True},
-    }
+@pytest.mark.parametrize(
+    ("obstacle", "name", "allow"),
+    [("to_skip", "skip_dead", False), ("to_give_up", "give_up_data", True)],
+)
+def test_switching_on_comes_first_and_data_is_given_up_only_if_needed(obstacle, name, allow):
+    stuck = replace(SITUATION, roles=ROLES[:2], change_running=True, **{obstacle: ["c"]})
+    offered = actions(ConditionKind.LAYOUT_STUCK, stuck)
+    assert list(offered) == ["switch_on", name]
+    assert offered[name].calls[0].parameters == {"version": 4, "allowMissingData": allow}
+
+
+def test_a_node_that_keeps_its_role_is_not_offered_to_be_given_up():
+    stuck = replace(SITUATION, change_running=True, to_skip=["c"])
+    assert list(actions(ConditionKind.LAYOUT_STUCK, stuck)) == ["switch_on", "remove_node"]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere, StorageFailed
-from garage_lite.core.layout.history import RETIRED_MAX, LayoutHistory
+from garage_lite.core.layout.history import RETIRED_MAX, LayoutHistory, Obstacle
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.trackers import Tracker, Trackers
 from tests.core.layout.build import GB, history, newest_alone, node, roles, three_zones
@@ -181,7 +181,45 @@ def test_a_dead_node_only_delays_and_can_be_skipped() -> None:
     known = known.skipping_dead(2, alive, allow_missing_data=False)
     assert known.ack_floor() == 2
     assert known.read_version() == 1
-    assert known.skipping_dead(2, alive, allow_missing_data=True).read_version() == 2
+    assert known.skipping_dead(2, alive, allow_missing_data=True) == known
+    assert known.synced(node(1), 2).synced(node(2), 2).read_version() == 2
+
+
+def shrunk_to_one():
+    """Return a history in which node 1 takes over from nodes 1 to 3, and has acknowledged that."""
+    known = three_zones().pruned().with_role(node(2), None, 30).with_role(node(3), None, 30)
+    return known.with_parameters(Parameters(1), 30).applied(2, 40).advanced(node(1), None)
+
+
+@pytest.mark.parametrize("allow", [False, True])
+def test_skipping_changes_nothing_while_all_nodes_are_alive(allow):
+    known = shrunk_to_one()
+    assert known.skipping_dead(2, known.nodes(), allow) == known
+    assert known.obstacles([]) == {}
+
+
+def test_dead_nodes_do_not_form_a_quorum_before_the_living_replica_has_synced():
+    dead = [node(2), node(3)]
+    known = shrunk_to_one()
+    assert known.obstacles(dead) == dict.fromkeys(dead, Obstacle.ACK)
+    known = known.skipping_dead(2, [node(1)], True)
+    assert known.read_version() == 1
+    assert known.obstacles(dead) == dict.fromkeys(dead, Obstacle.DATA)
+    assert known.obstacles(dead, dead) == dict.fromkeys(dead, Obstacle.GIVING_UP)
+    assert known.obstacles([node(3)]) == {}, "two of three replicas are enough"
+    known = known.synced(node(1), 2).skipping_dead(2, [node(1)], True)
+    assert known.read_version() == 2
+    assert known.obstacles(dead) == {}
+
+
+def test_a_dead_node_with_a_role_blocks_the_change_even_after_it_was_skipped():
+    known = grown(three_zones().pruned(), 4).skipping_dead(2, [node(1), node(2), node(4)], False)
+    assert known.obstacles([node(3)]) == {node(3): Obstacle.ROLE}
+
+
+def test_a_node_that_reaches_hardly_anybody_offers_to_skip_nobody():
+    known = grown(three_zones().pruned(), 4)
+    assert set(known.obstacles([node(2), node(3), node(4)]).values()) == {Obstacle.ROLE}
 
 
 def test_skipping_needs_a_transition_and_a_version_of_it() -> None:

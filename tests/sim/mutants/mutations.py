@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Final
@@ -13,10 +14,12 @@ from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.quorum_io import QuorumRows
 from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.disk.replica import Replica
+from garage_lite.core.errors import Unavailable
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
@@ -281,7 +284,41 @@ def _reads_newest(self: LayoutHistory) -> int:
     return self.current.number
 
 
+def _given_up_at_once(original: Any) -> Any:
+    def skipping_dead(self: LayoutHistory, number: int, alive: Any, allow: bool) -> LayoutHistory:
+        """Mark dead nodes as synced without waiting for the living replicas."""
+        history: LayoutHistory = original(self, number, alive, allow)
+        for node in self.nodes():
+            if allow and node not in alive:
+                history = history.synced(node, number)
+        return history
+
+    return skipping_dead
+
+
+def _unless_quorum_is_dead(original: Any) -> Any:
+    async def settle_all_undecided(self: PaxosRegisters) -> None:
+        """Report as synced although proposals are left that cannot be decided."""
+        with contextlib.suppress(Unavailable):
+            await original(self)
+
+    return settle_all_undecided
+
+
 LAYOUTS: Final = (
+    Mutant(
+        "dead nodes are given up before the living have synced",
+        ("a survivor is slow", "one acceptor survives"),
+        around(LayoutHistory, "skipping_dead", _given_up_at_once),
+    ),
+    Mutant(
+        "a survivor's proposal is given up with the dead",
+        ("one acceptor survives",),
+        both(
+            setting(PaxosRegisters, "settle_without", nothing),
+            around(PaxosRegisters, "settle_all_undecided", _unless_quorum_is_dead),
+        ),
+    ),
     Mutant(
         "the ack floor is not checked",
         ("a gateway is behind", *LAYOUT),

@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
-from tests.sim.workloads import aborts, completions, directed
+from tests.sim.workloads import aborts, completions, directed, layout_changes
 from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, prompt, regular
 
 
@@ -50,6 +50,18 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "rows come late": Workload(
         directed.rows_come_late, (linearizable,), (), look, nodes=(3,), spare=3, seeds=2
+    ),
+    "one acceptor survives": Workload(
+        layout_changes.one_acceptor_survives,
+        (linearizable, readable),
+        (),
+        look,
+        (3,),
+        spare=3,
+        seeds=3,
+    ),
+    "a survivor is slow": Workload(
+        layout_changes.a_survivor_is_slow, (linearizable,), (), look, (3,), spare=3, seeds=3
     ),
     "the newest is forgotten": Workload(
         directed.the_newest_is_forgotten, (linearizable,), (), look, nodes=(3,), seeds=3

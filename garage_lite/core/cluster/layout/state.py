@@ -254,8 +254,8 @@ class ClusterLayout:
     ) -> Skipped:
         """Mark the nodes that are not in `alive` as having acknowledged version `number`.
 
-        With `allow_missing_data`, also mark all nodes as synced to it. This abandons data that only
-        dead nodes store. Raises InvalidArgument.
+        With `allow_missing_data`, also mark them as synced to it, as far as
+        `LayoutHistory.skipping_dead` allows that now. Raises InvalidArgument.
         """
         skipped = Skipped((), ())
 

@@ -78,6 +78,8 @@ class Proposer:
         """Acceptors whose promise is needed in addition to a quorum's, because they have an
         undecided proposal that the others may not know. One that does not respond is removed from
         the set."""
+        self.gone: frozenset[NodeId] = frozenset()
+        """Acceptors of older layout versions whose state the operator has given up."""
         self._cluster = cluster
         self._calls = calls
         self._service = service
@@ -87,7 +89,11 @@ class Proposer:
         self._slowest = 0.0
 
     def sets(self) -> Sequence[NodeSet]:
-        return voters(self._lookup, self._register)
+        sets = voters(self._lookup, self._register)
+        if not self.gone:
+            return sets
+        # Proposers stay ordered, because each needs a full quorum of the newest version.
+        return [*(one.without(self.gone) for one in sets[:-1]), *sets[-1:]]
 
     def phase_seconds(self) -> float:
         """Estimate the duration of a phase.

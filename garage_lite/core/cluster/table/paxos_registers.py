@@ -144,12 +144,18 @@ class PaxosRegisters:
             prepared=prepared,
         )
 
-    async def settle(self, register: bytes, acceptors: Iterable[NodeId] = ()) -> None:
+    async def settle(
+        self,
+        register: bytes,
+        acceptors: Iterable[NodeId] = (),
+        gone: frozenset[NodeId] = frozenset(),
+    ) -> None:
         """Resolve any undecided proposal. On return, a quorum stores the chosen rows.
 
         `acceptors` are known to have an undecided proposal. They are consulted in addition to a
-        quorum, which may not know of the proposal and would leave it undecided. Raises
-        QuorumNotReached or Unavailable.
+        quorum, which may not know of the proposal and would leave it undecided. Older layout
+        versions need no vote from the nodes that are `gone`. Raises QuorumNotReached or
+        Unavailable.
         """
         consulted = frozenset(acceptors)
         if self._service.state(register).undecided:
@@ -160,7 +166,23 @@ class PaxosRegisters:
             (),
             await_learn=True,
             acceptors=consulted,
+            gone=gone,
         )
+
+    async def settle_without(self, gone: frozenset[NodeId], node: NodeId, partition: int) -> None:
+        """Resolve registers of a partition that are undecided on `node`, without the nodes that are
+        `gone`.
+
+        A value that only those nodes have accepted is lost. Raises the errors of `settle`, and RPC
+        errors.
+        """
+        for register in await self._undecided_on(node, partition):
+            await self.settle(register, (node,), gone)
+
+    async def _undecided_on(self, node: NodeId, partition: int) -> list[bytes]:
+        sent = [self._layout.lookup.versions[-1], partition]
+        reply = await self._cluster.call(node, LEFT, sent, timeout=DEADLINE_SECONDS)
+        return read_registers(reply.payload)
 
     def undecided_registers(self) -> set[bytes]:
         """Return about `BATCH_REGISTERS` registers that have a durable undecided proposal here."""
@@ -178,9 +200,7 @@ class PaxosRegisters:
         The replica may act as an acceptor again after recovering from enough replicas to intersect
         every quorum. Raises the errors of `settle`, and RPC errors.
         """
-        sent = [self._layout.lookup.versions[-1], partition]
-        reply = await self._cluster.call(node, LEFT, sent, timeout=DEADLINE_SECONDS)
-        for register in read_registers(reply.payload):
+        for register in await self._undecided_on(node, partition):
             if self._needs_all(register):
                 await self._take_over(node, register)
             else:
@@ -266,11 +286,14 @@ class PaxosRegisters:
         *,
         await_learn: bool = False,
         acceptors: frozenset[NodeId] = frozenset(),
+        gone: frozenset[NodeId] = frozenset(),
         prepared: Prepared | None = None,
     ) -> T:
         async with self._locked(register):
             return await retry_on_new_layout(
-                lambda: self._run_once(register, begin, checks, await_learn, acceptors, prepared),
+                lambda: self._run_once(
+                    register, begin, checks, await_learn, acceptors, gone, prepared
+                ),
                 self._pull_layout,
             )
 
@@ -281,6 +304,7 @@ class PaxosRegisters:
         checks: Sequence[Precondition],
         await_learn: bool,
         acceptors: frozenset[NodeId],
+        gone: frozenset[NodeId],
         prepared: Prepared | None,
     ) -> T:
         """Run an operation under one layout. With `await_learn`, a quorum learns the result
@@ -296,7 +320,7 @@ class PaxosRegisters:
                 return Ballot(stamps.pop(), self._cluster.node)
 
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
-            proposer.checks, proposer.extra_acceptors = checks, acceptors
+            proposer.checks, proposer.extra_acceptors, proposer.gone = checks, acceptors, gone
             steps = begin(next_ballot)
             until = asyncio.get_running_loop().time() + DECIDE_SECONDS
             request: PaxosRequest = next(steps)

@@ -5,5 +5,6 @@ tombstone_gc       drops tombstones that are no longer needed
 cascade            deletes the data of deleted versions, parts and uploads
 abandoned_writes   cleans up after crashed writers
 paxos_recovery     finishes undecided Paxos rounds and drops old Paxos state
+dead_nodes         lets a layout change go on without nodes that are down
 repair             finds orphaned rows and inconsistent aliases
 """

@@ -21,6 +21,7 @@ _DETAILS: Final = frozenset(
         "clockSkewMsec",
         "drained",
         "featureLevel",
+        "layoutWaitsFor",
         "relayed",
         "resyncSecsLeft",
         "roundTripMsec",
@@ -121,7 +122,10 @@ def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
     """Return the status of each known node."""
     current = context.layout.history.current
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
-    return {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
+    nodes = {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
+    for node, obstacle in context.background.dead_nodes.obstacles().items():
+        nodes[node]["layoutWaitsFor"] = obstacle.value
+    return nodes
 
 
 def _alarms(context: AdminContext) -> list[str]:

@@ -22,6 +22,7 @@ from garage_lite.core.health.conditions import (
 )
 from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
+from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
@@ -66,7 +67,6 @@ async def observe(context: AdminContext) -> Observations:
         )
         for node in sorted({*history.nodes(), context.facts.node})
     )
-    moving = len(history.active) > 1
     # The median includes this node's own clock: of three clocks, the one that differs from the
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
@@ -87,10 +87,16 @@ async def observe(context: AdminContext) -> Observations:
         is_fetching=any(missing),
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
-        blocking_nodes=tuple(node.hex() for node in history.nodes() if moving and node not in up),
+        blocking_nodes=tuple(sorted(_obstacles(context))),
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
     )
+
+
+def _obstacles(context: AdminContext) -> dict[str, Obstacle]:
+    """Return the nodes that are down and block a layout change until the operator acts."""
+    found = context.background.dead_nodes.obstacles().items()
+    return {node.hex(): why for node, why in found if why is not Obstacle.GIVING_UP}
 
 
 def _clock_ahead(peer: PeerView | None) -> float | None:
@@ -159,6 +165,7 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         for node, role in sorted(current.roles.items())
     )
     spare = sorted(up - set(history.nodes()))
+    obstacles = _obstacles(context)
     return Situation(
         found,
         roles,
@@ -166,6 +173,8 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         current.number,
         len(history.active) > 1,
         max(current.copies, current.data_copies),
+        [node for node, why in obstacles.items() if why is Obstacle.ACK],
+        [node for node, why in obstacles.items() if why is Obstacle.DATA],
     )
 
 

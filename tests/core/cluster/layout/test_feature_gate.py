@@ -168,6 +168,7 @@ async def test_an_older_node_counts_while_it_is_in_an_active_layout_version(
     assert f"have not connected yet: {short(w.b)}." in caplog.text
     await w.apply({w.b: None})
     assert not w.gate.supports(FEATURE), "the node is still draining"
+    await w.layout.synced(3)
     await w.layout.skip_dead(3, [w.a.id], allow_missing_data=True)
     assert w.layout.history.nodes() == (w.a.id,)
     assert w.gate.supports(FEATURE)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 from garage_lite.core.model.rowkeys import Table
-from tests.core.cluster.replicas import node_id
 from tests.core.cluster.sync.test_anti_entropy import reference, version
 from tests.core.cluster.syncing import Syncing
 from tests.sim.harness.loop import run
@@ -59,7 +58,7 @@ def test_a_living_owner_hands_its_rows_over_though_the_layout_was_forced() -> No
             await w.lay_out(1, copies=1)
             await w.rounds(0, seconds=60)
             layout = w.members[0].layout
-            await layout.skip_dead(2, {node_id(0)}, allow_missing_data=True)
+            await layout.skip_dead(2, set(), allow_missing_data=True)
             await w.rounds(0, seconds=60)
             w.heal()
             await asyncio.sleep(60)

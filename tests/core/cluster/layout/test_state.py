@@ -134,8 +134,9 @@ async def test_the_dead_are_spoken_for(disk: TablesOnDisk) -> None:
     said = await layout.skip_dead(2, [HERE, OTHER], allow_missing_data=False)
     assert said == ((THERE,), ())
     assert await layout.skip_dead(2, [HERE, OTHER], allow_missing_data=False) == ((), ())
-    said = await layout.skip_dead(2, [HERE, OTHER], allow_missing_data=True)
-    assert said == ((OTHER,), (HERE, THERE, OTHER))
+    assert await layout.skip_dead(2, [HERE, OTHER], allow_missing_data=True) == ((), ())
+    await layout.synced(2)
+    assert await layout.skip_dead(2, [HERE, OTHER], allow_missing_data=True) == ((), (THERE,))
     assert load(disk, copies=2).history == layout.history
 
 

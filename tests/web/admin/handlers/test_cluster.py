@@ -107,7 +107,8 @@ async def test_the_history_while_a_second_node_joins(lone: Lone) -> None:
     assert history["updateTrackers"][node(2).hex()] == {"ack": 1, "sync": 1, "syncAck": 1}
 
 
-async def test_a_dead_node_is_skipped(lone: Lone) -> None:
+async def test_a_dead_node_is_skipped(lone: Lone, monkeypatch) -> None:
+    monkeypatch.setattr("garage_lite.core.workers.table.dead_nodes.WATCH_SECONDS", 0)
     await assign(lone)
     refused = await lone.refused("ClusterLayoutSkipDeadNodes", {"version": 1})
     assert refused.status == 400 and "only one live cluster layout version" in refused.message
@@ -123,7 +124,10 @@ async def test_a_dead_node_is_skipped(lone: Lone) -> None:
     assert (await lone.do("ClusterLayoutSkipDeadNodes", skip))["ackUpdated"] == []
     skip["allowMissingData"] = True
     updated = await lone.do("ClusterLayoutSkipDeadNodes", skip)
-    assert updated["syncUpdated"] == [HERE.hex(), dead]
+    assert updated["syncUpdated"] == [dead]
+    status = await lone.do("GetClusterStatus", {"details": True})
+    waits = {one["id"]: one.get("layoutWaitsFor") for one in status["nodes"]}
+    assert waits == {HERE.hex(): None, dead: "role"}
 
 
 async def test_zones_that_are_not_there(lone: Lone) -> None:

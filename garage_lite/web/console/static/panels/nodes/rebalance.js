@@ -16,8 +16,21 @@ export function RebalanceProgress({ layout, nodes }) {
   most.current = Math.max(most.current, left);
   const synced = 1 - waiting.length / trackers.length;
   const value = most.current ? (synced + 1 - left / most.current) / 2 : synced;
-  const names = waiting.filter(Boolean).map(nodeName).join(", ");
+  const named = (some) => some.map(nodeName).join(", ");
+  const involved = nodes.filter((node) => node.id in data.updateTrackers);
+  const off = involved.filter((node) => !node.isUp);
+  const stuck = off.filter((node) => node.layoutWaitsFor && node.layoutWaitsFor !== "givingUp");
+  // No node copies anything until all have acknowledged the new layout.
+  const copying = data.minAck < data.currentVersion ? [] : waiting.filter((node) => node?.isUp);
+  const sentences = [
+    off.length > 0 && t("moving.off", { names: named(off) }),
+    stuck.length > 0 && t("moving.stuck", { n: stuck.length, names: named(stuck) }),
+    copying.length > 0 && t("moving.waiting", { names: named(copying) }),
+    !waiting.length && !stuck.length && t("moving.ending"),
+    left > 0 && t("moving.left", { n: left }),
+    seconds > 0 && t("moving.time", { time: inMinutes(seconds) }),
+  ];
   return html`<section class="card stack tight" role="status"><h2>${t("moving.title", { n: data.currentVersion })}</h2>
     <${ProgressBar} value=${value} label=${t("moving.title", { n: data.currentVersion })} />
-    <p class="soft">${names ? t("moving.waiting", { names }) : t("moving.ending")} ${left > 0 && t("moving.left", { n: left })} ${seconds > 0 && t("moving.time", { time: inMinutes(seconds) })}</p></section>`;
+    <p class="soft">${sentences.filter(Boolean).join(" ")}</p></section>`;
 }

@@ -1,0 +1,213 @@
+"""Lets a layout change go on without nodes that are down: `layout skip-dead-nodes`.
+
+A node is down if neither this node nor any connected peer has a link to it. Only the trackers of
+such nodes are raised.
+
+Skipping a node acknowledges the new version on its behalf, which loses nothing. Giving up its data
+also marks it as synced, which moves reads to the new version. That must wait until the running
+replicas have pushed their rows, which can take hours. The request is therefore stored on the node
+that received it, and this worker completes it. It is withdrawn for a node that comes back first.
+
+A replica reports that it has synced only when none of its Paxos proposals is undecided, and it
+cannot decide them while most replicas are down. This worker decides them among the replicas that
+are left. It uses the ordinary Paxos endpoints, so those replicas need not know of the request.
+
+    layout/links: nil -> [node, ...]      the nodes to which the receiver has a link
+    stored request = [1, layout version, [node, ...]]
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import Final, NamedTuple
+
+from garage_lite.core.cluster.layout.state import ClusterLayout, Skipped
+from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.codec import decode, encode, row_decoder
+from garage_lite.core.errors import InvalidArgument, NodeError
+from garage_lite.core.ids import PARTITIONS, NodeId
+from garage_lite.core.layout.history import Obstacle
+from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.wire.send_queue import URGENT
+from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
+
+log = logging.getLogger("garage_lite.core.workers.dead_nodes")
+
+LINKS: Final = "layout/links"
+CALL_SECONDS: Final = 3.0
+WATCH_SECONDS: Final = 10.0
+"""How long a node must stay down before it is skipped, so that a node that has just restarted can
+connect first."""
+POLL_SECONDS: Final = 2.0
+SETTLE_INTERVAL_US: Final = 30_000_000
+_PARTITIONS_AT_ONCE: Final = 16
+_ROW: Final = "nodes to give up"
+TAG: Final = 1
+
+
+class _Request(NamedTuple):
+    """The nodes whose data is to be given up for a layout version."""
+
+    number: int = 0
+    nodes: frozenset[NodeId] = frozenset()
+
+    def encode(self) -> bytes:
+        return encode(TAG, [self.number, sorted(self.nodes)])
+
+    @classmethod
+    @row_decoder
+    def decode(cls, data: bytes) -> _Request:
+        number, nodes = decode(data, TAG)
+        return cls(number, frozenset(nodes))
+
+
+class DeadNodeWorker:
+    """Tracks which nodes are down during a layout change, and skips them on request."""
+
+    name = "Dead node worker"
+
+    def __init__(self, sync: AntiEntropy, layout: ClusterLayout, state: NodeState) -> None:
+        self._layout = layout
+        self._cluster = sync.cluster
+        self._registers = sync.tables.registers
+        self._clock = sync.clock
+        self._state = state
+        stored = state.get(_ROW)
+        self._request = _Request() if stored is None else _Request.decode(stored)
+        self._changing = asyncio.Lock()
+        self._linked_to_peers: set[NodeId] = set()
+        """The nodes to which a peer had a link when the peers were last asked."""
+        self._settle_us = 0
+        self._wake = asyncio.Event()
+        layout.on_change(self._wake.set)
+        sync.cluster.endpoints.serve(LINKS, self._on_links)
+
+    def obstacles(self) -> dict[NodeId, Obstacle]:
+        """Return the nodes that are down and that the layout change waits for, with the reason."""
+        history = self._layout.history
+        requested = self._request.nodes if self._request.number == history.current.number else ()
+        return history.obstacles(self._down(), requested)
+
+    async def skip(self, number: int, *, allow_missing_data: bool) -> Skipped:
+        """Skip the nodes that stay down for WATCH_SECONDS, up to layout version `number`.
+
+        Return the trackers that have been raised so far. Raises InvalidArgument.
+        """
+        self._layout.history.check_transition(number)
+        down = await self._watch()
+        history = self._layout.history
+        if not down or history.floor >= number:
+            return Skipped((), ())
+        if history.lacks_most_nodes(down):
+            raise InvalidArgument(
+                "Nothing was done: this node can't reach most of the nodes of layout version"
+                f" {history.current.number}. Check its network and switch them on again. If they"
+                " are gone for good, remove them with `garage-lite layout remove` first."
+            )
+        alive = set(history.nodes()) - down
+        if not allow_missing_data:
+            return await self._layout.skip_dead(number, alive, allow_missing_data=False)
+        async with self._changing:
+            await self._store(_Request(number, frozenset(down)))
+            self._settle_us = 0
+            self._wake.set()
+            return await self._layout.skip_dead(number, alive, allow_missing_data=True)
+
+    async def work(self) -> StepResult:
+        await self._ask_peers()
+        await self._give_up()
+        request, now_us = self._request, self._clock.monotonic_us()
+        acknowledged = self._layout.lookup.ack_floor >= request.number
+        if request.nodes and acknowledged and now_us >= self._settle_us:
+            for node in self._layout.history.unsynced(request.number):
+                if self._cluster.is_up(node):
+                    await self._settle_proposals_of(node, request.nodes)
+            self._settle_us = now_us + SETTLE_INTERVAL_US
+        return IDLE
+
+    async def wait(self) -> None:
+        changing = len(self._layout.history.active) > 1
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_SECONDS if changing else None):
+                await self._wake.wait()
+        self._wake.clear()
+
+    def progress(self) -> WorkerProgress:
+        lines = [
+            f"gives up the data of node {node.hex()[:16]} when the running nodes have synced"
+            for node in sorted(self._request.nodes)
+        ]
+        return WorkerProgress(freeform=lines)
+
+    # --- which nodes are down
+
+    def _down(self) -> set[NodeId]:
+        return self._unconnected() - self._linked_to_peers
+
+    def _unconnected(self) -> set[NodeId]:
+        return {node for node in self._layout.lookup.nodes if not self._cluster.is_up(node)}
+
+    async def _watch(self) -> set[NodeId]:
+        """Return the nodes that are down now and stay down for WATCH_SECONDS."""
+        loop = asyncio.get_running_loop()
+        until = loop.time() + WATCH_SECONDS
+        down = self._unconnected()
+        while down:
+            await self._ask_peers()
+            down &= self._down()
+            if not down or loop.time() >= until:
+                break
+            await asyncio.sleep(POLL_SECONDS)
+        return down
+
+    async def _ask_peers(self) -> None:
+        """Ask the peers for their links, if a layout change may wait for an unconnected node."""
+        wanted = len(self._layout.history.active) > 1 and self._unconnected()
+        peers = sorted(self._cluster.peers.connected()) if wanted else []
+        found = await gather_or_cancel(self._links_of(peer) for peer in peers)
+        self._linked_to_peers = set().union(*found)
+
+    async def _links_of(self, peer: NodeId) -> set[NodeId]:
+        """Return the peer's links. An older release does not tell them, but it relays for this
+        node, which then has a link of its own."""
+        try:
+            reply = await self._cluster.call(
+                peer, LINKS, None, timeout=CALL_SECONDS, priority=URGENT
+            )
+        except NodeError as error:
+            log.debug("node %s did not report its links: %s", peer.hex()[:16], error)
+            return set()
+        links = reply.payload if isinstance(reply.payload, list) else []
+        return {NodeId(node) for node in links if isinstance(node, bytes)}
+
+    async def _on_links(self, request: RpcRequest) -> list[NodeId]:
+        return sorted(self._cluster.peers.connected())
+
+    # --- giving up data
+
+    async def _give_up(self) -> None:
+        """Carry out as much of the stored request as is safe now."""
+        async with self._changing:
+            number, requested = self._request
+            history = self._layout.history
+            nodes = requested & self._down() if history.unsynced(number) else frozenset()
+            await self._store(_Request(number, nodes))
+            if nodes:
+                alive = set(history.nodes()) - nodes
+                await self._layout.skip_dead(number, alive, allow_missing_data=True)
+
+    async def _settle_proposals_of(self, node: NodeId, gone: frozenset[NodeId]) -> None:
+        for first in range(0, PARTITIONS, _PARTITIONS_AT_ONCE):
+            await gather_or_cancel(
+                self._registers.settle_without(gone, node, partition)
+                for partition in range(first, first + _PARTITIONS_AT_ONCE)
+            )
+
+    async def _store(self, request: _Request) -> None:
+        if request != self._request:
+            await self._state.set(_ROW, request.encode() if request.nodes else None)
+            self._request = request

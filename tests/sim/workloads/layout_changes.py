@@ -1,0 +1,105 @@
+"""Directed scenarios in which nodes die, or uploads fail, during a layout change.
+
+As in tests/sim/workloads/directed.py, each fault is timed to exercise one rule of the protocol.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN
+from garage_lite.core.layout.trackers import Tracker
+from tests.sim.harness.convergence import unsettled_layouts
+from tests.sim.harness.history import Outcome
+from tests.sim.workloads.directed import SYNC, change, holding, small
+from tests.sim.workloads.pairs import NODES
+
+NEW = (3, 4, 5)
+SETTLE_SECONDS = 600
+
+
+@contextlib.contextmanager
+def losing(*holds):
+    """Never deliver the calls that `holds` stop while the context is open."""
+    yield
+    for hold in holds:
+        hold.stops = lambda *_: False
+
+
+async def skip(run, by, *, allow):
+    """Run `layout skip-dead-nodes` for the newest version on node `by`."""
+
+    async def command(node):
+        number = node.layout.history.current.number
+        return await node.background.dead_nodes.skip(number, allow_missing_data=allow)
+
+    operator = run.cluster.nodes[by]
+    await run.cluster.until(lambda: len(operator.running.layout.history.active) > 1)
+    return await operator.run(command)
+
+
+async def settled(run):
+    await run.cluster.until(lambda: not unsettled_layouts(run), SETTLE_SECONDS)
+
+
+async def acknowledged(run):
+    """Wait until every running node knows that all nodes have acknowledged the newest version."""
+
+    def holds():
+        layouts = [node.running.layout for node in run.cluster.up()]
+        return all(one.lookup.ack_floor == one.history.current.number > 1 for one in layouts)
+
+    await run.cluster.until(holds)
+
+
+# --- dead nodes
+
+
+async def one_acceptor_survives(run):
+    """Acknowledge a conditional write that two nodes have accepted and only one has learned.
+
+    That node and the third one die, and the operator moves everything to new nodes.
+    """
+    writer, survivor, third = run.random.sample(NODES, 3)
+    with losing(holding(run, LEARN, [survivor, third]), holding(run, ACCEPT, [third])):
+        created = await run.client("writer", writer).create("key")
+        assert created.outcome is Outcome.OK
+        await asyncio.sleep(0.5)
+        for number in (writer, third):
+            run.cluster.nodes[number].kill(power=False)
+    await change(run, NEW)
+    await skip(run, run.random.choice((survivor, *NEW)), allow=True)
+    await settled(run)
+    run.cluster.nodes[survivor].kill(power=False)
+    for number in NEW:
+        await run.client(f"at {number}", number).get("key")
+    await run.client("second", NEW[0]).create("key")
+
+
+async def a_survivor_is_slow(run):
+    """Give up two of three nodes while the third cannot push its rows yet."""
+    survivor, *dead = run.random.sample(NODES, 3)
+    for key in ("a", "b", "c"):
+        await run.client("old", survivor).put(key, small(run))
+    for number in dead:
+        run.cluster.nodes[number].kill(power=False)
+    late = holding(run, SYNC, range(6))
+    await change(run, NEW)
+    operator = run.random.choice((survivor, *NEW))
+    await skip(run, operator, allow=True)
+    if run.random.random() < 0.5:
+        await run.cluster.nodes[operator].stop()
+        await run.cluster.nodes[operator].start()
+    for key in ("a", "b", "c"):
+        await asyncio.sleep(5)
+        await run.client("early", run.random.choice(NEW)).get(key)
+    for node in run.cluster.up():
+        history = node.running.layout.history
+        if history.trackers.get(Tracker.SYNC, run.cluster.nodes[survivor].id, history.floor) > 1:
+            run.wrong.append(f"node {node.number} counts the survivor as synced")
+    late.let_go()
+    await settled(run)
+    for key in ("a", "b", "c"):
+        if (read := await run.client("new", NEW[0]).get(key)).outcome is not Outcome.OK:
+            run.wrong.append(f"can't be read after the change: {read}")
