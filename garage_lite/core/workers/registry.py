@@ -77,7 +77,7 @@ class Workers:
         self.drain = DrainWatch(store, layout)
         self.runner.add(self.drain)
         self.runner.add(BlockMoveWorker(store, layout, state, self.resync))
-        self.runner.add(RefCheckWorker(store, layout))
+        self.runner.add(RefCheckWorker(store, layout, blocks.sender))
         self._recovering = sync.recovering
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)

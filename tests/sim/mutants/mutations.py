@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
+from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
@@ -34,6 +35,7 @@ from garage_lite.core.table import preconditions
 from garage_lite.core.table.preconditions import PreconditionKind
 from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
+from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
 from tests.sim.mutants.paxos import BALLOTS
@@ -446,7 +448,25 @@ async def _listed_on_a_quorum(tables: Any, bucket: Any, upload: Any, closing: An
     return await cascade._listed_data_ids(tables, bucket, upload)
 
 
+def _referred_at_once(self: BlockSender, ready: asyncio.Event, *arguments: Any) -> Any:
+    return self._send_references(*arguments)
+
+
+async def _note_dropped(*_: object) -> list[Any]:
+    return []
+
+
 BLOCKS: Final = (
+    Mutant(
+        "old replicas get references before the block is stored",
+        ("an upload is refused",),
+        setting(BlockSender, "_send_references_after", _referred_at_once),
+    ),
+    Mutant(
+        "a retired node forgets its unchecked references",
+        ("the first replicas retire",),
+        setting(RefCheckWorker, "_hand_off", _note_dropped),
+    ),
     Mutant(
         "an offer is taken before its blocks",
         ("blocks come late",),

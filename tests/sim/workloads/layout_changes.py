@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN
+from garage_lite.core.cluster.table.service import WRITE
 from garage_lite.core.layout.trackers import Tracker
-from tests.sim.harness.convergence import unsettled_layouts
+from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.workers.block.resync import failed_entries
+from tests.sim.harness.convergence import left_over, raw_rows, unsettled_layouts
 from tests.sim.harness.history import Outcome
-from tests.sim.workloads.directed import SYNC, change, holding, small
+from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
 from tests.sim.workloads.pairs import NODES
 
 NEW = (3, 4, 5)
@@ -103,3 +107,50 @@ async def a_survivor_is_slow(run):
     for key in ("a", "b", "c"):
         if (read := await run.client("new", NEW[0]).get(key)).outcome is not Outcome.OK:
             run.wrong.append(f"can't be read after the change: {read}")
+
+
+# --- refused uploads
+
+
+async def refused_upload(run):
+    """Upload one block through the last node, whose pending row and page reach no replica."""
+    everyone = range(len(run.cluster.nodes))
+    with losing(holding(run, WRITE, everyone, [everyone[-1]])):
+        put = await run.client("writer", everyone[-1]).put("key", of_size(run, 3))
+        assert put.outcome is not Outcome.OK
+
+
+async def an_upload_is_refused(run):
+    """Let the new replicas refuse a block while the old ones still take references."""
+    late = holding(run, SYNC, range(7))
+    await change(run, NEW)
+    await acknowledged(run)
+    for number in NEW:
+        run.cluster.nodes[number].files.fail_if(
+            lambda call, path: errno.ENOSPC if call == "write" and "/data/" in path else 0
+        )
+    await refused_upload(run)
+    for number in NEW:
+        run.cluster.nodes[number].files.fail_if(None)
+    late.let_go()
+    await settled(run)
+    await asyncio.sleep(120)
+    for node in run.cluster.up():
+        for block, _ in await node.run(lambda running: failed_entries(running.background.store)):
+            run.wrong.append(f"node {node.number} reports block {block.hex()} as missing")
+
+
+async def the_first_replicas_retire(run):
+    """Retire the nodes that stored the block of a refused upload, and turn them off when they say
+    so. The new replicas must know that its reference is still to be checked."""
+    await refused_upload(run)
+    await change(run, (4, 5, 6))
+    await settled(run)
+    for node in run.cluster.nodes[:4]:
+        await run.cluster.until(lambda n=node: n.running.background.drain.empty, SETTLE_SECONDS)
+        await node.stop()
+    rows = {}
+    for node in run.cluster.up():
+        for table in (Table.BLOCK_REF, Table.PENDING, Table.REF_CHECK):
+            rows |= raw_rows(node.running, bytes((table,)), bytes((table + 1,)))
+    run.wrong += left_over(rows, run.cluster.nodes[0].clock.now_us() // 1000)

@@ -63,6 +63,12 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a survivor is slow": Workload(
         layout_changes.a_survivor_is_slow, (linearizable,), (), look, (3,), spare=3, seeds=3
     ),
+    "an upload is refused": Workload(
+        layout_changes.an_upload_is_refused, (), (), nodes=(3,), spare=4, seeds=2
+    ),
+    "the first replicas retire": Workload(
+        layout_changes.the_first_replicas_retire, (), (), nodes=(4,), spare=4, seeds=2
+    ),
     "the newest is forgotten": Workload(
         directed.the_newest_is_forgotten, (linearizable,), (), look, nodes=(3,), seeds=3
     ),

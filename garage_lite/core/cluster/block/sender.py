@@ -5,6 +5,10 @@ layout version has it, with its references. Sends to slow nodes continue in the 
 flow_control.py). If a send fails or is abandoned, that node is sent only the references, and it
 fetches the block itself when it can.
 
+During a layout change, the replicas of older versions get only the references, and only after the
+block has reached its quorum. A refused upload therefore leaves no reference to a block that no node
+has.
+
 The layout determines the replicas. This module must not know why a block is being stored.
 """
 
@@ -123,18 +127,19 @@ class BlockSender:
             votes = QuorumRound(lookup.write_sets(partition, data=True), bool)
             owners = lookup.block_writers(partition)
             sends: dict[BlockSend, NodeId] = {}
+            on_owners = asyncio.Event()
             for node in _nodes(votes.sets):
                 sending = BlockSend()
                 sending.task = asyncio.create_task(
                     self._send(sending, lookup, node, block, stored, references, rows)
                     if node in owners
-                    else self._send_references(lookup, node, references)
+                    else self._send_references_after(on_owners, lookup, node, references)
                 )
                 sending.task.add_done_callback(_clear_frames)
                 sends[sending] = node
             try:
                 async with asyncio.timeout(QUORUM_SECONDS):
-                    await _wait_for_quorums(votes, sends)
+                    await _wait_for_quorums(votes, sends, on_owners)
             except BaseException as error:
                 await _cancel_all(sends)
                 if isinstance(error, TimeoutError):
@@ -251,6 +256,12 @@ class BlockSender:
         except TimeoutError as error:
             raise Unavailable("a node stopped taking a block") from error
 
+    async def _send_references_after(
+        self, ready: asyncio.Event, lookup: Lookup, node: NodeId, references: Sequence[ReferenceRow]
+    ) -> Sequence[bool]:
+        await ready.wait()
+        return await self._send_references(lookup, node, references)
+
     async def _send_references(
         self,
         lookup: Lookup,
@@ -359,8 +370,13 @@ def _are_decided(rounds: Iterable[QuorumRound]) -> bool:
     return all(votes.verdict() is not QuorumResult.WAIT for votes in rounds)
 
 
-async def _wait_for_quorums(votes: QuorumRound, sends: Mapping[BlockSend, NodeId]) -> None:
-    """Wait until the quorums are reached. Raise the reason if they cannot be."""
+async def _wait_for_quorums(
+    votes: QuorumRound, sends: Mapping[BlockSend, NodeId], on_owners: asyncio.Event
+) -> None:
+    """Wait until the quorums are reached. Raise the reason if they cannot be.
+
+    `on_owners` is set when the newest layout version has its quorum.
+    """
     by_task = {sending.task: node for sending, node in sends.items()}
     waiting = set(by_task)
     while votes.verdict() is QuorumResult.WAIT:
@@ -371,6 +387,9 @@ async def _wait_for_quorums(votes: QuorumRound, sends: Mapping[BlockSend, NodeId
                 votes.add_response(by_task[task], True)
             else:
                 votes.add_failure(by_task[task], error)
+        owners = votes.sets[-1]
+        if sum(node in votes.responses for node in owners.nodes) >= owners.needed:
+            on_owners.set()
     _check(votes)
 
 

@@ -140,6 +140,14 @@ class ClusterLayout:
         lookup = self.lookup
         return not lookup.ready or lookup.holds(self.node, partition_of(block), data=True)
 
+    @property
+    def stores_nothing(self) -> bool:
+        """Whether there is a layout, and no active version assigns a partition to this node."""
+        lookup = self.lookup
+        return lookup.ready and not (
+            lookup.partitions_of(self.node) or lookup.partitions_of(self.node, data=True)
+        )
+
     @contextlib.contextmanager
     def writing(self) -> Iterator[Lookup]:
         """Hold the ack lock for a whole write, and yield the `Lookup` that the write must use.

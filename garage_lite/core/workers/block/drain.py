@@ -1,7 +1,8 @@
 """Checks whether a node that was removed from the layout still has blocks on its disks.
 
 The node's rows have been handed off once no active layout version includes it. The resync workers
-then hand off its blocks one by one. When no block is left, the node can be shut down.
+then hand off its blocks one by one. When no block is left, and no note of a reference that is still
+to be checked (orphan_refs.py), the node can be shut down.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.workers.block.orphan_refs import has_unchecked_references
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 POLL_SECONDS: Final = 20.0
@@ -35,14 +37,14 @@ class DrainWatch:
         checked yet."""
 
     async def work(self) -> StepResult:
-        if self._owns_something():
+        if not self._layout.stores_nothing:
             self.empty = None
             return IDLE
         if self.empty and self._polls < EMPTY_POLLS:
             self._polls += 1
             return IDLE
         self._polls = 0
-        self.empty = not await self._any_block()
+        self.empty = not (has_unchecked_references(self._store) or await self._any_block())
         return IDLE
 
     async def wait(self) -> None:
@@ -51,12 +53,6 @@ class DrainWatch:
     def progress(self) -> WorkerProgress:
         messages = {True: "nothing is left on this node", False: "blocks are left on this node"}
         return WorkerProgress(freeform=() if self.empty is None else (messages[self.empty],))
-
-    def _owns_something(self) -> bool:
-        lookup, here = self._layout.lookup, self._layout.node
-        if not lookup.ready:
-            return True
-        return bool(lookup.partitions_of(here) or lookup.partitions_of(here, data=True))
 
     async def _any_block(self) -> bool:
         """Return whether any block remains. Raises StorageFailed."""

@@ -18,6 +18,9 @@ longer be in flight, the owner queries the metadata replicas. If no page lists t
 is no pending data whose writer may still be active, the reference is deleted on all nodes. A
 reference whose page is on the same node needs no query, because the page's own cascade reaches it.
 
+A node that the layout has retired may be turned off before then. It checks all its notes at once,
+and passes those that it cannot dismiss on to the blocks' new owners.
+
 A quorum read sees every acknowledged page, so a reference that is still needed is never mistaken
 for an orphan. Without quorum reads (consistency modes `degraded` and `dangerous`), nothing is
 deleted.
@@ -26,16 +29,21 @@ deleted.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.block.sender import BlockSender
+from garage_lite.core.cluster.block.service import ReferenceRow
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.quorum_io import retry_on_new_layout
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState, decode_page
 from garage_lite.core.model.rowkeys import (
     Table,
+    after_prefix,
     block_of,
     bucket_of,
     checked_ref,
@@ -55,14 +63,22 @@ _START: Final = local_row(Table.REF_CHECK, b"")
 _IN_FLIGHT_STATES: Final = (PendingState.WRITING, PendingState.FENCED)
 
 
+def has_unchecked_references(store: BlockStore) -> bool:
+    """Return whether this node has a note of a reference. Raises StorageFailed."""
+    return any(keys for keys, _ in store.tables.durable().scan(_START, after_prefix(_START)))
+
+
 class RefCheckWorker:
     """A worker that checks one batch of references per step."""
 
     name = "Block reference check worker"
 
-    def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
+    def __init__(self, store: BlockStore, layout: ClusterLayout, sender: BlockSender) -> None:
         self._store = store
         self._layout = layout
+        self._sender = sender
+        self._wake = asyncio.Event()
+        layout.on_change(self._wake.set)
         self._pace = Tranquilizer()
         self._checked = 0
         self._orphans = 0
@@ -70,11 +86,13 @@ class RefCheckWorker:
     async def work(self) -> StepResult:
         clock = self._store.clock
         start_us = clock.monotonic_us()
-        due = self._due(clock.now_us())
+        retired = self._layout.stores_nothing
+        now_key = local_row(Table.REF_CHECK, (clock.now_us() + 1).to_bytes(8, "big"))
+        due = self._notes_before(after_prefix(_START) if retired else now_key)
         if not due:
             return IDLE
         done = [(key, b"") for key, _ in due]
-        async for again in map_bounded(self._check, due):
+        async for again in map_bounded(self._hand_off if retired else self._check, due):
             done += again
         await self._store.write(done)
         self._checked += len(due)
@@ -82,15 +100,17 @@ class RefCheckWorker:
         return StepResult(WorkerState.THROTTLED, rest)
 
     async def wait(self) -> None:
-        await asyncio.sleep(POLL_SECONDS)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_SECONDS):
+                await self._wake.wait()
+        self._wake.clear()
 
     def progress(self) -> WorkerProgress:
         lines = (f"{self._checked} checked since the start, {self._orphans} led nowhere",)
         return WorkerProgress(freeform=lines)
 
-    def _due(self, now_us: int) -> list[tuple[bytes, bytes]]:
+    def _notes_before(self, end: bytes) -> list[tuple[bytes, bytes]]:
         found: list[tuple[bytes, bytes]] = []
-        end = local_row(Table.REF_CHECK, (now_us + 1).to_bytes(8, "big"))
         for keys, values in self._store.tables.durable().scan(_START, end):
             found += zip(keys, values, strict=True)
             if len(found) >= BATCH:
@@ -123,6 +143,18 @@ class RefCheckWorker:
         dead = BlockRef(bucket, deleted=True).encode()
         await tables.write([Update(reference, dead)], deletes_only=True)
         self._orphans += 1
+        return []
+
+    async def _hand_off(self, key: bytes, page_key: bytes) -> list[tuple[bytes, bytes]]:
+        """Have the block's owners note a reference, unless it is listed by its page or deleted."""
+        tables, reference = self._store.tables, checked_ref(key)
+        if not _lists_block(await tables.get(page_key), block_of(reference)):
+            row = await tables.get(reference)
+            if row is not None and not BlockRef.decode(row).deleted:
+                noted = [ReferenceRow(reference, row, page_key)]
+                await retry_on_new_layout(
+                    lambda: self._sender.add_references(noted), tables.pull_layout
+                )
         return []
 
     def _quorums_intersect(self, bucket: BucketId) -> bool:
