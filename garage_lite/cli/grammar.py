@@ -536,6 +536,18 @@ _REPAIRS: Final = (
         Option(("--data-dir",), "The same; may be repeated", "DIR", True, kind="file"),
         run="local.doctor:doctor",
     ),
+    command(
+        "export",
+        "Write a bucket as ordinary files",
+        Positional("BUCKET", "Bucket name or id", kind="bucket"),
+        Positional("DIR", "A new or empty directory, or that of an earlier export", kind="file"),
+        flag("--all-versions", "Also export versions that are not current"),
+        Option(("--sse-c-key-file",), "An SSE-C key; may be repeated", "FILE", True, kind="file"),
+        flag("--offline", "Read the disks of the stopped node, and never call a node"),
+        value_option("--metadata-dir", "DIR", "Read this metadata directory offline", kind="file"),
+        Option(("--data-dir",), "Its data directory; may be repeated", "DIR", True, kind="file"),
+        run="export.command:export",
+    ),
 )
 
 _LAYOUT: Final = (

@@ -29,6 +29,7 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.system import anonymous_bytes
 from garage_lite.systemd import SystemdNotifier
+from garage_lite.web.admin.export import export_operations
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.health import network
 from garage_lite.web.admin.health.monitor import HealthMonitor
@@ -71,7 +72,7 @@ async def open_listeners(
     admin = admin_context(node, mesh)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
-        operations = operations_handler(bound_operations(admin))
+        operations = operations_handler(bound_operations(admin) | export_operations(admin))
         node.cluster.endpoints.serve(JSON_API, operations)
         node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))

@@ -134,6 +134,8 @@ class SSTableCheck:
         self.gaps: list[LostRange] = []
         """Key ranges in which rows may be missing."""
         self.rows_found = 0
+        self.block_offset = 0
+        """The offset of the block that `rows` yielded last."""
         self.first: bytes | None = None
         self.last: bytes | None = None
         self.footer = self._read_footer(number)
@@ -188,7 +190,7 @@ class SSTableCheck:
                 continue
             batch = self._check_data_block(found, lost)
             if batch is not None:
-                lost = False
+                lost, self.block_offset = False, found.offset
                 yield batch
         self._finish(lost)
 

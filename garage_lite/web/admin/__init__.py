@@ -3,6 +3,7 @@ page and the manual.
 
     service        HTTP server and request routing
     operations     table of all Admin API operations
+    export         the RPC operations behind `garage-lite export`
     fan_out        runs an operation on several nodes
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document

@@ -5,4 +5,5 @@ blocking_io    the blocking file operations behind `files`
 directories    opening the data directories, and batched directory syncs
 locks          per-block locks, and leases for long reads
 doctor         offline check of the data directories
+read_only      reading the blocks of a stopped node
 """

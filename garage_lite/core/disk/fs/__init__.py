@@ -3,7 +3,7 @@ node's storage formats.
 
     files          the production implementation of the `Files` port
     atomic         atomic replacement of small files, durable creation of directories
-    lock           exclusive lock on a metadata directory
+    lock           locks on a metadata directory and an export folder
     bad_sectors    reading files that have unreadable pages
     mounts         mounted file systems and their disks
     interfaces     the machine's IP addresses and default gateway

@@ -36,3 +36,17 @@ def locked(directory: str, *, to_write: bool = True) -> Iterator[None]:
                 " metadata_dir of its own"
             ) from None
         yield
+
+
+def try_lock(descriptor: int, *, shared: bool) -> bool:
+    """Lock an open file or directory until it is closed. Return False if another process has a
+    conflicting lock. A file system that has no such locks counts as unlocked."""
+    try:
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    except OSError as error:
+        # NFS answers EBADF for an exclusive lock on a directory.
+        if error.errno not in (errno.ENOLCK, errno.EOPNOTSUPP, errno.EBADF):
+            raise
+    return True

@@ -12,5 +12,6 @@
     snapshot         creating, pruning and restoring snapshots
     stats            commit latency and estimated row counts
     doctor           offline check of a metadata directory
+    salvage          random access to the readable rows of a damaged directory
     repair           offline repair of a damaged metadata directory
 """

@@ -1,0 +1,222 @@
+"""The `export` command. The exit code is 0 only if everything was exported."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import hashlib
+import os
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+from garage_lite.cli import INTERRUPTED
+from garage_lite.cli.export.exporter import Exporter, Totals, in_thread, is_renamed
+from garage_lite.cli.export.folder import MANIFEST, open_folder
+from garage_lite.cli.export.manifest import Record, bucket_record
+from garage_lite.cli.export.offline import OfflineSource
+from garage_lite.cli.export.online import OnlineSource
+from garage_lite.cli.export.paths import STATE_DIRECTORY
+from garage_lite.cli.export.source import Source
+from garage_lite.cli.shell.connect import open_client
+from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.terminal import print_error
+from garage_lite.core.disk.block.read_only import ReadOnlyBlocks
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import try_lock
+from garage_lite.core.disk.lsm.salvage import ReadableRows
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
+from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.system import SystemClock
+from garage_lite.units import format_size
+
+_RENAMED_SHOWN_MAX: Final = 100
+_PROGRESS_SECONDS: Final = 0.25
+_RESUME: Final = "The export is incomplete. Run the same command again to continue."
+
+
+def export(context: Context) -> int:
+    """Export a bucket and return the exit code."""
+    if not context.values["bucket"] or not context.values["dir"]:
+        raise CommandFailed("BUCKET and DIR must not be empty")
+    keys = {key.md5: key for key in map(_customer_key, context.values["sse_c_key_file"] or ())}
+    output = _Output()
+    try:
+        totals = asyncio.run(_export(context, keys, output))
+    except KeyboardInterrupt:
+        output.clear()
+        print_error(f"interrupted. {_RESUME}")
+        return INTERRUPTED
+    finally:
+        output.clear()
+    _print_totals(totals, context.values["dir"], output)
+    if not totals.complete:
+        raise CommandFailed("the export is incomplete. The lines above and the manifest say why.")
+    return 0
+
+
+class _Output:
+    """Prints lines above the progress line."""
+
+    def __init__(self) -> None:
+        self.progress = ProgressLine()
+        self.clear = self.progress.clear
+        self._renamed = 0
+
+    def line(self, text: str) -> None:
+        """Print one line. Characters that the terminal would act on or cannot show are escaped."""
+        shown = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+        encoding = sys.stdout.encoding or "utf-8"
+        self.clear()
+        print(shown.encode(encoding, "backslashreplace").decode(encoding), flush=True)
+
+    def record(self, record: Record) -> None:
+        status = record.get("status")
+        if record["type"] == "damage":
+            self.line(f"Damage: {record['reason']}")
+        elif status == "failed":
+            version = "" if record["current"] else f" (version {record['versionId']})"
+            self.line(f"Not exported: {record['key']}{version}: {record['reason']}")
+        elif status == "exported" and is_renamed(record):
+            self._renamed += 1
+            if self._renamed <= _RENAMED_SHOWN_MAX:
+                self.line(f"Renamed: {record['key']} -> {record['path']}")
+
+
+async def _export(context: Context, keys: dict[str, CustomerKey], output: _Output) -> Totals:
+    path, all_versions = context.values["dir"], context.values["all_versions"]
+    async with contextlib.AsyncExitStack() as stack:
+        source = await _open_source(context, stack, output)
+        for warning in source.bucket.warnings:
+            output.line(f"WARNING: {warning}")
+        kind = "node" if isinstance(source, OnlineSource) else "disks"
+        header = bucket_record(source.bucket, kind, all_versions, SystemClock().now_us() // 1000)
+        try:
+            folder = await in_thread(stack.enter_context, open_folder(path, source.bucket.id))
+        except OSError as error:
+            raise CommandFailed(f"cannot write to {path}: {error.strerror}") from error
+        exporter = Exporter(
+            source, folder, output.record, all_versions=all_versions, customer_keys=keys
+        )
+        expected = None if all_versions else source.bucket.objects
+        stack.callback(asyncio.create_task(_show_progress(exporter, expected, output)).cancel)
+        try:
+            await exporter.run(header)
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise CommandFailed(f"cannot write to {path}: {error.strerror}\n{_RESUME}") from error
+        except GarageLiteError as error:
+            raise CommandFailed(f"{error.message}\n{_RESUME}") from error
+        return exporter.totals
+
+
+async def _show_progress(exporter: Exporter, expected: int | None, output: _Output) -> None:
+    while True:
+        done = exporter.totals.exported + exporter.totals.failed
+        total = f" of {expected}" if expected is not None and expected >= done else ""
+        read = format_size(exporter.bytes_read)
+        output.progress.show(f"Exporting: {done}{total} objects, {read} read")
+        await asyncio.sleep(_PROGRESS_SECONDS)
+
+
+async def _open_source(
+    context: Context, stack: contextlib.AsyncExitStack, output: _Output
+) -> Source:
+    """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
+    values, name = context.values, context.values["bucket"]
+    use_disks = values["offline"] or values["metadata_dir"] is not None or bool(values["data_dir"])
+    if use_disks and values["rpc_host"] is not None:
+        raise CommandFailed("--rpc-host cannot be combined with options that read the disks")
+    is_remote = context.flags.rpc_host is not None and not use_disks
+    metadata_dir, data_dirs = ("", []) if is_remote else _node_directories(context)
+    if not is_remote:
+        await in_thread(_check_outside, values["dir"], [metadata_dir, *data_dirs])
+    if_running = "Stop it first, or omit the options that read the disks."
+    if not use_disks:
+        try:
+            client, node = await stack.enter_async_context(open_client(context))
+        except (CommandFailed, GarageLiteError) as error:
+            if is_remote:
+                raise
+            if_running = f"It cannot be reached: {error}"
+        else:
+            source = await OnlineSource.open(client, name)
+            output.line(f"Exporting {name} through the running node {node[:16]}.")
+            return source
+    if not await in_thread(_lock_metadata, metadata_dir, stack):
+        raise CommandFailed(f"a node is running on {metadata_dir}. {if_running}")
+    output.line(f"Exporting {name} from the disks of the stopped node in {metadata_dir}.")
+    output.progress.show("Reading the metadata")
+    files = LocalFiles()
+    rows = await in_thread(ReadableRows, files, f"{metadata_dir}/metalog", SUFFIX_BYTES)
+    stack.callback(rows.close)
+    return await in_thread(OfflineSource, rows, ReadOnlyBlocks(files, data_dirs), name)
+
+
+def _node_directories(context: Context) -> tuple[str, list[str]]:
+    metadata_dir, data_dirs = context.values["metadata_dir"], context.values["data_dir"]
+    if metadata_dir is not None and data_dirs:
+        return metadata_dir, list(data_dirs)
+    if metadata_dir is not None or data_dirs:
+        raise CommandFailed("--metadata-dir and --data-dir must be given together")
+    return context.config.metadata_dir, [each.path for each in context.config.data_dir]
+
+
+def _check_outside(path: str, directories: Sequence[str]) -> None:
+    for directory in directories:
+        real = os.path.realpath(directory)
+        if os.path.commonpath([real, os.path.realpath(path)]) == real:
+            raise CommandFailed(f"{path} is inside the node's directory {directory}. Name another.")
+
+
+def _lock_metadata(directory: str, stack: contextlib.AsyncExitStack) -> bool:
+    """Keep a node from starting, without writing anything. Return False if one is running."""
+    try:
+        descriptor = os.open(f"{directory}/lock", os.O_RDONLY)
+    except FileNotFoundError:
+        return True
+    except OSError as error:
+        raise CommandFailed(f"cannot read {directory}: {error.strerror}") from error
+    stack.callback(os.close, descriptor)
+    return try_lock(descriptor, shared=True)
+
+
+def _customer_key(path: str) -> CustomerKey:
+    """Read an SSE-C key from a file that holds its 32 bytes, raw or as base64 or hex."""
+    try:
+        with open(path, "rb") as file:
+            key = file.read(1024)
+    except OSError as error:
+        raise CommandFailed(f"cannot read {path}: {error.strerror}") from error
+    if len(key) != KEY_BYTES:
+        key = key.strip()
+    with contextlib.suppress(ValueError):  # The length check below reports it.
+        if len(key) == 2 * KEY_BYTES:
+            key = bytes.fromhex(key.decode())
+        elif len(key) != KEY_BYTES:
+            key = base64.b64decode(key, validate=True)
+    if len(key) != KEY_BYTES:
+        raise CommandFailed(f"{path} does not hold an SSE-C key: 32 bytes, raw, base64 or hex")
+    digest = hashlib.md5(key, usedforsecurity=False).digest()
+    return CustomerKey(key, base64.b64encode(digest).decode())
+
+
+def _print_totals(totals: Totals, path: str, output: _Output) -> None:
+    objects = "object" if totals.exported == 1 else "objects"
+    output.line(f"Exported {totals.exported} {objects} ({format_size(totals.bytes)}) to {path}.")
+    for count, text in (
+        (totals.unchanged, "Already written by an earlier run"),
+        (totals.renamed, "Written under a name other than the key (see the manifest)"),
+        (totals.omitted, "Older versions left out (--all-versions exports them)"),
+        (totals.deleted, "Deleted from the bucket during the export"),
+        (totals.kept, "Files of an earlier run that are not part of this export and were kept"),
+        (totals.uncertain, "Exported, but damage may hide a newer version or a deletion"),
+        (totals.failed, "Not exported"),
+    ):
+        if count:
+            output.line(f"{text}: {count}")
+    output.line(f"Manifest: {os.path.join(path, STATE_DIRECTORY, MANIFEST)}")

@@ -1,0 +1,136 @@
+"""The records of an export's manifest, one JSON object a line. The manual documents the fields.
+
+Records of objects are in the order of `position`, so that a later run can compare them with the
+bucket's listing without holding either in memory.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from typing import Any, Final
+
+from garage_lite.cli.export.paths import key_text
+from garage_lite.cli.export.source import BucketFacts, Entry
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
+from garage_lite.core.model.objects import ChecksumType, ObjectVersion
+from garage_lite.core.model.tags import from_attributes, from_document
+from garage_lite.web.admin.handlers.bucket_config import cors_json, lifecycle_json, website_json
+from garage_lite.web.admin.protocol.fields import format_date
+
+FORMAT: Final = 1
+_USER_METADATA: Final = "x-amz-meta-"
+_UNSAFE: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+"""Characters that JSON allows in a string, but that control a terminal or end a line."""
+_INVERT: Final = bytes(range(255, -1, -1))
+
+Record = dict[str, Any]
+Position = tuple[bytes, bytes]
+
+
+def encode(record: Record) -> bytes:
+    text = json.dumps(record, ensure_ascii=False)
+    return _UNSAFE.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode() + b"\n"
+
+
+def decode(line: bytes) -> Record | None:
+    """Parse one line. Return None if it is incomplete or not a valid record."""
+    try:
+        record: Record = json.loads(line)
+        if record["type"] == "object":
+            position(record)
+            fields = (record["path"] or "", record["size"], record["modifiedMs"], record["status"])
+            if [type(value) for value in fields] != [str, int, int, str]:
+                return None
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return None
+    return record if line.endswith(b"\n") else None
+
+
+def position(record: Record) -> Position:
+    """Return the sort key of an object record: by key, the current version, then newest first."""
+    timestamp = bytes.fromhex(record["timestamp"])
+    order = b"" if record["current"] else timestamp.translate(_INVERT)
+    return record["key"].encode(errors="surrogateescape"), order
+
+
+def object_record(entry: Entry) -> Record:
+    """Describe a version. The caller sets `status` and `path`."""
+    version = entry.version
+    record: Record = {
+        "type": "object",
+        "key": key_text(entry.key),
+        "path": None,
+        "status": "deleteMarker",
+        "current": entry.current,
+        "versionId": version.version_id,
+        "timestamp": version.timestamp.text,
+        "size": version.size,
+        "modified": format_date(version.mtime_ms),
+        "modifiedMs": version.mtime_ms,
+    }
+    if not version.has_data:
+        return record
+    headers: dict[str, str] = {}
+    metadata: dict[str, str] = {}
+    for name, value in version.meta.headers:
+        group = metadata if name.startswith(_USER_METADATA) else headers
+        short = name.removeprefix(_USER_METADATA)
+        group[short] = f"{group[short]},{value}" if short in group else value
+    encryption = version.meta.encryption
+    return record | {
+        "etag": version.etag_text,
+        "headers": headers,
+        "metadata": metadata,
+        "tags": dict(from_attributes(version.attributes)),
+        "checksum": _checksum(version),
+        "sseCustomerKeyMd5": encryption.key_md5 if encryption else None,
+    }
+
+
+def _checksum(version: ObjectVersion) -> Record | None:
+    checksum = version.meta.checksum
+    if checksum is None:
+        return None
+    value = base64.b64encode(checksum.value).decode()
+    if checksum.type is ChecksumType.COMPOSITE:
+        value += f"-{version.parts}"
+    return {"algorithm": checksum.algorithm, "type": checksum.type.name, "value": value}
+
+
+def bucket_record(bucket: BucketFacts, source: str, all_versions: bool, now_ms: int) -> Record:
+    """Return the manifest's first record."""
+    return {
+        "type": "bucket",
+        "format": FORMAT,
+        "id": bucket.id.hex(),
+        "started": format_date(now_ms),
+        "source": source,
+        "allVersions": all_versions,
+        "warnings": bucket.warnings,
+        "settings": None if bucket.settings is None else _settings(bucket.settings),
+    }
+
+
+def _settings(bucket: Bucket) -> Record:
+    website, cors, lifecycle = bucket.website.value, bucket.cors.value, bucket.lifecycle.value
+    max_size, max_objects = bucket.quotas.value or (None, None)
+    rights = (Permission.READ, Permission.WRITE, Permission.OWNER)
+    return {
+        "created": format_date(bucket.created_ms),
+        "globalAliases": [name for name, _ in bucket.aliases.items()],
+        "localAliases": [name for name, _ in bucket.local_aliases.items()],
+        "permissions": {
+            key_id: [str(right.name).lower() for right in rights if right & granted]
+            for key_id, granted in bucket.keys.items()
+        },
+        "versioning": Versioning(bucket.versioning.value).name.lower(),
+        "quotas": {"maxSize": max_size, "maxObjects": max_objects},
+        "websiteConfig": None if website is None else website_json(website),
+        "corsRules": None if cors is None else cors_json(cors),
+        "lifecycleRules": None if lifecycle is None else lifecycle_json(lifecycle),
+        "tags": dict(from_document(bucket.tags.value)),
+        "policy": None if bucket.policy.value is None else bucket.policy.value["text"],
+        "acl": bucket.acl.value,
+    }

@@ -1,0 +1,160 @@
+"""Random access to the readable rows of a stopped store, with a description of what is lost.
+
+Nothing is written. A damaged SSTable may have lost its index, so the positions of its intact blocks
+are collected once and kept in memory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.lsm.doctor import examine
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, parse_file_number
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.findings import Findings, Severity
+from garage_lite.core.limits import LOG_FILE_BYTES
+from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, block_at
+from garage_lite.core.lsm.manifest import SSTableEntry
+from garage_lite.core.lsm.memtable import Batch
+from garage_lite.core.lsm.merge import live_rows, without_ranges
+from garage_lite.core.lsm.wal import PAGE_BYTES
+from garage_lite.core.ports import Files
+
+_UNKNOWN_STORE_ID: Final = bytes(16)
+
+
+class Gap(NamedTuple):
+    """Rows from `first` to `last`, both inclusive, may be missing from the SSTable at `path`."""
+
+    path: str
+    first: bytes
+    last: bytes
+
+
+class _DamagedSSTable:
+    def __init__(
+        self, files: Files, directory: str, number: int, suffix_bytes: Mapping[int, int]
+    ) -> None:
+        try:
+            content, _ = read_skipping_bad_pages(
+                files, numbered_path(directory, SSTABLE_PREFIX, number)
+            )
+        except OSError:
+            content = b""  # `examine` has reported all its rows as lost.
+        self._view = memoryview(content)
+        self._last_keys: list[bytes] = []
+        self._offsets = array("Q")
+        check = SSTableCheck(content, number, suffix_bytes)
+        for keys, _ in check.rows():
+            self._last_keys.append(keys[-1])
+            self._offsets.append(check.block_offset)
+        self.last_key = check.last
+
+    def rows(self, start: bytes, end: bytes) -> Iterator[Batch]:
+        for index in range(bisect_left(self._last_keys, start), len(self._offsets)):
+            block = block_at(self._view, self._offsets[index])
+            assert block is not None
+            low, high = bisect_left(block.keys, start), bisect_left(block.keys, end)
+            if low < high:
+                yield block.keys[low:high], list(block.values[low:high])
+            if high < len(block.keys):
+                return
+
+
+class ReadableRows:
+    """The rows of a metadata directory. Methods block and are not thread-safe.
+
+    Where the newest value of a row is lost, an older value may be returned. `gaps` and `losses` say
+    where that can happen.
+    """
+
+    def __init__(self, files: Files, directory: str, suffix_bytes: Mapping[int, int]) -> None:
+        """Check every file. Raises DataDirError and StorageFailed like `examine`."""
+        if not files.exists(directory):
+            raise DataDirError(f"there is no metadata in {directory}")
+        findings = Findings()
+        found = examine(files, directory, suffix_bytes, _UNKNOWN_STORE_ID, findings)
+        self._found = found
+        self.losses = [*found.manifest.damage, *found.damage, *found.possible_losses]
+        """Descriptions of the losses that may affect any row."""
+        self.notes = [
+            f"{each.where} ends with an unfinished or damaged record"
+            for each in findings.reported
+            if each.check == "log" and each.severity is Severity.NOTE
+        ]
+        """Descriptions of what may be harmless, but may also mean that the last writes are lost."""
+        names = files.names(directory)
+        self._check_log_sizes(names)
+        # A rebuilt manifest lacks the SSTables whose footer is unreadable.
+        numbers = {parse_file_number(name, SSTABLE_PREFIX) for name in names}
+        listed = {entry.number for entry in found.manifest.sstables}
+        unlisted = [n for n in numbers - listed if n is not None] if found.possible_losses else []
+        self._unlisted = sorted(unlisted, reverse=True)
+        self._damaged = {
+            number: _DamagedSSTable(files, directory, number, suffix_bytes)
+            for number in (*found.gaps, *unlisted)
+        }
+
+    def _check_log_sizes(self, names: list[str]) -> None:
+        """A WAL file has its full size from the start. Only a snapshot's copy is shorter, and that
+        ends with a whole page."""
+        files, directory = self._found.files, self._found.directory
+        logs = [f"{directory}/{n}" for n in names if parse_file_number(n, LOG_PREFIX) is not None]
+        if not logs:
+            self.notes.append(f"{directory} has no log file")
+        for log in logs:
+            with contextlib.suppress(OSError):  # `examine` has reported a file that it cannot open.
+                size = files.file_size(log)
+                if size % PAGE_BYTES:
+                    self.losses.append(f"{log} is truncated")
+                elif size < LOG_FILE_BYTES:
+                    self.notes.append(f"{log} is truncated or comes from a snapshot")
+
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        """Iterate over the rows with start <= key < end, ascending, in batches."""
+        sources = [self._found.memtable.blocks(start, end)]
+        for entry in self._found.manifest.sstables:
+            if entry.number in self._damaged:
+                batches = self._damaged[entry.number].rows(max(start, entry.low), end)
+                sources.append(without_ranges(batches, entry.drops))
+            elif entry.last >= start and entry.first < end:
+                sources.append(self._found.rows_of(entry, start, end))
+        sources += [self._damaged[number].rows(start, end) for number in self._unlisted]
+        return live_rows(sources)
+
+    def get(self, key: bytes) -> bytes | None:
+        if not self._damaged:
+            return self._found.get(key)
+        return next((values[0] for _, values in self.scan(key, key + b"\0") if values), None)
+
+    def gaps(self, start: bytes, end: bytes) -> list[Gap]:
+        """Return the damaged key ranges that overlap start <= key < end."""
+        gaps = [
+            Gap(
+                numbered_path(self._found.directory, SSTABLE_PREFIX, entry.number),
+                max(lost.after or entry.first, entry.low),
+                lost.before or entry.last,
+            )
+            for entry in self._found.manifest.sstables
+            for lost in self._lost_ranges(entry)
+        ]
+        return [gap for gap in gaps if max(gap.first, start) <= gap.last and gap.first < end]
+
+    def _lost_ranges(self, entry: SSTableEntry) -> list[LostRange]:
+        if entry.number not in self._found.lost:
+            return self._found.gaps.get(entry.number, [])
+        ranges = self._found.gaps[entry.number]
+        last = self._damaged[entry.number].last_key
+        if last != entry.last and all(each.before is not None for each in ranges):
+            # The file ends between two blocks, so none of its bytes are invalid.
+            return [*ranges, LostRange(last, None)]
+        return ranges or [LostRange(None, None)]
+
+    def close(self) -> None:
+        self._found.close()
