@@ -11,6 +11,7 @@ This module defines only the version and the feature list.
     core/          storage engine, replication and the object store, without HTTP
     web/           the S3, K2V, website and Admin APIs, and the console
     config/        garage.toml, the environment and secrets
+    backup/        backup and restore of a single node
     server/        a configured node as a process
     appliance/     a node that is set up in the browser
     privileged/    the appliance's root service for disks, clock, Wi-Fi and upgrades

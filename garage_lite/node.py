@@ -19,11 +19,12 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.gossip import LayoutGossip
+from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.cluster.table.node_state import NodeState, state_row
 from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.quorum_io import PullLayout, QuorumRows
@@ -33,13 +34,17 @@ from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.single_node import SingleNodeTables
 from garage_lite.core.cluster.table.version_cache import VersionCache
 from garage_lite.core.cluster.timestamps import Timestamps
+from garage_lite.core.disk.block.directories import reclaim_directories
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
+from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters
+from garage_lite.core.layout.takeover import is_alone, taken_over
 from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -57,6 +62,7 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
+from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
@@ -67,6 +73,10 @@ from garage_lite.system import minute_of_day, offset_ms
 log = logging.getLogger(__name__)
 
 HASHING_THREADS: Final = 4
+METALOG: Final = "metalog"
+"""The directory of the metadata store, in `metadata_dir`."""
+RESTORE_MARKER: Final = "restore-in-progress"
+"""A file in `metadata_dir` that exists from the first to the last write of a restore."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,16 +140,16 @@ async def running_node(
         replica = Replica(metadata)
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
+        state = NodeState(replica, clock)
+        await _claim_metadata(replica, state, key, config.metadata_dir, clock)
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
-        state = NodeState(replica, clock)
-        await _claim_metadata(state, key, config.metadata_dir)
         features = FeatureGate(layout, peers, state)
         stop.push_async_callback(features.close)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
-        block_files = await _open_blocks(config, platform, state, key)
+        block_files = await _open_blocks(config, platform, state, layout)
         stop.push_async_callback(block_files.close)
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         gossip = LayoutGossip(layout, cluster)
@@ -364,33 +374,69 @@ async def _open_metadata(config: Config, platform: Platform, log_file_bytes: int
         pause=platform.pause,
         snapshots_directory=config.metadata_snapshots_dir,
     )
-    directory = f"{config.metadata_dir}/metalog"
+    refuse_unfinished_restore(platform.files, config.metadata_dir)
+    directory = f"{config.metadata_dir}/{METALOG}"
     return await MetadataStore.open(
         platform.files, directory, platform.clock, platform.entropy, options
     )
 
 
 async def _open_blocks(
-    config: Config, platform: Platform, state: NodeState, key: NodeKey
+    config: Config, platform: Platform, state: NodeState, layout: ClusterLayout
 ) -> BlockFiles:
+    node = layout.node.hex()
+    if is_alone(layout.history, layout.node):
+        for path in reclaim_directories(platform.files, config.data_dir, state, node):
+            log.warning("Taking over %s, which this node last used with other metadata.", path)
     options = BlockOptions(
         fsync=config.data_fsync,
         level=config.compression_level,
-        node=key.node.hex(),
+        node=node,
         reads_max=config.block_max_concurrent_reads,
     )
     return await BlockFiles.open(platform.files, config.data_dir, state, platform.entropy, options)
 
 
-async def _claim_metadata(state: NodeState, key: NodeKey, directory: str) -> None:
-    """Record this node as the owner of the metadata, or raise DataDirError if another node wrote
-    it. Otherwise the state of two nodes would be mixed under one identity."""
+def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:
+    """Raise DataDirError if the directory holds part of a restored node."""
+    if files.exists(f"{metadata_dir}/{RESTORE_MARKER}"):
+        raise DataDirError(
+            f"the restore into {metadata_dir} has not finished: run `garage-lite backup restore`"
+            " again"
+        )
+
+
+def foreign_metadata(directory: str, owner: bytes, node: bytes) -> DataDirError:
+    """Return the error for the metadata of a cluster member beside another node's key."""
+    return DataDirError(
+        f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there"
+        f" is that of {node.hex()[:16]}: put back the node_key that belongs to this"
+        " metadata, or start with an empty metadata_dir"
+    )
+
+
+async def _claim_metadata(
+    replica: Replica, state: NodeState, key: NodeKey, directory: str, clock: Clock
+) -> None:
+    """Record this node as the owner of the metadata.
+
+    The metadata of a single node is taken over, because a snapshot does not include the key. That
+    of a cluster member raises DataDirError: its peers know those rows under the other id.
+    """
     owner = state.get("owner")
     if owner is None:
         await state.set("owner", key.node)
     elif owner != key.node:
-        raise DataDirError(
-            f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there"
-            f" is that of {key.node.hex()[:16]}: put back the node_key that belongs to this"
-            " metadata, or start with an empty metadata_dir"
+        row, old, now_us = replica.durable.get(LAYOUT_ROW), NodeId(owner), clock.now_us()
+        history = LayoutHistory.decode(row) if row else None
+        if history is None or not is_alone(history, old):
+            raise foreign_metadata(directory, owner, key.node)
+        layout = taken_over(history, old, key.node, now_us).encode()
+        rows = [Update(LAYOUT_ROW, layout), Update(state_row("owner"), key.node)]
+        await replica.apply(rows, now_us // 1000, None, deletes_only=True)
+        log.warning(
+            "Took over the metadata of the single node %s, whose node_key is not here."
+            " The node's id is now %s.",
+            owner.hex()[:16],
+            key.node.hex()[:16],
         )

@@ -50,6 +50,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("privileged", "units", "systemd"),
     ("web", "config", "system", "logs"),
     ("node",),
+    ("backup",),
     ("server",),
     ("appliance",),
     ("cli",),
@@ -74,10 +75,11 @@ BANNED_IN_PURE = {
 
 IO_MODULES: dict[str, tuple[str, ...]] = {
     "aiohttp": ("web", "node", "server.discovery", "server.otlp"),
-    "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
+    "fcntl": ("backup.host", "core.disk.fs.lock", "core.disk.fs.files"),
     "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
     "os": (
+        "backup.host",
         "privileged.commands",
         "config",
         "core.disk.fs.files",

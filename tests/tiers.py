@@ -61,6 +61,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "power-cuts": (
         "tests/durability",
+        "tests/backup/test_power_cuts.py",
         "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged",
         "tests/core/disk/block/test_crashes.py::test_a_power_cut_at_any_moment_loses_nothing_acknowledged",
     ),

@@ -28,6 +28,8 @@ _BUCKET: Final = Positional(
 )
 _KEY: Final = Positional("KEY", "Access key: id, name or unique prefix", kind="key")
 _TOKEN: Final = Positional("TOKEN", "Token: id, name or unique prefix", kind="token")
+_BACKUP_FOLDER: Final = Positional("DIR", "The folder of the backup", kind="file")
+_FORCE_FOLDER: Final = flag("--force", "Use an empty folder although it was on another disk before")
 
 BUCKETS: Final = (
     command("bucket list", "List buckets", run="remote.bucket:list_buckets"),
@@ -354,16 +356,52 @@ _NODE_COMMANDS: Final = (
     ),
     command(
         "recovery-kit create",
-        "Save this node's identity in an encrypted file; not a backup of your files",
+        "Save this node's identity in an encrypted file; not a backup",
         value_option("--output", "FILE", "Where to write it", "-o", "file"),
         run="local.recovery:create",
     ),
     command(
         "recovery-kit restore",
-        "Restore a stopped node's identity; files come back only from other nodes",
+        "Restore a stopped node's identity, but not its files",
         Positional("FILE", "Its recovery kit", kind="file"),
         run="local.recovery:restore",
     ),
+    command(
+        "backup create",
+        "Back up a single node into a folder, or update the backup there",
+        _BACKUP_FOLDER,
+        flag("--verify", "Also read the blocks that the folder has, and replace damaged ones"),
+        _FORCE_FOLDER,
+        run="local.backup:create_backup",
+    ),
+    command(
+        "backup verify",
+        "Check every file of a backup",
+        _BACKUP_FOLDER,
+        run="local.backup:verify_backup",
+    ),
+    command(
+        "backup restore",
+        "Restore a backup to an empty, stopped node",
+        _BACKUP_FOLDER,
+        value_option("--into", "DIR", "Put the node here, not at its earlier paths", kind="file"),
+        value_option("--directory", "DIR", "Restore for the appliance in DIR", kind="file"),
+        value_option("--owner", "USER", "As root: the user who will run the node"),
+        flag("--partial", "Restore what is there even if blocks are missing or damaged"),
+        flag("--last-complete", "If the newest backup is incomplete, use the last complete one"),
+        run="local.backup:restore_backup",
+    ),
+    command(
+        "backup schedule",
+        "Make the node back itself up regularly",
+        Positional("DIR", "A folder that the node may write to", required=False, kind="file"),
+        value_option("--every", "DURATION", "The interval, for example 6h [1d]"),
+        flag("--off", "Turn scheduled backups off"),
+        _FORCE_FOLDER,
+        run="local.backup:schedule",
+    ),
+    command("backup run", "Run the scheduled backup now", run="local.backup:run_now"),
+    command("backup status", "Show the schedule and the last backup", run="local.backup:status"),
     command(
         "stats",
         "Statistics of the node and the cluster",

@@ -283,14 +283,15 @@ def embedded(environ: Mapping[str, str], flags: GlobalFlags, entropy: Entropy | 
                 f" without one (nothing in {directory}); pass -c FILE or set GARAGE_CONFIG_FILE"
             )
         write_secret(secret_file, entropy.token(RPC_SECRET_BYTES).hex())
-    config = from_table(_embedded_table(directory), None, flags)
+    config = from_table(embedded_table(directory), None, flags)
     if not own:
         return config
     text = read_secret(secret_file, config.allow_world_readable_secrets)
     return replace(config, rpc_secret=parse_rpc_secret(text))
 
 
-def _embedded_table(directory: str) -> dict[str, Any]:
+def embedded_table(directory: str) -> dict[str, Any]:
+    """Return the settings of a node without a configuration file, as parsed TOML."""
     return {
         "metadata_dir": os.path.join(directory, "meta"),
         "data_dir": os.path.join(directory, "data"),

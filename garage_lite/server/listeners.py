@@ -15,6 +15,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.backup import remote
+from garage_lite.backup.host import Host
+from garage_lite.backup.service import BackupService
 from garage_lite.config import Config
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
@@ -69,10 +72,18 @@ async def open_listeners(
     They open in this order and close in reverse. Console ports that were already open stay open.
     """
     config = node.config
+    console_directory = console_listeners.console.account.directory
     admin = admin_context(node, mesh)
+    backups = BackupService(Host(), node, admin.facts.hostname, console_directory)
+    admin = replace(admin, backups=backups)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
-        operations = operations_handler(bound_operations(admin) | export_operations(admin))
+        source = remote.SourceServer(backups, node.platform.entropy)
+        stop.push_async_callback(source.stop)
+        await stop.enter_async_context(in_background(backups.run_schedule()))
+        operations = operations_handler(
+            bound_operations(admin) | export_operations(admin) | {remote.OPERATION: source.handle}
+        )
         node.cluster.endpoints.serve(JSON_API, operations)
         node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))

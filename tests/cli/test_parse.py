@@ -25,6 +25,7 @@ admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge
 meta snapshot
+backup create/verify/restore/schedule/run/status
 """
 
 GARAGE_OPTIONS = """

@@ -26,6 +26,10 @@ ELSEWHERE = {
         ("events", "troubles", "recovery-kit create", "recovery-kit restore"),
         "test_troubles.py, and that of tests/cluster where a node breaks",
     ),
+    **dict.fromkeys(
+        (f"backup {verb}" for verb in ("create", "verify", "restore", "schedule", "run", "status")),
+        "tests/backup, with two machines",
+    ),
     "appliance": "tests/e2e, in a browser",
     "caretaker": "tests/privileged/test_command.py, started as systemd does",
     **dict.fromkeys(("setup-code", "reset-admin"), "test_appliance.py, without a node"),

@@ -1,13 +1,13 @@
-"""Commands that run a service or work on this machine's files. Only `recovery-kit create` calls a
-running node.
+"""Commands that run a service or work on this machine's files. Some also call a running node.
 
-    server         `server` and `node id`
-    appliance      `appliance`, `setup-code` and `reset-admin`
-    privileged     `caretaker`, the privileged service
-    join           `node join`
-    recovery       `recovery-kit create` and `recovery-kit restore`
-    doctor         offline check and repair of a stopped node
-    update         `update`
-    schema         `admin-api-schema`
-    unsupported    Garage's offline database commands, which do not apply here
+server         `server` and `node id`
+appliance      `appliance`, `setup-code` and `reset-admin`
+privileged     `caretaker`, the privileged service
+join           `node join`
+recovery       `recovery-kit create` and `recovery-kit restore`
+backup         `backup create`, `verify` and `restore`, and the schedule
+doctor         offline check and repair of a stopped node
+update         `update`
+schema         `admin-api-schema`
+unsupported    Garage's offline database commands, which do not apply here
 """

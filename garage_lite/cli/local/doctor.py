@@ -35,15 +35,16 @@ from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
+from garage_lite.core.layout.takeover import is_alone
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, load_node_key
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
 from garage_lite.system import SystemClock, SystemEntropy
 
-METALOG: Final = "metalog"
 _REPAIR_ROWS_MAX: Final = 200_000
 """Maximum number of rows that one repair writes. They are all held in memory."""
 
@@ -81,7 +82,8 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     run or the repair failed.
     """
     result = DoctorResult()
-    _check_secrets(offline_node, result.findings)
+    refuse_unfinished_restore(offline_node.files, offline_node.metadata_dir)
+    _check_modes(offline_node, result.findings)
     found = _examine_metadata(offline_node, result.findings)
     try:
         if with_repair:
@@ -104,14 +106,35 @@ def _examine_metadata(offline_node: OfflineNode, findings: Findings) -> Examined
     )
 
 
-def _check_secrets(offline_node: OfflineNode, findings: Findings) -> None:
+def _check_key(
+    offline_node: OfflineNode, found: ExaminedStore, findings: Findings
+) -> NodeId | None:
+    """Check that the node can start with its key. Return its id if it is a single node."""
     directory = offline_node.metadata_dir
+    path = f"{directory}/{SECRET_NAME}"
     try:
-        if load_node_key(offline_node.files, directory) is None:
-            text = "it is missing: put it back from a backup, or this is a new node"
-            findings.damage("node key", f"{directory}/{SECRET_NAME}", text)
+        key = load_node_key(offline_node.files, directory)
     except (DataDirError, OSError) as error:
-        findings.damage("node key", f"{directory}/{SECRET_NAME}", str(error))
+        findings.damage("node key", path, str(error))
+        return None
+    owner, row = (_state(found, name, Findings()) for name in ("state/owner", "cluster layout"))
+    try:
+        is_single = bool(owner and row and is_alone(LayoutHistory.decode(row), NodeId(owner)))
+    except StorageFailed:  # `_ownership` reports it
+        is_single = False
+    if is_single and (key is None or key.node != owner):
+        text = "the key of this metadata is not here; a single node takes it over under a new id"
+        findings.note("node key", path, text)
+    elif key is None:
+        text = "it is missing: put it back from a backup, or this is a new node"
+        findings.damage("node key", path, text)
+    elif owner and owner != key.node:
+        findings.damage("node key", path, foreign_metadata(directory, owner, key.node).message)
+    return key.node if key is not None and is_single else None
+
+
+def _check_modes(offline_node: OfflineNode, findings: Findings) -> None:
+    directory = offline_node.metadata_dir
     for name in offline_node.files.names(directory):
         path = f"{directory}/{name}"
         if not name.endswith("/") and name != PUBLIC_NAME and name != "lock":
@@ -125,7 +148,8 @@ def _check_contents(
 ) -> None:
     findings = result.findings
     blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings)
-    blocks.check_markers(_remembered(found, findings))
+    remembered = _remembered(found, findings)
+    blocks.check_markers(remembered, _check_key(offline_node, found, findings))
 
     def report_progress(count: int) -> None:
         if count % 100 == 0:
@@ -133,7 +157,6 @@ def _check_contents(
 
     to_resync = blocks.walk(partial(_is_needed, found), offline_node.verify, report_progress)
     offline_node.progress("Checking the rows")
-    _check_owner(offline_node, found, findings)
     owns = _ownership(found, findings)
     result.has_other_copies = _has_other_copies(found)
 
@@ -214,18 +237,6 @@ def _remembered(found: ExaminedStore, findings: Findings) -> dict[bytes, KnownDi
     except (NodeError, ValueError, TypeError):
         findings.damage("node state", "data_directories", "it can't be read")
         return {}
-
-
-def _check_owner(offline_node: OfflineNode, found: ExaminedStore, findings: Findings) -> None:
-    """Check that the node key is the one that wrote the metadata, or the node will not start."""
-    try:
-        key = load_node_key(offline_node.files, offline_node.metadata_dir)
-    except (DataDirError, OSError):
-        return  # `_check_secrets` has reported this
-    owner = _state(found, "state/owner", Findings())
-    if key is not None and owner and owner != key.node:
-        text = f"the metadata belongs to node {owner.hex()[:16]}: put back that node's key"
-        findings.damage("node key", f"{offline_node.metadata_dir}/{SECRET_NAME}", text)
 
 
 def _has_other_copies(found: ExaminedStore) -> bool:
@@ -313,7 +324,10 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
 
 def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
     findings = result.findings
-    for finding in [f for f in findings.reported if f.severity is Severity.DAMAGE][:_SHOWN_MAX]:
+    shown = [
+        f for f in findings.reported if f.severity is Severity.DAMAGE or f.check in _MANUAL_CHECKS
+    ]
+    for finding in shown[:_SHOWN_MAX]:
         print(f"{finding.check}: {finding.where}: {finding.text}")
     for (check, severity), count in sorted(findings.counts.items()):
         print(f"{severity}: {check}: {count}")

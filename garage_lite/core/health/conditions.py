@@ -42,6 +42,8 @@ class ConditionKind(Enum):
     """A scrub found corrupt blocks. They are repaired from other replicas where possible."""
     BLOCKS_MISSING = "blocks_missing"
     """This node lacks blocks that it should store, and could not fetch them."""
+    BACKUP_FAILED = "backup_failed"
+    BACKUP_OVERDUE = "backup_overdue"
 
 
 MOMENTARY: Final = frozenset({ConditionKind.BLOCKS_DAMAGED})
@@ -126,6 +128,10 @@ class Observations:
     is_checking: bool = False
     """Whether this node does not know yet if it has all of its blocks."""
     compaction_error: str | None = None
+    backup_error: str | None = None
+    """The reason why the last scheduled backup failed."""
+    overdue_backup: str | None = None
+    """The folder of the scheduled backup, if that is overdue."""
     blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
     layout_version: int = 0
@@ -207,6 +213,12 @@ def _local_conditions(
         yield HealthCondition(
             ConditionKind.CLOCK_WRONG, me, {**name, "seconds": round(observed.skew_seconds)}
         )
+    if observed.backup_error is not None:
+        detail = {**name, "reason": observed.backup_error}
+        yield HealthCondition(ConditionKind.BACKUP_FAILED, me, detail)
+    if observed.overdue_backup is not None:
+        detail = {**name, "path": observed.overdue_backup}
+        yield HealthCondition(ConditionKind.BACKUP_OVERDUE, me, detail)
     if observed.damaged_blocks:
         yield HealthCondition(
             ConditionKind.BLOCKS_DAMAGED, me, {**name, "count": observed.damaged_blocks}

@@ -142,6 +142,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("set_quota")
             yield RemedyAction("expire_old")
             yield RemedyAction("add_node")
+        case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
+            yield RemedyAction("check_backup")
         case ConditionKind.CLOCK_WRONG:
             yield RemedyAction("set_clock")
 

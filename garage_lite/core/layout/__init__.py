@@ -11,5 +11,6 @@ no I/O and must not know connections or which nodes are up.
     lookup       replicas and quorum sizes for reads and writes
     zones        recognizes different spellings of one zone name
     durability   which failures a version survives
+    takeover     a single node's layout under a new node id
     statistics   capacity and data movement of a computed version
 """

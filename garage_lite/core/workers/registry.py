@@ -19,6 +19,7 @@ from garage_lite.core.workers.block.presence import PresenceCheck
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
+from garage_lite.core.workers.block.snapshot_hold import SnapshotHold
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import (
     PEER_BANDWIDTH,
@@ -89,6 +90,7 @@ class Workers:
         self.runner.add(PaxosRecoveryWorker(tables, store.clock))
         self.dead_nodes = DeadNodeWorker(sync, layout, state)
         self.runner.add(self.dead_nodes)
+        self.snapshot_hold = SnapshotHold(store, state, self.runner)
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
 from garage_lite.core.model.rowkeys import Table
@@ -335,6 +336,18 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
         ("memory_bytes", "Memory of this process that no file holds", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)
+    backups = BackupRecord() if context.backups is None else context.backups.record
+    page.gauge(
+        "garage_lite_backup_last_success_timestamp_seconds",
+        "Time of the last complete backup, or 0 if there is none",
+        backups.last_good.made_ms // 1000 if backups.last_good else 0,
+    )
+    is_late = backups.failure is not None or backups.is_overdue(context.now_ms())
+    page.gauge(
+        "garage_lite_backup_failing",
+        "Whether the scheduled backup failed or is overdue",
+        int(is_late),
+    )
     _budgets(page, context)
     page.gauges(
         "garage_lite_clock_skew_seconds",

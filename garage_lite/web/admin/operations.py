@@ -20,6 +20,7 @@ from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.handlers import (
     access_keys,
+    backups,
     blocks,
     buckets,
     cluster,
@@ -115,6 +116,9 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "SetRouterPort": _post(health_network.set_router_port),
     "CreateRecoveryKit": _post(recovery_kits.create_kit, body=BodyForm.NONE),
     "ListRecoveryKits": AdminOperation(recovery_kits.get_kits),
+    "GetBackupStatus": AdminOperation(backups.get_status),
+    "SetBackupSchedule": _post(backups.set_schedule),
+    "StartBackup": _post(backups.start, body=BodyForm.NONE),
     "GetClusterLayout": AdminOperation(layout.get_layout, query=("details",)),
     "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),

@@ -79,6 +79,7 @@ _PASSWORD_PROTECTED: Final = (
     "/v1/layout/apply",
     "/v0/layout/apply",
     "/v2/ClusterLayoutSkipDeadNodes",
+    "/v2/SetBackupSchedule",
 )
 """Paths that require the password again, so that an unattended logged-in browser is not enough. The
 legacy paths are listed because they run the same operation."""

@@ -165,6 +165,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door = {"ConnectClusterNodes", "InviteClusterNode", "ListClusterInvitations"}
     without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
+    without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}
 
 

@@ -16,13 +16,13 @@ class NodeState:
         self._clock = clock
 
     def get(self, name: str) -> bytes | None:
-        return self._replica.durable.get(_row(name))
+        return self._replica.durable.get(state_row(name))
 
     async def set(self, name: str, value: bytes | None) -> None:
         """Store a value durably. None or an empty value deletes it."""
-        change = Update(_row(name), value or b"")
+        change = Update(state_row(name), value or b"")
         await self._replica.apply([change], self._clock.now_us() // 1000, None, deletes_only=True)
 
 
-def _row(name: str) -> bytes:
+def state_row(name: str) -> bytes:
     return local_row(Table.NODE, b"state/" + name.encode())

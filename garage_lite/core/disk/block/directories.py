@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from typing import Final, Protocol, TypeVar
@@ -25,17 +25,20 @@ from garage_lite.core.block.markers import (
     MARKER_NAME,
     DataDirectory,
     IdentifiedDirectory,
+    KnownDirectory,
     PathState,
     any_removed,
     decode_remembered,
     encode_remembered,
     identify_directories,
     mark_created,
+    marker_id,
+    marker_node,
     marker_text,
     remember,
 )
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
-from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
@@ -188,6 +191,56 @@ async def _update_placement(
 
 async def save_placement(state: SmallState, placement: Placement) -> None:
     await state.set(_PLACEMENT, placement.encode())
+
+
+async def forget_placement(state: SmallState) -> None:
+    """Make the next `open_directories` place blocks as if there were none yet."""
+    await state.set(_PLACEMENT, None)
+
+
+async def forget_directories(state: SmallState) -> None:
+    """Make the next `open_directories` treat every directory as new, for a restore."""
+    await state.set(_REMEMBERED, None)
+    await forget_placement(state)
+
+
+def is_unused(files: Files, path: str) -> bool:
+    """Return whether a directory is missing, or holds nothing but what opening it creates."""
+    own = {MARKER_NAME, f"{MARKER_NAME}.new", f"{TEMPORARY}/", "lost+found/"}
+    return not files.exists(path) or own.issuperset(files.names(path))
+
+
+def remarked_directories(
+    files: Files,
+    wanted: Sequence[DataDirectory],
+    remembered: Mapping[bytes, KnownDirectory],
+    node: str,
+) -> list[str]:
+    """Return the directories that hold blocks, and that `node` marked while it had other metadata.
+
+    That happens if a node is started once before its snapshot is put back. Raises DataDirError.
+    """
+    found = []
+    for directory in wanted:
+        text = _read_marker(files, directory).marker or ""
+        if marker_node(text) != node or marker_id(directory.path, text) in remembered:
+            continue
+        if not directory.read_only and not is_unused(files, directory.path):
+            found.append(directory.path)
+    return found
+
+
+def reclaim_directories(
+    files: Files, wanted: Sequence[DataDirectory], state: SmallState, node: str
+) -> list[str]:
+    """Empty the markers of the `remarked_directories`, so that `open_directories` accepts them.
+
+    Return their paths. Raises DataDirError.
+    """
+    paths = remarked_directories(files, wanted, decode_remembered(state.get(_REMEMBERED)), node)
+    for path in paths:
+        _with_advice(path, "written to", partial(replace_whole, files, path, MARKER_NAME, b""))
+    return paths
 
 
 def _reserve(files: Files, path: str, configured: int | None) -> int:

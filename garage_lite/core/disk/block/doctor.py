@@ -7,6 +7,7 @@ module knows nothing of objects.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -29,11 +30,11 @@ from garage_lite.core.block.markers import (
     identify_directories,
 )
 from garage_lite.core.block.placement import ID_BYTES
-from garage_lite.core.disk.block.directories import TEMPORARY
+from garage_lite.core.disk.block.directories import TEMPORARY, remarked_directories
 from garage_lite.core.disk.lsm.recovery import read_whole
 from garage_lite.core.errors import BlockCorrupt, DataDirError
 from garage_lite.core.findings import Findings
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.ports import Files, OpenMode
 
 CORRUPT_MAX: Final = 100_000
@@ -61,12 +62,25 @@ class BlockCheck:
         self.counted = 0
         self.verified_bytes = 0
 
-    def check_markers(self, remembered: Mapping[bytes, KnownDirectory]) -> None:
-        """Check that each directory is the one that this node has on record."""
+    def check_markers(
+        self, remembered: Mapping[bytes, KnownDirectory], single_node: NodeId | None = None
+    ) -> None:
+        """Check that each directory is the one that this node has on record.
+
+        `single_node` is the node's id if it is alone, and so takes back directories that it marked.
+        """
         try:
-            identify_directories(
-                self._wanted, [self._read_marker(p) for p in self._paths], remembered, _no_id
-            )
+            taken = []
+            if single_node is not None:
+                taken = remarked_directories(
+                    self._files, self._wanted, remembered, single_node.hex()
+                )
+            for path in taken:
+                self._findings.note("data directory", path, "the node takes it over when it starts")
+            found = [
+                PathState(True, "") if p in taken else self._read_marker(p) for p in self._paths
+            ]
+            identify_directories(self._wanted, found, remembered, _distinct_ids())
         except DataDirError as error:
             self._findings.damage("data directory", ", ".join(self._paths), error.message)
 
@@ -201,5 +215,6 @@ class BlockCheck:
         return done
 
 
-def _no_id() -> bytes:
-    return bytes(ID_BYTES)
+def _distinct_ids() -> Callable[[], bytes]:
+    numbers = itertools.count()
+    return lambda: next(numbers).to_bytes(ID_BYTES, "big")

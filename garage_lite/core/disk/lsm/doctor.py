@@ -152,7 +152,12 @@ def _within(batches: Iterator[Batch], start: bytes, end: bytes | None) -> Iterat
 
 
 def examine(
-    files: Files, directory: str, suffix_bytes: Mapping[int, int], new_id: bytes, findings: Findings
+    files: Files,
+    directory: str,
+    suffix_bytes: Mapping[int, int],
+    new_id: bytes,
+    findings: Findings,
+    cache_bytes: int = _CACHE_BYTES,
 ) -> ExaminedStore:
     """Check every file of a metadata directory.
 
@@ -164,7 +169,10 @@ def examine(
     except OSError as error:
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
     manifest, rewrite = _manifest(files, directory, names, new_id, findings)
-    found = ExaminedStore(files, directory, suffix_bytes, manifest, rewrite, manifest.sequence)
+    access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))
+    found = ExaminedStore(
+        files, directory, suffix_bytes, manifest, rewrite, manifest.sequence, _access=access
+    )
     if manifest.store_id == new_id and rewrite:
         found.possible_losses = [
             f"{directory}/{MANIFEST} was lost; the order of the segments was guessed"

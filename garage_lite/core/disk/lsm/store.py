@@ -495,13 +495,13 @@ class MetadataStore:
             self._stop_writing(f"the metadata can't be written: {error}")
             raise StorageFailed(self._failed) from error
 
-    async def snapshot(self, name: str) -> str:
+    async def snapshot(self, name: str, parent: str | None = None) -> str:
         """Create the snapshot `name` of everything that is durable now, and return its directory.
 
-        The directory can be opened as a store. Raises DataDirError (name taken or invalid),
-        DiskFull, StorageFailed.
+        The directory is in `parent`, or else with the other snapshots, and can be opened as a
+        store. Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
         """
-        path = f"{self._snapshots}/{name}"
+        path = f"{parent or self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
             raise DataDirError(f"a snapshot can't be named {name!r}: letters, digits, . _ - only")
         if not self._failed:

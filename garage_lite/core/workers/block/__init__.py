@@ -8,5 +8,6 @@ layout.
     layout_change    queues the blocks of partitions that this node gained or lost
     drain            checks whether a removed node still stores blocks
     orphan_refs      deletes block references left by interrupted writes
+    snapshot_hold    keeps all blocks for a day after `meta snapshot`
     repair           `repair block-rc` and `repair clear-resync-queue`
 """

@@ -6,6 +6,7 @@ know how a request arrived.
     layout          staging, previewing and applying layouts
     peers           connecting, inviting, admitting and removing nodes
     node            node information, snapshots and repairs
+    backups         the schedule and the state of backups
     workers         background workers and their variables
     durability      what a layout survives, and warnings about its zone names
     blocks          resync errors, block references and purging

@@ -130,6 +130,8 @@ def _times(median_us: int, high_us: int) -> str:
 
 async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
+    if context.layout.history.storage_nodes() == (context.facts.node,):
+        await context.background.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 

@@ -10,6 +10,7 @@ from statistics import median
 from typing import Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
+from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
     FAILS_WRITES,
@@ -73,6 +74,7 @@ async def observe(context: AdminContext) -> Observations:
     metadata = context.metadata.status()
     if metadata.disk_full:
         disks = [replace(disk, free=0) if disk.path == _METADATA else disk for disk in disks]
+    backups = BackupRecord() if context.backups is None else context.backups.record
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
@@ -87,6 +89,8 @@ async def observe(context: AdminContext) -> Observations:
         is_fetching=any(missing),
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
+        backup_error=backups.failure.message if backups.failure else None,
+        overdue_backup=backups.overdue_folder(context.now_ms()),
         blocking_nodes=tuple(sorted(_obstacles(context))),
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),

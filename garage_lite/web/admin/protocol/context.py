@@ -6,13 +6,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.backups import BackupRecord, Progress
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -60,6 +61,25 @@ class NodeFacts:
     site_secure: bool = False
 
 
+class Backups(Protocol):
+    """The node's backups, as `backup/service.py` documents them."""
+
+    record: BackupRecord
+    progress: Progress | None
+
+    @property
+    def is_running(self) -> bool: ...
+
+    @property
+    def refusal(self) -> str | None: ...
+
+    async def set_schedule(self, path: str, interval_s: int, force: bool) -> None: ...
+
+    async def clear_schedule(self) -> None: ...
+
+    def run_now(self) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class StoreContext:
     """The store's services. The operations on access keys, buckets and objects need no more."""
@@ -103,6 +123,8 @@ class AdminContext(StoreContext):
     config_text: Callable[[], str] = str
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
+    backups: Backups | None = None
+    """None if the node does not run as a process."""
 
     @property
     def up(self) -> frozenset[NodeId]:

@@ -1,0 +1,17 @@
+"""Backup and restore of a single node: its metadata, blocks, key and settings.
+
+The package reaches blocks only through `BlockFiles`, and finds them by the references in the
+metadata, so a backup does not depend on how the block store arranges its files.
+
+    format         the files of a backup folder
+    host           locks, mount points and file ownership
+    folder         reads and writes a backup folder; `describe` summarizes one
+    settings       collects a node's key, configuration and secrets
+    source         a consistent view of a node, from a snapshot or from a stopped node's files
+    create         copies a source into a folder
+    verify         checks every file of a folder
+    destination    decides where a restore puts the node and its settings
+    restore        fills an empty node from a folder
+    service        the running node's part: snapshots, the hold on blocks and the schedule
+    remote         the RPC by which a command uses a running node as its source
+"""

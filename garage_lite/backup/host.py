@@ -1,0 +1,145 @@
+"""What backup and restore need from the operating system beyond `Files`: locks, mount points and
+file ownership. All calls block."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import pwd
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from typing import Any, Protocol, TypeVar
+
+from garage_lite.backup.format import BackupFailed
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.system import SystemClock, SystemEntropy
+
+T = TypeVar("T")
+User = tuple[int, int]
+"""A user id and a group id."""
+
+
+class Host:
+    """This machine. Tests replace it with one that has a simulated disk."""
+
+    def __init__(self) -> None:
+        self.files: Files = LocalFiles()
+        self.clock: Clock = SystemClock()
+        self.entropy: Entropy = SystemEntropy()
+
+    @contextlib.contextmanager
+    def lock_folder(self, path: str, *, to_write: bool) -> Iterator[None]:
+        """Lock a backup folder for one writer or for many readers. Raises BackupFailed, OSError.
+
+        The lock is on the directory itself, so it also works on a read-only disk.
+        """
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            try:
+                mode = fcntl.LOCK_EX if to_write else fcntl.LOCK_SH
+                fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise BackupFailed(
+                    f"{path} is in use by another backup, verification or restore."
+                    " Try again when that has finished."
+                ) from None
+            yield
+        finally:
+            os.close(descriptor)
+
+    def lock_node(self, directory: str) -> AbstractContextManager[None]:
+        """Take the lock that a running node holds. Raises DataDirError."""
+        return locked(directory, to_write=False)
+
+    def resolve(self, path: str) -> str:
+        """Return the absolute path without symbolic links."""
+        return os.path.realpath(path)
+
+    def mount_point(self, path: str) -> str:
+        """Return the mount point of the file system that holds `path`, or would hold it."""
+        path = self.resolve(nearest_existing(self.files, path))
+        while path != "/" and self.files.device(parent_of(path)) == self.files.device(path):
+            path = parent_of(path)
+        return path
+
+    def user_for(self, name: str | None, paths: Sequence[str]) -> User | None:
+        """Return the user who is to own restored files, or None to leave them as they are.
+
+        That is `name`. Without it, root restores for the owner of the first of `paths` (or of its
+        nearest existing ancestor) that root does not own. Raises BackupFailed.
+        """
+        if name is not None:
+            try:
+                entry = pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
+            except (KeyError, OverflowError, ValueError):
+                raise BackupFailed(f"There is no user {name!r} on this machine.") from None
+            if os.geteuid() not in (0, entry.pw_uid):
+                raise BackupFailed("Only root can restore for another user.")
+            return None if os.geteuid() else (entry.pw_uid, entry.pw_gid)
+        if os.geteuid():
+            return None
+        found = (os.stat(nearest_existing(self.files, path)) for path in paths)
+        return next(((each.st_uid, each.st_gid) for each in found if each.st_uid), None)
+
+    def give(self, path: str, user: User, *, recursive: bool) -> None:
+        """Change the owner of a file or directory. Links inside a directory are not followed."""
+        os.chown(path, *user)
+        if not recursive:
+            return
+        for _, directories, names, descriptor in os.fwalk(self.resolve(path)):
+            for name in (*directories, *names):
+                os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
+
+    def sync(self) -> None:
+        """Make the changes of `give` durable."""
+        os.sync()
+
+
+def parent_of(path: str) -> str:
+    return path.rpartition("/")[0] or "/"
+
+
+def is_within(path: str, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory.rstrip('/')}/")
+
+
+def nearest_existing(files: Files, path: str) -> str:
+    while path != "/" and not files.exists(path):
+        path = parent_of(path)
+    return path
+
+
+class InThread(Protocol):
+    """Runs a blocking function outside the event loop."""
+
+    def __call__(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]: ...
+
+
+@contextlib.asynccontextmanager
+async def threads(count: int) -> AsyncIterator[tuple[InThread, contextlib.ExitStack]]:
+    """Yield a way to run blocking calls, and a stack for the locks and files that they use.
+
+    The stack is closed after the last call has ended, even if its caller was cancelled.
+    """
+    loop, pool, stack = (
+        asyncio.get_running_loop(),
+        ThreadPool(count, "backup"),
+        contextlib.ExitStack(),
+    )
+
+    def run(function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+        return loop.run_in_executor(pool, function, *arguments)
+
+    def close() -> None:
+        pool.shutdown()
+        stack.close()
+
+    try:
+        yield run, stack
+    finally:
+        await asyncio.shield(loop.run_in_executor(None, close))

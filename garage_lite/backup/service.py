@@ -1,0 +1,223 @@
+"""The running node's part in backups: it serves as a source, and it runs the schedule.
+
+One backup runs at a time. From before its snapshot until its end, no block file is deleted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Final
+
+from garage_lite.backup.create import create
+from garage_lite.backup.folder import Claimant, Folder, claim
+from garage_lite.backup.format import BackupFailed
+from garage_lite.backup.host import Host, threads
+from garage_lite.backup.source import Change, LocalSource, Metadata, NodeParts, check_single_node
+from garage_lite.core.disk.lsm.recovery import remove_snapshot
+from garage_lite.core.errors import DiskFull, GarageLiteError, InvalidArgument, NotAllowedHere
+from garage_lite.core.health.backups import (
+    INTERVAL_SECONDS_MAX,
+    INTERVAL_SECONDS_MIN,
+    STATE_NAME,
+    BackupRecord,
+    FailedRun,
+    Progress,
+)
+from garage_lite.node import Node
+
+log = logging.getLogger(__name__)
+
+SNAPSHOT_NAME: Final = "backup-snapshot"
+"""The running backup's snapshot, in the metadata directory so that its SSTables are links."""
+POLL_SECONDS: Final = 10.0
+BUSY_SECONDS: Final = 5.0
+"""How long a backup waits for the previous one to end."""
+_MESSAGE_CHARS_MAX: Final = 1000
+
+
+class BackupService:
+    """The backups of one running node. Run `run_schedule` in a task."""
+
+    def __init__(self, host: Host, node: Node, hostname: str, console_directory: str) -> None:
+        self._host, self._node = host, node
+        self._store = node.storage.blocks.store
+        self._parts = NodeParts(
+            host, node.config, node.key, hostname, console_directory, self._store.files
+        )
+        self.record = BackupRecord.decode(node.state.get(STATE_NAME))
+        self.progress: Progress | None = None
+        """The progress of the scheduled run, or None if there is none."""
+        self._exclusive = asyncio.Lock()
+        self._wake = asyncio.Event()
+        self._is_requested = False
+        self._scheduled_run: asyncio.Task[None] | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a backup runs or is about to, for the schedule or for a command."""
+        return self._exclusive.locked() or self._is_requested or self.progress is not None
+
+    @property
+    def refusal(self) -> str | None:
+        """The reason why this node can't be backed up, or None."""
+        try:
+            check_single_node(self._node.layout.history, self._node.key)
+        except BackupFailed as error:
+            return error.message
+        return None
+
+    def _now_ms(self) -> int:
+        return self._host.clock.now_us() // 1000
+
+    def _claimant(self) -> Claimant:
+        return self._parts.claimant(self._node.metadata.position[0], self.record)
+
+    async def _note(self, change: Change) -> None:
+        """Change the record. A node whose metadata takes no writes must still be backed up, so
+        the change then lasts only until the node stops."""
+        self.record = change(self.record)
+        try:
+            await self._node.state.set(STATE_NAME, self.record.encode())
+        except GarageLiteError as error:
+            log.warning("The record of backups can't be saved: %s", error.message)
+
+    def _remove_snapshot(self) -> None:
+        path = f"{self._node.config.metadata_dir}/{SNAPSHOT_NAME}"
+        try:
+            if self._host.files.exists(path):
+                remove_snapshot(self._host.files, path)
+        except OSError as error:
+            log.warning("%s can't be removed: %s", path, error)
+
+    @contextlib.asynccontextmanager
+    async def source(self) -> AsyncIterator[LocalSource]:
+        """Serve as the source of one backup. Raises BackupFailed."""
+        node = self._node
+        check_single_node(node.layout.history, node.key)
+        try:
+            async with asyncio.timeout(BUSY_SECONDS):
+                await self._exclusive.acquire()
+        except TimeoutError:
+            raise BackupFailed(
+                "Another backup of this node is running. Try again when it has finished."
+            ) from None
+        async with contextlib.AsyncExitStack() as end:
+            end.callback(self._exclusive.release)
+            run, stack = await end.enter_async_context(threads(1))
+            stack.callback(self._remove_snapshot)
+            end.enter_context(self._store.leases.hold_all_blocks())
+
+            async def open_metadata() -> Metadata:
+                await run(self._remove_snapshot)
+                try:
+                    path = await node.metadata.snapshot(SNAPSHOT_NAME, node.config.metadata_dir)
+                except DiskFull as error:
+                    raise BackupFailed(
+                        f"The disk of {node.config.metadata_dir} has no room for a snapshot. Free"
+                        " some space, or stop the node and back it up then."
+                    ) from error
+                return await run(Metadata, self._host, path, stack)
+
+            yield LocalSource(self._parts, self._claimant(), run, open_metadata, self._note)
+
+    # --- the schedule
+
+    async def set_schedule(self, path: str, interval_s: int, force: bool) -> None:
+        """Check and prepare the folder, then store the schedule. Raises GarageLiteError."""
+        if not INTERVAL_SECONDS_MIN <= interval_s <= INTERVAL_SECONDS_MAX:
+            raise InvalidArgument("The interval must be between one minute and 366 days.")
+        if not path.startswith("/") or "\0" in path or ".." in path.split("/"):
+            raise InvalidArgument("The folder must be an absolute path, such as /mnt/disk/backup.")
+        path = "/" + "/".join(part for part in path.split("/") if part not in ("", "."))
+        folder, schedule = Folder(self._host.files, path), self.record.schedule
+        is_same = schedule is not None and schedule.folder == path
+        try:
+            check_single_node(self._node.layout.history, self._node.key)
+            async with threads(1) as (run, locks):
+                with folder.explaining_errors():
+                    if not (is_same and self.progress is not None):  # the run has claimed it
+                        await run(claim, self._host, folder, self._claimant(), locks, force)
+                    mount = await run(self._host.mount_point, path)
+        except BackupFailed as error:
+            raise InvalidArgument(error.message) from error
+        now_ms = self._now_ms()
+        await self._store_schedule(
+            lambda record: record.scheduled(path, interval_s, now_ms).with_mount(path, mount)
+        )
+        if not is_same:
+            self._cancel_run()
+
+    async def clear_schedule(self) -> None:
+        """Remove the schedule and cancel its run. The folder keeps its backup."""
+        await self._store_schedule(lambda record: replace(record, schedule=None, failure=None))
+        self._is_requested = False
+        self._cancel_run()
+
+    async def _store_schedule(self, change: Change) -> None:
+        await self._node.state.set(STATE_NAME, change(self.record).encode())
+        self.record = change(self.record)
+        self._wake.set()
+
+    def _cancel_run(self) -> None:
+        if self._scheduled_run is not None:
+            self._scheduled_run.cancel()
+
+    def run_now(self) -> None:
+        """Start a run into the scheduled folder, unless one is running. Raises NotAllowedHere."""
+        if self.record.schedule is None:
+            raise NotAllowedHere(
+                "No backup folder is set. Set one with `garage-lite backup schedule`."
+            )
+        self._is_requested = self.progress is None
+        self._wake.set()
+
+    async def run_schedule(self) -> None:
+        """Run the backups that are due, until cancelled."""
+        async with self._exclusive:
+            await asyncio.to_thread(self._remove_snapshot)  # left by a crash
+        while True:
+            self._wake.clear()
+            schedule = self.record.schedule
+            is_due = self.record.is_due(self._now_ms()) and self._node.cluster.clock_is_sane()
+            if schedule and (is_due or self._is_requested) and not self._exclusive.locked():
+                self._is_requested, self.progress = False, Progress("snapshot")
+                self._scheduled_run = asyncio.create_task(self._run(schedule.folder))
+                try:
+                    await asyncio.gather(self._scheduled_run, return_exceptions=True)
+                finally:
+                    self._scheduled_run = self.progress = None
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(POLL_SECONDS):
+                    await self._wake.wait()
+
+    async def _run(self, path: str) -> None:
+        try:
+            await self._back_up(path)
+        except Exception as error:
+            expected = isinstance(error, GarageLiteError)
+            message = str(error) if expected else f"An internal error: {error!r}"
+            log.error("The backup into %s failed: %s", path, message, exc_info=not expected)
+            failure = FailedRun(self._now_ms(), message[:_MESSAGE_CHARS_MAX])
+            await self._note(lambda record: record.failed(path, failure))
+
+    async def _back_up(self, path: str) -> None:
+        def report(progress: Progress) -> None:
+            self.progress = progress
+
+        folder = Folder(self._host.files, path)
+        with folder.explaining_errors():
+            if await asyncio.to_thread(folder.read_index) is None:
+                raise BackupFailed(
+                    f"The backup folder {path} is missing or empty. Connect and mount its disk."
+                    " For a new disk, set the schedule again."
+                )
+        async with self.source() as source:
+            created = await create(self._host, source, path, report)
+        if not created.generation.is_complete:
+            problems = "; ".join(created.generation.problems)
+            raise BackupFailed(f"The backup is incomplete. {problems}")
+        log.info("Backed up into %s; %d bytes were copied", path, created.copied_bytes)

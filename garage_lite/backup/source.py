@@ -1,0 +1,355 @@
+"""A consistent view of a node to copy from: metadata files that no longer change, and their blocks.
+
+For a running node the files are a snapshot (`service.py`). For a stopped node they are the metadata
+store itself. The files are checked in full first, so that damage is never taken for a good backup.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+from garage_lite import __version__
+from garage_lite.backup.folder import Claimant
+from garage_lite.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
+from garage_lite.backup.host import Host, InThread, threads
+from garage_lite.backup.settings import collect
+from garage_lite.config import Config
+from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.refcount import Reference, references
+from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
+from garage_lite.core.cluster.table.node_state import state_row
+from garage_lite.core.disk.block.files import BlockFiles
+from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
+from garage_lite.core.disk.lsm.recovery import MANIFEST
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, parse_file_number
+from garage_lite.core.errors import StorageFailed
+from garage_lite.core.findings import Findings, Severity
+from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.layout.history import LayoutHistory
+from garage_lite.core.limits import MIB
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_prefix,
+    block_of,
+    block_refs_prefix,
+    bucket_of,
+    pending_row,
+)
+from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
+from garage_lite.core.ports import OpenMode
+from garage_lite.core.table.doctor import WANTED_MAX, BlockPresence, check_rows
+from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.node import METALOG, refuse_unfinished_restore
+
+PAGE_BLOCKS: Final = 512
+PROBLEMS_MAX: Final = 100
+PARALLEL_BLOCKS_MAX: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What a source holds."""
+
+    summary: Summary
+    settings: dict[str, Any]
+    files: dict[str, int]
+    """The size of each file of the metadata store."""
+    damage: list[str]
+    parallel_blocks: int
+    """How many blocks may be requested at once."""
+
+
+class Source(Protocol):
+    """A node that is being backed up. Every method may raise GarageLiteError."""
+
+    @property
+    def claimant(self) -> Claimant: ...
+
+    async def begin(self, folder: str, mount: str) -> Contents:
+        """Fix the state to copy. `mount` is the mount point that the backup folder is under."""
+        ...
+
+    async def read(self, name: str, offset: int) -> bytes:
+        """Return up to PIECE_BYTES of a metadata file."""
+        ...
+
+    async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
+        """Return the next referenced blocks in hash order, or none after the last."""
+        ...
+
+    async def block(self, block: BlockHash) -> StoredBlock | None:
+        """Return a verified block, or None if the node has no good copy."""
+        ...
+
+    async def is_loss(self, block: BlockHash) -> bool:
+        """Return whether a block without a copy is needed. One of an unfinished write is not."""
+        ...
+
+    async def damaged_objects(self) -> list[str]:
+        """Return the first names of the objects that need a block for which `is_loss` was true."""
+        ...
+
+    async def succeeded(self, backup: GoodBackup) -> None:
+        """Record that a complete backup is durable."""
+        ...
+
+
+def check_single_node(history: LayoutHistory | None, key: NodeKey) -> None:
+    """Raise BackupFailed unless this node alone stores all data."""
+    if history is None or not history.current.ready:
+        raise BackupFailed("This node has no layout yet, so it has no data to back up.")
+    if history.storage_nodes() != (key.node,):
+        raise BackupFailed(
+            "This node is a member of a cluster, so its disks are not a whole copy of the data."
+            " `garage-lite backup` is for a single node. In a cluster, save each bucket with"
+            " `garage-lite export`, and each node's identity with"
+            " `garage-lite recovery-kit create`."
+        )
+
+
+def stored_layout(rows: ExaminedStore) -> LayoutHistory | None:
+    row = rows.get(LAYOUT_ROW)
+    return LayoutHistory.decode(row) if row else None
+
+
+def table_rows(
+    rows: ExaminedStore, table: Table, start: bytes = b""
+) -> Iterator[tuple[bytes, bytes]]:
+    prefix = bytes((table,))
+    for keys, values in rows.scan(start or prefix, after_prefix(prefix)):
+        yield from zip(keys, values, strict=True)
+
+
+class Metadata:
+    """A checked metadata directory that does not change. Every method blocks."""
+
+    def __init__(self, host: Host, directory: str, stack: contextlib.ExitStack) -> None:
+        self._host = host
+        findings = Findings()
+        new_id = host.entropy.token(16)
+        self.rows = examine(host.files, directory, SUFFIX_BYTES, new_id, findings, cache_bytes=MIB)
+        stack.callback(self.rows.close)
+        self.damage = [
+            f"The node's metadata is damaged: {each.where.rpartition('/')[2]}: {each.text}"
+            for each in findings.reported
+            if each.severity is Severity.DAMAGE
+        ][:PROBLEMS_MAX]
+        self._lost: set[BlockHash] = set()
+
+    def files(self) -> dict[str, int]:
+        files, directory = self._host.files, self.rows.directory
+        live = {entry.number for entry in self.rows.manifest.sstables}
+        return {
+            name: files.file_size(f"{directory}/{name}")
+            for name in files.names(directory)
+            if name == MANIFEST
+            or parse_file_number(name, LOG_PREFIX) is not None
+            or parse_file_number(name, SSTABLE_PREFIX) in live
+        }
+
+    def summary(self, made_ms: int, hostname: str) -> Summary:
+        total = Counters()
+        for _, value in table_rows(self.rows, Table.COUNTER):
+            total = total.plus(Counters.decode(value))
+        rows = table_rows(self.rows, Table.BUCKET)
+        buckets = sum(not Bucket.decode(bucket_of(key), value).deleted for key, value in rows)
+        blocks = sum(1 for _ in self._referenced(None))
+        return Summary(
+            made_ms, hostname, __version__, buckets, total.objects, total.total_bytes, blocks
+        )
+
+    def read(self, name: str, offset: int) -> bytes:
+        file = self._host.files.open(f"{self.rows.directory}/{name}", OpenMode.READ)
+        try:
+            return file.read_at(offset, PIECE_BYTES)
+        finally:
+            file.close()
+
+    def _referenced(self, after: BlockHash | None) -> Iterator[BlockHash]:
+        start = b"" if after is None else after_prefix(block_refs_prefix(after))
+        for key, value in table_rows(self.rows, Table.BLOCK_REF, start):
+            if block_of(key) != after and not BlockRef.decode(value).deleted:
+                after = block_of(key)
+                yield after
+
+    def blocks(self, after: BlockHash | None) -> list[BlockHash]:
+        return [
+            block for _, block in zip(range(PAGE_BLOCKS), self._referenced(after), strict=False)
+        ]
+
+    def is_loss(self, block: BlockHash) -> bool:
+        """A write adds each reference before its block, so an unfinished one may lack blocks."""
+        try:
+            found = references(self.rows.with_prefix(block_refs_prefix(block)))
+            is_needed = any(not each.deleted and self._is_committed(each) for each in found)
+        except StorageFailed:
+            is_needed = True
+        if is_needed and len(self._lost) < WANTED_MAX:
+            self._lost.add(block)
+        return is_needed
+
+    def _is_committed(self, reference: Reference) -> bool:
+        pending = self.rows.get(pending_row(reference.bucket, reference.data))
+        return not pending or Pending.decode(pending).state is PendingState.DONE
+
+    def damaged_objects(self) -> list[str]:
+        def presence(block: BlockHash) -> BlockPresence:
+            return BlockPresence.MISSING if block in self._lost else BlockPresence.HERE
+
+        findings = Findings()
+        check_rows(self.rows, presence, self._host.clock.now_us(), findings)
+        names = dict.fromkeys(each.where for each in findings.reported if each.check == "block")
+        return list(names)[:PROBLEMS_MAX]
+
+
+@dataclass(frozen=True, slots=True)
+class NodeParts:
+    """The parts of a node that a backup reads, whether it runs or not."""
+
+    host: Host
+    config: Config
+    key: NodeKey
+    hostname: str
+    console_directory: str
+    blocks: BlockFiles
+
+    def claimant(self, store_id: bytes, record: BackupRecord) -> Claimant:
+        directories = [self.config.metadata_dir, *(each.path for each in self.config.data_dir)]
+        return Claimant(Owner(self.key.node.hex(), store_id.hex()), directories, record.mounts)
+
+
+Change = Callable[[BackupRecord], BackupRecord]
+
+
+class LocalSource:
+    """A `Source` in this process."""
+
+    def __init__(
+        self,
+        parts: NodeParts,
+        claimant: Claimant,
+        run: InThread,
+        open_metadata: Callable[[], Awaitable[Metadata]],
+        record: Callable[[Change], Awaitable[None]] | None,
+    ) -> None:
+        """`run` must use a single thread. `record` changes the node's record of its backups."""
+        self.claimant = claimant
+        self._parts = parts
+        self._run = run
+        self._open_metadata = open_metadata
+        self._record = record
+        self._opened: Metadata | None = None
+        self._files: dict[str, int] = {}
+
+    @property
+    def _metadata(self) -> Metadata:
+        if self._opened is None:
+            raise BackupFailed("The backup has not begun.")
+        return self._opened
+
+    async def begin(self, folder: str, mount: str) -> Contents:
+        parts = self._parts
+        if self._record is not None:
+            await self._record(lambda record: record.with_mount(folder, mount))
+        made_ms = parts.host.clock.now_us() // 1000
+        with _explaining_errors():
+            settings = await self._run(
+                collect, parts.host, parts.config, parts.key, parts.console_directory
+            )
+            metadata = self._opened = await self._open_metadata()
+            if not metadata.damage:  # the layout may have changed since the source was opened
+                check_single_node(await self._run(stored_layout, metadata.rows), parts.key)
+            self._files = await self._run(metadata.files)
+            summary = await self._run(metadata.summary, made_ms, parts.hostname)
+        parallel = min(PARALLEL_BLOCKS_MAX, PARALLEL_BLOCKS_MAX * MIB // parts.config.block_size)
+        return Contents(summary, settings, self._files, metadata.damage, max(1, parallel))
+
+    async def read(self, name: str, offset: int) -> bytes:
+        if name not in self._files:
+            raise BackupFailed("The snapshot has no such file.")
+        with _explaining_errors():
+            return await self._run(self._metadata.read, name, offset)
+
+    async def blocks(self, after: BlockHash | None) -> list[BlockHash]:
+        return await self._run(self._metadata.blocks, after)
+
+    async def block(self, block: BlockHash) -> StoredBlock | None:
+        try:
+            return await self._parts.blocks.get_stored(block)
+        except StorageFailed:
+            for directory in self._parts.blocks.directories:
+                await self._run(directory.check_mounted)
+            return None
+
+    async def is_loss(self, block: BlockHash) -> bool:
+        return await self._run(self._metadata.is_loss, block)
+
+    async def damaged_objects(self) -> list[str]:
+        return await self._run(self._metadata.damaged_objects)
+
+    async def succeeded(self, backup: GoodBackup) -> None:
+        if self._record is not None:
+            await self._record(lambda record: record.succeeded(backup))
+
+
+@contextlib.contextmanager
+def _explaining_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise BackupFailed(f"Can't read the node's metadata: {error}.") from error
+
+
+class _ReadOnlyState:
+    """The `SmallState` of a stopped node, whose metadata must not change."""
+
+    def __init__(self, rows: ExaminedStore) -> None:
+        self._rows = rows
+
+    def get(self, name: str) -> bytes | None:
+        return self._rows.get(state_row(name))
+
+    async def set(self, name: str, value: bytes | None) -> None:
+        raise BackupFailed(
+            "The data directories have changed since the node last ran. Start the node, then"
+            " back it up."
+        )
+
+
+@contextlib.asynccontextmanager
+async def stopped_node(
+    host: Host, config: Config, hostname: str, console_directory: str
+) -> AsyncIterator[Source]:
+    """Use the files of a stopped node as a source. The caller must hold the node's lock."""
+    async with threads(1) as (run, stack):
+        with _explaining_errors():
+            refuse_unfinished_restore(host.files, config.metadata_dir)
+            key = await run(load_node_key, host.files, config.metadata_dir)
+            directory = f"{config.metadata_dir}/{METALOG}"
+            if key is None or not host.files.exists(directory):
+                raise BackupFailed(f"There is no node to back up in {config.metadata_dir}.")
+            metadata = await run(Metadata, host, directory, stack)
+        state = _ReadOnlyState(metadata.rows)
+        if state.get("owner") != key.node:
+            raise BackupFailed("The node has not run with this metadata yet. Start it first.")
+        check_single_node(stored_layout(metadata.rows), key)
+
+        async def open_metadata() -> Metadata:
+            return metadata
+
+        blocks = await BlockFiles.open(host.files, config.data_dir, state, host.entropy)
+        try:
+            parts = NodeParts(host, config, key, hostname, console_directory, blocks)
+            record = BackupRecord.decode(state.get(STATE_NAME))
+            claimant = parts.claimant(metadata.rows.manifest.store_id, record)
+            yield LocalSource(parts, claimant, run, open_metadata, None)
+        finally:
+            await blocks.close()

@@ -1,0 +1,120 @@
+"""A node's record of its backups, and the rules for when one is due or overdue. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from garage_lite.core.codec import decode, encode
+
+TAG: Final = 1
+STATE_NAME: Final = "backups"
+INTERVAL_SECONDS_MIN: Final = 60
+INTERVAL_SECONDS_MAX: Final = 366 * 86_400
+RETRY_SECONDS: Final = 3600
+"""Delay after a failed run, unless the interval is shorter."""
+GRACE_SECONDS_MIN: Final = 600
+"""A backup is overdue half an interval after it was due, but no sooner than this."""
+FOLDERS_MAX: Final = 32
+
+
+class Schedule(NamedTuple):
+    folder: str
+    interval_s: int
+    since_ms: int
+    """When the folder was chosen."""
+    good_ms: int | None = None
+    """The time of the newest complete backup in the folder."""
+
+
+class GoodBackup(NamedTuple):
+    """A complete backup, made by the schedule or by a command."""
+
+    made_ms: int
+    folder: str
+    objects: int
+    size: int
+
+
+class FailedRun(NamedTuple):
+    at_ms: int
+    message: str
+
+
+class Progress(NamedTuple):
+    """The progress of a backup, a verification or a restore."""
+
+    phase: str
+    """One of snapshot, metadata, blocks, cleanup, verify and restore."""
+    done: int = 0
+    total: int = 0
+    """The number of blocks or metadata pieces in this phase, or 0 if it is unknown."""
+    size: int = 0
+    """Bytes copied or read so far."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupRecord:
+    schedule: Schedule | None = None
+    last_good: GoodBackup | None = None
+    failure: FailedRun | None = None
+    """The failure of the last run into the scheduled folder, if it failed."""
+    mounts: Mapping[str, str] = field(default_factory=dict)
+    """The mount point that each recently used folder was under, oldest first."""
+
+    def is_due(self, now_ms: int) -> bool:
+        """Return whether to start a run. Recorded times in the future do not delay it."""
+        if self.schedule is None:
+            return False
+        interval_s, last_ms = self.schedule.interval_s, self.schedule.good_ms
+        if self.failure is not None:
+            interval_s, last_ms = min(interval_s, RETRY_SECONDS), self.failure.at_ms
+        return last_ms is None or not 0 <= now_ms - last_ms < 1000 * interval_s
+
+    def is_overdue(self, now_ms: int) -> bool:
+        if self.schedule is None:
+            return False
+        _, interval_s, since_ms, good_ms = self.schedule
+        allowed_s = interval_s + max(interval_s // 2, GRACE_SECONDS_MIN)
+        return now_ms > (since_ms if good_ms is None else good_ms) + 1000 * allowed_s
+
+    def overdue_folder(self, now_ms: int) -> str | None:
+        return self.schedule.folder if self.schedule and self.is_overdue(now_ms) else None
+
+    def scheduled(self, folder: str, interval_s: int, now_ms: int) -> BackupRecord:
+        if self.schedule is not None and self.schedule.folder == folder:
+            schedule = self.schedule._replace(interval_s=interval_s)
+        else:
+            schedule = Schedule(folder, interval_s, now_ms)
+        return replace(self, schedule=schedule, failure=None)
+
+    def succeeded(self, backup: GoodBackup) -> BackupRecord:
+        if self.schedule is None or self.schedule.folder != backup.folder:
+            return replace(self, last_good=backup)
+        schedule = self.schedule._replace(good_ms=backup.made_ms)
+        return replace(self, schedule=schedule, last_good=backup, failure=None)
+
+    def failed(self, folder: str, failure: FailedRun) -> BackupRecord:
+        if self.schedule is None or self.schedule.folder != folder:
+            return self
+        return replace(self, failure=failure)
+
+    def with_mount(self, folder: str, mount: str) -> BackupRecord:
+        others = [pair for pair in self.mounts.items() if pair[0] != folder]
+        return replace(self, mounts=dict([*others, (folder, mount)][-FOLDERS_MAX:]))
+
+    def encode(self) -> bytes:
+        return encode(TAG, [self.schedule, self.last_good, self.failure, dict(self.mounts)])
+
+    @classmethod
+    def decode(cls, data: bytes | None) -> BackupRecord:
+        if data is None:
+            return cls()
+        schedule, good, failure, mounts = decode(data, TAG)
+        return cls(
+            Schedule(*schedule) if schedule else None,
+            GoodBackup(*good) if good else None,
+            FailedRun(*failure) if failure else None,
+            mounts,
+        )
