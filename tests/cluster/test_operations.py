@@ -55,7 +55,6 @@ def may_be_asked(cluster: ProcessCluster, node: ClusterNode) -> bool:
 
 
 def wait_until_recovered(cluster, node):
-    """Wait for all peers first: each one that remembers the lost store restarts the recovery."""
     cluster.until(lambda: node.connections() == len(cluster.nodes) - 1, MOVED_SECONDS)
     cluster.until(lambda: "recovering" not in worker(node, "Table sync worker"), MOVED_SECONDS)
 

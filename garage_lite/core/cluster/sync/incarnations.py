@@ -203,7 +203,11 @@ class PeerIncarnations:
         if lost and node not in self._aware:
             why = "it was away for too long" if missed else "its metadata is new or older"
             stale = missed or store == self._store.position[0]
-            await self._recovering.begin(f"{why}, says node {node.hex()[:16]}", stale=stale)
+            # Every peer reports the same loss when it first connects. Tombstones, however, may have
+            # been collected since the recovery began.
+            predates_startup = not missed and node not in self._checked
+            if not (predates_startup and self._recovering.covers_earlier_loss(stale=stale)):
+                await self._recovering.begin(f"{why}, says node {node.hex()[:16]}", stale=stale)
             self._aware.add(node)
         self._checked.add(node)
         self._recovering.confirm()

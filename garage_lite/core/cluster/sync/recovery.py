@@ -62,6 +62,8 @@ class RecoveryTracker:
         self._intact: dict[Shard, set[NodeId]] = {}
         self._partial: dict[Shard, set[NodeId]] = {}
         self._round = 0
+        self._began_as_stale = False
+        """Whether a recovery of a stale store has begun since startup."""
         self._peer_reported = asyncio.Event()
         self._confirm_deadline = asyncio.get_running_loop().time() + UNCONFIRMED_SECONDS
         self._changing = asyncio.Lock()
@@ -118,6 +120,13 @@ class RecoveryTracker:
             return True
         shard = _shard_to_read(key)
         return shard is None or recovery_sources(self._layout.lookup, shard, self._here).needed < 2
+
+    def covers_earlier_loss(self, *, stale: bool) -> bool:
+        """Return whether a recovery has begun since startup that repairs any loss from before it.
+
+        `stale` means that the loss may have left deleted rows.
+        """
+        return self._round > 0 and (self._began_as_stale or not stale)
 
     def is_stale(self, shard: Shard) -> bool:
         """Return whether the shard may contain deleted rows for which no tombstone remains."""
@@ -195,6 +204,7 @@ class RecoveryTracker:
             # This takes effect at once, even if the write below fails.
             self._progress = RecoveryProgress(reason, stale)
             self._round += 1
+            self._began_as_stale |= stale
             self._intact.clear()
             self._partial.clear()
             await self._persist(self._progress)

@@ -306,3 +306,25 @@ def test_a_node_whose_metadata_rots_gets_its_rows_from_its_peers() -> None:
             assert {key: w.members[2].holds(key) for key in before} == before
 
     run(main())
+
+
+@pytest.mark.parametrize("loss", ["emptied", "restored"])
+def test_a_peer_that_connects_late_does_not_restart_a_finished_recovery(loss):
+    async def main():
+        async with Syncing(4, copies=3, holding=3) as w:
+            await settle(w)
+            older = copy(w.members[2].files) if loss == "restored" else SimFiles()
+            await written(w, version("k", 1))
+            await settle(w)
+            await w.stop(2)
+            w.cut(3)
+            await asyncio.sleep(1)
+            await w.start(2, older)
+            await w.until(lambda: recovering(w, 2))
+            await w.until(lambda: not recovering(w, 2))
+            w.heal()
+            await asyncio.sleep(5)
+            assert not recovering(w, 2)
+            assert w.sync[3].peers.seen(node_id(2)).is_continued_by(*w.members[2].store.position)
+
+    run(main())
