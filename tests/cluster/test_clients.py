@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.core.cluster.block.service import FETCH_DELAY_US
 from tests.cluster.clients import BotoClient, Client, RcloneClient
 from tests.cluster.load import BUCKET, Values, Worker, ask, read_all
 from tests.cluster.machines import can_make_namespaces
@@ -116,19 +115,8 @@ def replace(cluster: ProcessCluster, dead: ClusterNode, spare: ClusterNode) -> N
     cluster.until(lambda: is_settled(first), SETTLED_SECONDS)
 
 
-def block_names(node):
-    return {file.name[:64] for file in (node.directory / "data").glob("??/??/*")}
-
-
-def wait_for_resync(source, others):
-    """Give `others` the time to fetch the blocks that only `source` has.
-
-    A write may reach just `source` and the node that was replaced. The third replica fetches such a
-    block after FETCH_DELAY_US. It never fetches those of failed uploads, so a timeout is no error.
-    """
-    deadline = time.monotonic() + FETCH_DELAY_US / 1e6 + 15
-    while block_names(source).difference(*map(block_names, others)) and time.monotonic() < deadline:
-        time.sleep(0.5)
+def is_catching_up(node):
+    return any(one["catchingUp"] for one in node.asked("GetClusterStatus?details=true")["nodes"])
 
 
 @pytest.mark.timeout(600)
@@ -146,7 +134,7 @@ def test_a_node_is_killed_cut_filled_up_and_replaced(tmp_path: Path) -> None:
                 fill_and_free(third)
                 replace(cluster, third, spare)
             working.check([first, second, spare])
-            wait_for_resync(second, [first, spare])
+            cluster.until(lambda: not any(map(is_catching_up, (first, spare))), SETTLED_SECONDS)
             second.kill()
             working.check([first, spare])
 

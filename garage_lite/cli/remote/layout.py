@@ -176,6 +176,8 @@ async def history(context: Context, api: Api) -> None:
             " tracked,\nso you might want to keep old nodes online until their data directories"
             " become empty."
         )
+        if behind := [node for node in status["nodes"] if node.get("catchingUp")]:
+            print(f"\nThese nodes are still getting their copies: {_ids(behind)}")
         print_drained(status)
         return
     _print_trackers(found, {node["id"] for node in status["nodes"] if node["isUp"]})

@@ -34,7 +34,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
-from garage_lite.core.block.resync import BlockStatus, resync_rows
+from garage_lite.core.block.resync import ARRIVAL_US, BlockStatus, resync_rows
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -46,7 +46,7 @@ from garage_lite.core.errors import (
     NodeError,
     Unavailable,
 )
-from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
+from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, partition_of
 from garage_lite.core.limits import (
     BLOCK_BYTES_MAX,
     KIB,
@@ -89,9 +89,9 @@ PIECE_BYTES: Final = 64 * KIB
 STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * KIB
 REFERENCES_MAX: Final = 1024
 BLOCKS_PER_REQUEST_MAX: Final = 1024
-FETCH_DELAY_US: Final = 60_000_000
-"""Delay before fetching a missing block that was just referenced. The coordinator normally puts the
-block again before then."""
+FORMER_OWNER_DELAY_US: Final = 60_000_000
+"""Delay before a replica of only an older layout version fetches a block that was just referenced.
+The block has its copies elsewhere, and the fetch is dropped if the layout change ends first."""
 _REF_KEY_BYTES: Final = 2 + BLOCK_HASH_BYTES + 16
 _PAGE_KEY_BYTES: Final = 2 + 32 + 16 + 8
 _PENDING_KEY_BYTES: Final = 2 + 32 + 16
@@ -196,7 +196,9 @@ class BlockService:
         rows = [*self._rows(references), *companions]
         for block in {reference.block for reference in references}:
             if not store.files.has(block):
-                rows += [Update(*row) for row in resync_rows(block, now_us + FETCH_DELAY_US)]
+                stays = self._layout.node in self._layout.lookup.block_writers(partition_of(block))
+                due_us = now_us + (ARRIVAL_US if stays else FORMER_OWNER_DELAY_US)
+                rows += [Update(*row) for row in resync_rows(block, due_us)]
         await self._write(rows)
         here = {}
         for reference in references:
