@@ -24,6 +24,7 @@ from garage_lite.core.cluster.layout.ownership import (
     handoff_quorum,
     is_replica,
     nodes_of,
+    recovery_sources,
     replica_sets,
     shards_of,
 )
@@ -117,6 +118,8 @@ class AntiEntropyWorker:
         self._synced = -1
         """The layout version for which this node remembers having handed over its rows. This does
         not include versions that an operator marked as synced on its behalf."""
+        self._last_with_role = sync.layout.lookup
+        """The newest layout known here in which this node had a role, or the one at startup."""
         self._responders: dict[Shard, tuple[set[NodeId], set[NodeId]]] = {}
         """For each stale shard, the peers that responded: those with a complete copy, and the
         others."""
@@ -140,6 +143,8 @@ class AntiEntropyWorker:
 
     def _on_layout_change(self) -> None:
         lookup = self._layout.lookup
+        if self._node in lookup.nodes:
+            self._last_with_role = lookup
         known = (lookup.versions, lookup.ack_floor)
         if known != self._layout_known:
             self._layout_known = known
@@ -350,7 +355,7 @@ class AntiEntropyWorker:
                 continue
             # the shard may have been assigned here in the meantime
             if not self._holds(shard) and any_rows(self._store, shard):
-                if not (self._may_drop(lookup) or await self._hand_off(shard)):
+                if not (self._may_drop(lookup, shard) or await self._hand_off(shard)):
                     self._wanted.update(nodes_of(lookup, shard))
                     return
                 await drop_rows(self._store, shard)
@@ -359,15 +364,28 @@ class AntiEntropyWorker:
         self._digests.forget(lambda shard: not self._holds(shard))
         self._strays_checked_at = checked_at
 
-    def _may_drop(self, lookup: Lookup) -> bool:
+    def _may_drop(self, lookup: Lookup, shard: Shard) -> bool:
         """Return whether rows that this node no longer owns can be dropped without consulting
         peers.
 
-        That is the case if it has handed them over, or was offline for so long that no peer may
-        accept them.
+        That is the case if it or the other replicas have handed them over, or if it was offline for
+        so long that no peer may accept them.
         """
-        handed_over = self._consistent and self._synced >= lookup.versions[0]
-        return handed_over or self._recovering.reason is not None
+        handed_over = self._synced >= lookup.versions[0] or self._was_replaced(lookup, shard)
+        return (self._consistent and handed_over) or self._recovering.reason is not None
+
+    def _was_replaced(self, lookup: Lookup, shard: Shard) -> bool:
+        """Return whether this node was removed while it was down, and the shard's other replicas
+        that are still members have every acknowledged write.
+
+        Tombstones are collected without a removed node, so its rows could revive deleted objects.
+        """
+        before = self._last_with_role
+        if self._node in lookup.nodes or len(before.versions) != 1:
+            return False
+        others, needed = recovery_sources(before, shard, self._node)
+        was_replica = is_replica(before, self._node, shard)
+        return was_replica and 0 < needed <= len(others.intersection(lookup.nodes))
 
     async def _hand_off(self, shard: Shard) -> bool:
         """Push a shard that this node no longer owns to its replicas. Return whether enough of them

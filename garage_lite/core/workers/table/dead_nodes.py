@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.layout.state import ClusterLayout, Skipped
@@ -81,6 +82,9 @@ class DeadNodeWorker:
         self._changing = asyncio.Lock()
         self._linked_to_peers: set[NodeId] = set()
         """The nodes to which a peer had a link when the peers were last asked."""
+        self._down_since: dict[NodeId, float] = {}
+        """For each node that is down during a layout change, the loop time of the first check that
+        found it so."""
         self._settle_us = 0
         self._wake = asyncio.Event()
         layout.on_change(self._wake.set)
@@ -93,7 +97,7 @@ class DeadNodeWorker:
         return history.obstacles(self._down(), requested)
 
     async def skip(self, number: int, *, allow_missing_data: bool) -> Skipped:
-        """Skip the nodes that stay down for WATCH_SECONDS, up to layout version `number`.
+        """Skip the nodes that have been down for WATCH_SECONDS, up to layout version `number`.
 
         Return the trackers that have been raised so far. Raises InvalidArgument.
         """
@@ -152,17 +156,16 @@ class DeadNodeWorker:
         return {node for node in self._layout.lookup.nodes if not self._cluster.is_up(node)}
 
     async def _watch(self) -> set[NodeId]:
-        """Return the nodes that are down now and stay down for WATCH_SECONDS."""
-        loop = asyncio.get_running_loop()
-        until = loop.time() + WATCH_SECONDS
+        """Return the nodes that are down now, once each has been so for WATCH_SECONDS."""
         down = self._unconnected()
-        while down:
+        while True:
             await self._ask_peers()
-            down &= self._down()
-            if not down or loop.time() >= until:
-                break
+            down.intersection_update(self._down_since)
+            since = max((self._down_since[node] for node in down), default=-math.inf)
+            left = since + WATCH_SECONDS - asyncio.get_running_loop().time()
+            if left <= 0:
+                return down
             await asyncio.sleep(POLL_SECONDS)
-        return down
 
     async def _ask_peers(self) -> None:
         """Ask the peers for their links, if a layout change may wait for an unconnected node."""
@@ -170,6 +173,8 @@ class DeadNodeWorker:
         peers = sorted(self._cluster.peers.connected()) if wanted else []
         found = await gather_or_cancel(self._links_of(peer) for peer in peers)
         self._linked_to_peers = set().union(*found)
+        now, down = asyncio.get_running_loop().time(), self._down() if wanted else ()
+        self._down_since = {node: self._down_since.get(node, now) for node in down}
 
     async def _links_of(self, peer: NodeId) -> set[NodeId]:
         """Return the peer's links. An older release does not tell them, but it relays for this
