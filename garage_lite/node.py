@@ -37,6 +37,7 @@ from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.block.directories import reclaim_directories
 from garage_lite.core.disk.block.files import BlockFiles, BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
+from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
@@ -64,6 +65,7 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers
@@ -124,6 +126,10 @@ class Node:
     keys: AccessKeys
     k2v: K2v
 
+    @property
+    def space(self) -> StorageSpace:
+        return self.storage.blocks.store.files.space
+
 
 @contextlib.asynccontextmanager
 async def running_node(
@@ -151,6 +157,7 @@ async def running_node(
             stop.push_async_callback(peers.stop)
         block_files = await _open_blocks(config, platform, state, layout)
         stop.push_async_callback(block_files.close)
+        _connect_space(block_files.space, replica, metadata, features)
         recovering = RecoveryTracker(metadata, state, layout, peers.connected)
         gossip = LayoutGossip(layout, cluster)
         tables = build_tables(
@@ -395,6 +402,14 @@ async def _open_blocks(
         reads_max=config.block_max_concurrent_reads,
     )
     return await BlockFiles.open(platform.files, config.data_dir, state, platform.entropy, options)
+
+
+def _connect_space(
+    space: StorageSpace, replica: Replica, metadata: MetadataStore, features: FeatureGate
+) -> None:
+    replica.space = space
+    space.metadata_bytes = metadata.stored_bytes
+    space.has_old_peers = lambda: not features.supports(Feature.EARLY_DELETION)
 
 
 def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:

@@ -41,7 +41,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.layout.zones import existing_spelling
-from garage_lite.core.limits import KIB
+from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 from garage_lite.core.wire.address import parse_address
@@ -270,6 +270,9 @@ class Appliance:
             config = await self._configure(plan)
             node = await self._start(config)
             try:
+                if not plan.existing_node:  # A node that resumes keeps its own limit.
+                    limit = max(plan.capacity, STORAGE_LIMIT_BYTES_MIN)
+                    await node.space.set_limit(limit)
                 await _assign_role(node, plan)
                 replace_whole(
                     self._files,

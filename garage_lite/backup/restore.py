@@ -339,6 +339,7 @@ class _BlockCopy:
             await forget_placement(state)
             blocks = await BlockFiles.open(host.files, plan.data_dirs, state, host.entropy, named)
             stack.push_async_callback(blocks.close)
+            blocks.space.limit = None  # It applies again when the node starts.
             batches = stored_blocks(self._folder, self._generation, self._run, _BATCH_BLOCKS)
             async for batch in batches:
                 await gather_or_cancel(

@@ -344,6 +344,14 @@ _NODE_COMMANDS: Final = (
         run="remote.nodes:remove",
     ),
     command(
+        "node limit",
+        "Show or set the most that a node may store",
+        _ALL_NODES,
+        _NODE_OPTION,
+        Positional("SIZE", "New limit, for example 500G, or `none`", required=False),
+        run="remote.nodes:limit",
+    ),
+    command(
         "node reachable",
         "Ask other nodes whether they can call this one",
         run="remote.health:reachable",

@@ -83,6 +83,8 @@ INLINE_BYTES_MAX: Final = 3 * KIB
 BLOCKS_IN_FLIGHT_PER_REQUEST: Final = 3
 BLOCK_DELETE_DELAY_MS: Final = 600_000
 PENDING_LEASE_MS: Final = 24 * 3_600_000
+STORAGE_LIMIT_BYTES_MIN: Final = 2_000_000
+"""A smaller storage limit is almost certainly a number whose unit was forgotten."""
 
 # --- metadata store
 LOG_FILE_BYTES: Final = 16 * MIB

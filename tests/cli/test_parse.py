@@ -15,7 +15,7 @@ from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionReques
 
 GRAMMAR = """
 server status health stats convert-db json-api completions admin-api-schema repair offline-repair
-node id/connect/invite/invitations/revoke/join/reachable/admit/remove
+node id/connect/invite/invitations/revoke/join/reachable/admit/remove/limit
 recovery-kit create/restore
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas

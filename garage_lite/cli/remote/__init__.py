@@ -3,7 +3,7 @@
 status         `status`, `health` and `stats`
 health         `events`, `troubles` and `node reachable`
 layout         the `layout` commands
-nodes          cluster membership and invitations
+nodes          cluster membership, invitations and the storage limit
 bucket         the `bucket` commands
 key            the `key` commands
 admin_token    the `admin-token` commands

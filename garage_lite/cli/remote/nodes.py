@@ -1,14 +1,18 @@
 """The membership commands: `node connect`, `invite`, `invitations`, `revoke`, `admit` and
-`remove`.
+`remove`. Also `node limit`.
 """
 
 from __future__ import annotations
 
+import sys
+from typing import Any
+
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
+from garage_lite.cli.shell.terminal import printable
 from garage_lite.core.ids import NODE_ID_BYTES
-from garage_lite.units import parse_duration_ms
+from garage_lite.units import format_size, parse_duration_ms, parse_size
 
 
 async def connect(context: Context, api: Api) -> None:
@@ -86,3 +90,41 @@ async def remove(context: Context, api: Api) -> None:
         ' rpc_admission = "explicit", change it on the other nodes: with a new key it could'
         " come back."
     )
+
+
+async def limit(context: Context, api: Api) -> None:
+    """Show the storage limit of the selected nodes, after setting it if a size is given."""
+    values = context.values
+    operation, body = "GetNodeInfo", {}
+    if values["size"] is not None:
+        operation, body = "SetNodeStorageLimit", {"limit": _limit_bytes(values["size"])}
+    responses = await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
+    rows = [
+        (short_id(node), *_limit_cells(response.get("storageLimit")))
+        for node, response in responses["success"].items()
+    ]
+    if rows:
+        print_table([("ID", "Limit", "Used"), *rows])
+    sys.stdout.flush()
+    if errors := responses["error"]:
+        raise CommandFailed("; ".join(f"{short_id(n)}: {printable(errors[n])}" for n in errors))
+
+
+def _limit_bytes(text: str) -> int | None:
+    if text.strip().lower() in ("none", "off", "unlimited"):
+        return None
+    try:
+        return parse_size(text)
+    except ValueError as error:
+        raise CommandFailed(f"{error}, or `none` for no limit") from error
+
+
+def _limit_cells(shown: dict[str, Any] | None) -> tuple[str, str]:
+    if shown is None:
+        return "none", "-"
+    used = format_size(shown["used"])
+    if not shown["counted"]:
+        used += " (still counting)"
+    elif shown["used"] >= shown["limit"]:
+        used += " (writes are refused)"
+    return format_size(shown["limit"]), used

@@ -8,6 +8,7 @@ core/cluster/block transfers them.
     refcount         counts the live references to a block
     resync           rows of the resync queue, and the decision for each block
     resync_counts    the current length of the resync queue
+    space            when a node is short of space, and what it tells a refused client
     scrub            state and schedule of the scrub
     pacing           tranquility, bandwidth limits and batch sizes for background work
     replica_choice   latency estimates and Maglev hashing for choosing a replica to read

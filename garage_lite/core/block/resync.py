@@ -16,13 +16,13 @@ as in Garage, from 60 s doubling up to 64 min.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import Table, block_of, due_us_of, local_row, queued_item_of
@@ -35,6 +35,10 @@ RETRY_DOUBLINGS_MAX: Final = 6
 DELETE_DELAY_US: Final = BLOCK_DELETE_DELAY_MS * 1000
 LEASE_CHECK_US: Final = DELETE_DELAY_US // 2
 """Delay before rechecking a block that a long read still needs."""
+
+EARLY_DELETE_US: Final = 3_000_000
+"""The deletion delay on a node that is short of space. The other owners of the block receive the
+removal of its reference in this time."""
 
 ARRIVAL_US: Final = 10_000_000
 """Delay before checking a block whose reference arrived without it. The block may follow
@@ -219,6 +223,29 @@ def decide(entry: ResyncEntry, state: LocalBlockState, now_us: int) -> ResyncDec
     if state.leased:
         return ResyncDecision(ResyncAction.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
     return ResyncDecision(ResyncAction.DELETE)
+
+
+def waits_for_deletion(entry: ResyncEntry, now_us: int) -> bool:
+    """Return whether a block has been unreferenced for long enough to be deleted early."""
+    return 0 < entry.unreferenced_since_us <= now_us - EARLY_DELETE_US
+
+
+def may_delete_early(state: LocalBlockState) -> bool:
+    """Return whether nothing on this node keeps a block from being deleted early."""
+    return state.owner and state.complete and state.present and not (state.live or state.leased)
+
+
+def is_unreferenced(
+    statuses: Mapping[NodeId, BlockStatus], readers: Iterable[NodeId], read_quorum: int
+) -> bool:
+    """Return whether no node reports a reference, and a read quorum of `readers` reports none.
+
+    Every acknowledged reference is known to one node of each read quorum.
+    """
+    if any(one in (BlockStatus.HELD, BlockStatus.NEEDED) for one in statuses.values()):
+        return False
+    unwanted = (BlockStatus.SPARE, BlockStatus.UNWANTED)
+    return sum(statuses.get(node) in unwanted for node in readers) >= read_quorum
 
 
 def decide_handoff(

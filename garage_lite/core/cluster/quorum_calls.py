@@ -117,8 +117,8 @@ class QuorumRound:
         for error in self.failures.values():
             if not isinstance(error, GarageLiteError):
                 return error
-        if self.failed_with(DiskFull):
-            return DiskFull()
+        if full := self.failed_with(DiskFull):
+            return DiskFull(str(self.failures[full[0]]))
         short = min(self.sets, key=lambda one: sum(node in self._good for node in one.nodes))
         good = sum(node in self._good for node in short.nodes)
         why = "; ".join(sorted({str(error) for error in self.failures.values()}))

@@ -2,6 +2,7 @@
 peers or clients.
 
     replica    applies table changes to the metadata store as durable records
+    growth     which writes a node without space still accepts
     fs         file system primitives and Linux system information
     lsm        the metadata store: file I/O and background work of the LSM tree
     block      block files in the data directories

@@ -13,8 +13,10 @@ from functools import partial
 from typing import Final
 
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
+from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.growth import Row, adds_content, is_deletion
 from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.errors import CallerError
+from garage_lite.core.errors import CallerError, DiskFull
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.metrics import TableMetrics
@@ -58,6 +60,8 @@ class Replica:
         """Set whenever a commit may have queued work for the cascade worker."""
         self.counts = TableMetrics()
         self.resync_counts = ResyncCounts()
+        self.space: StorageSpace | None = None
+        """The node's storage limit. It is set once the block store is open."""
         self._store = store
         self._listeners: list[Listener] = []
         self.item_written: Callable[[bytes], None] = _ignored
@@ -79,12 +83,13 @@ class Replica:
         *,
         single_node: bool = False,
         decided: bool = False,
+        over_limit: bool = False,
     ) -> None:
         """Apply the changes and return once they are durable.
 
         `single_node` means that no other node stores any of these rows. `decided` means that the
         changes are known to have reached a quorum or to have been chosen by Paxos, so fences do not
-        reject them.
+        reject them. The storage limit does not apply to them, nor if `over_limit` is set.
 
         Raises DiskFull, StorageFailed, Unavailable, and any error that `guard` raises. After
         StorageFailed the outcome is unknown; after any other error nothing has changed.
@@ -104,10 +109,32 @@ class Replica:
                 # Another caller has made the same change, but it is not durable yet.
                 await self.barrier()
             return
+        if not (deletes_only or decided or over_limit):
+            self.check_limit(rows)
+        try:
+            await self._commit(rows, deletes_only)
+        except DiskFull as error:
+            if self.space is None:
+                raise
+            raise self.space.disk_error("disk full: there is no room for metadata") from error
+
+    def check_limit(self, rows: Sequence[Row]) -> None:
+        """Raise DiskFull if the storage limit does not allow these rows."""
+        space = self.space
+        if space is not None and not space.fits(1) and adds_content(rows):
+            raise space.limit_error()
+
+    def _commit(self, rows: Sequence[Row], deletes_only: bool) -> asyncio.Future[None]:
         # A record queued for the WAL cannot be withdrawn, so listeners are notified even if the
         # caller is cancelled in the meantime.
-        notify = partial(self._notify, rows, self.resync_counts.changes(rows, self.latest.get))
-        await self._store.commit(rows, reserve=deletes_only, then=notify)
+        then = partial(self._notify, rows, self.resync_counts.changes(rows, self.latest.get))
+        try:
+            return self._store.commit(rows, reserve=deletes_only, then=then)
+        except DiskFull:
+            # Read repair, anti-entropy and catalog edits do not declare their deletions.
+            if deletes_only or not is_deletion(rows):
+                raise
+        return self._store.commit(rows, reserve=True, then=then)
 
     async def barrier(self) -> None:
         """Wait until everything that `latest` shows now is durable.

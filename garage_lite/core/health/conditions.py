@@ -9,7 +9,7 @@ clock is wrong.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final
 
@@ -34,6 +34,9 @@ class ConditionKind(Enum):
     METADATA_DAMAGED = "metadata_damaged"
     DISK_LOW = "disk_low"
     DISK_FULL = "disk_full"
+    LIMIT_NEAR = "limit_near"
+    LIMIT_REACHED = "limit_reached"
+    """The storage limit leaves no room for another block."""
     DISK_READ_ONLY = "disk_read_only"
     NO_INODES = "no_inodes"
     CLOCK_WRONG = "clock_wrong"
@@ -59,6 +62,7 @@ FAILS_WRITES: Final = frozenset(
         ConditionKind.DISK_FAILED,
         ConditionKind.DISK_READ_ONLY,
         ConditionKind.NO_INODES,
+        ConditionKind.LIMIT_REACHED,
         ConditionKind.METADATA_FAILED,
     }
 )
@@ -106,6 +110,15 @@ class DiskStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class LimitStatus:
+    """A node's storage limit and the bytes left under it."""
+
+    limit: int
+    left: int
+    is_reached: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Observations:
     """All the observations from which a node derives its conditions."""
 
@@ -114,6 +127,9 @@ class Observations:
     nodes: tuple[NodeObservation, ...]
     """The nodes of the layout, including this one."""
     disks: tuple[DiskStatus, ...] = ()
+    limit: LimitStatus | None = None
+    freeing_minutes: int = 0
+    """If deleted data is about to be removed, the time within which its space comes back."""
     metadata_failed: str | None = None
     metadata_damaged: str | None = None
     skew_seconds: float = 0
@@ -207,8 +223,10 @@ def _local_conditions(
     read_only = next((disk for disk in observed.disks if not disk.writable), None)
     if read_only is not None:
         yield HealthCondition(ConditionKind.DISK_READ_ONLY, me, {**name, "path": read_only.path})
-    yield from _inode_conditions(observed, name, open_keys)
-    yield from _space_conditions(observed, name, open_keys)
+    freeing = {"freeingMinutes": observed.freeing_minutes} if observed.freeing_minutes else {}
+    for lacking in (_inode_conditions, _space_conditions, _limit_conditions):
+        for condition in lacking(observed, name, open_keys):
+            yield replace(condition, detail=condition.detail | freeing)
     if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
         yield HealthCondition(
             ConditionKind.CLOCK_WRONG, me, {**name, "seconds": round(observed.skew_seconds)}
@@ -243,6 +261,19 @@ def _inode_conditions(
         if disk.total_inodes and disk.free_inodes < limit * (1 + (condition.key in open_keys)):
             yield condition
             return
+
+
+def _limit_conditions(
+    observed: Observations, name: dict[str, str], open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    if observed.limit is None:
+        return
+    percent = 100 * observed.limit.left / observed.limit.limit
+    near = HealthCondition(ConditionKind.LIMIT_NEAR, observed.me, {**name, "percent": int(percent)})
+    if observed.limit.is_reached:
+        yield replace(near, kind=ConditionKind.LIMIT_REACHED)
+    elif percent <= LOW_PERCENT + (HYSTERESIS_PERCENT if near.key in open_keys else 0):
+        yield near
 
 
 def _space_conditions(

@@ -108,6 +108,8 @@ def problems_of(
 
 
 def _actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    if minutes := condition.detail.get("freeingMinutes"):
+        yield RemedyAction("wait_for_space" if minutes == 1 else "wait_longer_for_space")
     match condition.kind:
         case ConditionKind.NODE_OFF:
             yield from _node_off(condition.node, _ignoring_running_change(situation))
@@ -144,6 +146,10 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("add_node")
         case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
             yield RemedyAction("check_backup")
+        case ConditionKind.LIMIT_NEAR | ConditionKind.LIMIT_REACHED:
+            yield RemedyAction("raise_limit")
+            yield RemedyAction("see_buckets")
+            yield RemedyAction("expire_old")
         case ConditionKind.CLOCK_WRONG:
             yield RemedyAction("set_clock")
 

@@ -17,9 +17,11 @@ from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.block.presence import PresenceCheck
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
+from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.block.snapshot_hold import SnapshotHold
+from garage_lite.core.workers.block.usage import UsageWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import (
     PEER_BANDWIDTH,
@@ -31,6 +33,7 @@ from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.cascade import CascadeWorker
 from garage_lite.core.workers.table.dead_nodes import DeadNodeWorker
+from garage_lite.core.workers.table.early_cascade import EarlyCascadeWorker
 from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 
@@ -82,15 +85,19 @@ class Workers:
         self._recovering = sync.recovering
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
-        self.runner.add(
-            CascadeWorker(tables, store.leases, store.clock, sync.cluster.shortest_round_trip)
+        cascades = CascadeWorker(
+            tables, store.leases, store.clock, sync.cluster.shortest_round_trip
         )
+        self.runner.add(cascades)
         self.runner.add(TombstoneGcWorker(sync))
         self.runner.add(AbandonedWriteWorker(tables, node, boot, store.clock))
         self.runner.add(PaxosRecoveryWorker(tables, store.clock))
         self.dead_nodes = DeadNodeWorker(sync, layout, state)
         self.runner.add(self.dead_nodes)
         self.snapshot_hold = SnapshotHold(store, state, self.runner)
+        self.runner.add(EarlyCascadeWorker(tables, cascades, blocks.leases, store.clock))
+        self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
+        self.runner.add(UsageWorker(store.files, store.clock))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

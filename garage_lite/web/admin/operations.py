@@ -158,6 +158,7 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "CreateMetadataSnapshot": _on_node(
         node.create_metadata_snapshot, body=BodyForm.NONE, seconds=SNAPSHOT_SECONDS
     ),
+    "SetNodeStorageLimit": _on_node(node.set_storage_limit),
     "LaunchRepairOperation": _on_node(node.launch_repair),
     "ListWorkers": _on_node(workers.list_workers),
     "GetWorkerInfo": _on_node(workers.get_worker),

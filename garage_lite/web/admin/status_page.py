@@ -132,8 +132,10 @@ async def _stored_rows(context: AdminContext) -> list[tuple[str, str]]:
     totals = await stored_totals(context)
     if totals is not None:
         rows.append(("Objects", f"{totals.objects} ({format_size(totals.total_bytes)})"))
-    rows.append(("Data disks", _space_text(context.data_space())))
-    rows.append(("Metadata disk", _space_text(context.try_metadata_space())))
+    if (limit := context.blocks.files.space.limit) is not None:
+        rows.append(("Storage limit", format_size(limit)))
+    rows.append(("Data disks", _space_text(context.within_limit(context.data_space()))))
+    rows.append(("Metadata disk", _space_text(context.within_limit(context.try_metadata_space()))))
     rows.append(("Resync queue", str(context.background.resync.length)))
     return rows
 

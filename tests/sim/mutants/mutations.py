@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
+from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -93,6 +94,10 @@ async def _unrepaired(*_: object) -> dict[bytes, bytes]:
 
 async def _nothing_read(*_: object) -> dict[bytes, int]:
     return {}
+
+
+async def _all_unread(self: ReadLeases, names: Sequence[bytes]) -> set[bytes]:
+    return set(names)
 
 
 def _undurable(original: Any) -> Any:
@@ -484,6 +489,16 @@ BLOCKS: Final = (
             named("garage_lite.core.block.resync.DELETE_DELAY_US", 1),
             named("garage_lite.core.table.write_batch.CASCADE_DELAY_MS", 0),
         ),
+    ),
+    Mutant(
+        "an early cascade ignores readers",
+        ("space is short",),
+        setting(ReadLeases, "close_to_readers", _all_unread),
+    ),
+    Mutant(
+        "early deletion ignores the references of other nodes",
+        ("a reference is late",),
+        named("garage_lite.core.cluster.block.handoff.is_unreferenced", lambda *_: True),
     ),
     Mutant(
         "missing blocks are not put again",

@@ -1,4 +1,4 @@
-"""Registers the directed scenarios (directed.py, aborts.py) and all other workloads by name.
+"""Registers the directed scenarios (directed.py, aborts.py, space.py) and all other workloads.
 
 A few seeds of each scenario are enough, because its fault occurs in every run.
 """
@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
-from tests.sim.workloads import aborts, completions, directed, layout_changes
+from tests.sim.workloads import aborts, completions, directed, layout_changes, space
 from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, prompt, regular
 
 
@@ -97,6 +97,8 @@ SCENARIOS: Final[dict[str, Workload]] = {
         aborts.an_old_write_comes_back, (linearizable,), (), look, nodes=(3,), seeds=2
     ),
     "a reader is slow": Workload(aborts.a_reader_is_slow, (), (), nodes=(4,), seeds=2),
+    "space is short": Workload(space.space_is_short, (), (), nodes=(4,), seeds=4),
+    "a reference is late": Workload(space.a_reference_is_late, (), (), nodes=(3,), seeds=2),
     "a copy needs blocks": Workload(
         aborts.a_copy_needs_blocks, (regular,), (), nodes=(3,), seeds=3
     ),

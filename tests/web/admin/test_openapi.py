@@ -255,6 +255,10 @@ async def _node(answers: Answers) -> None:
     await answers.here("GetWorkerInfo", {"id": first["id"]})
     name, value = next(iter((await answers.here("GetWorkerVariable", {})).items()))
     await answers.here("SetWorkerVariable", {"variable": name, "value": value})
+    limited = await answers.here("SetNodeStorageLimit", {"limit": 10**9})
+    assert limited["storageLimit"]["limit"] == 10**9
+    assert (await answers.here("GetNodeInfo"))["dataPartition"]["available"] <= 10**9
+    assert await answers.here("SetNodeStorageLimit", {"limit": None}) == {}
     await answers.here("LaunchRepairOperation", {"repairType": "tables"})
     await answers.here("RetryBlockResync", {"all": True})
     await answers.here("PurgeBlocks", [])

@@ -55,7 +55,7 @@ class BlockCoordinator:
         self.costs = BlockCosts(cluster, store, self.fetcher.sources)
         self.handoff = BlockHandoff(cluster, layout, store, self.sender)
         self.pipelined_commit = PipelinedCommit(store, cluster, layout, self.service.block_stored)
-        self.leases = ReadLeases(store.leases, cluster, layout)
+        self.leases = ReadLeases(store.leases, cluster, layout, store.files.space)
 
     async def put(
         self,
@@ -136,7 +136,7 @@ class BlockCoordinator:
         """Give in-flight sends to slow nodes a short time to finish, then shut down."""
         await self.sender.close(_CLOSE_SECONDS)
         await self.fetcher.close()
-        self.leases.close()
+        await self.leases.close()
 
     async def _has(self, block: BlockHash) -> bool:
         async with self.store.locks.hold(block):

@@ -3,6 +3,8 @@
 A node that has lost a partition keeps its block files until the new owners have them. It queries
 each owner's status, sends the block to those that reference it but lack the file, and returns the
 statuses. `decide_handoff` in core/block/resync.py then decides what happens to the local file.
+
+The same statuses tell a node that is short of space whether it may delete a block early.
 """
 
 from __future__ import annotations
@@ -10,10 +12,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.resync import BlockStatus
+from garage_lite.core.block.resync import BlockStatus, is_unreferenced
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore, window_for
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.sender import BlockSender
@@ -24,11 +27,12 @@ from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.wire.mux import WINDOW_BYTES
-from garage_lite.core.wire.send_queue import BACKGROUND
+from garage_lite.core.wire.send_queue import BACKGROUND, NORMAL
 
 log = logging.getLogger("garage_lite.core.cluster.block_offload")
 
 NEED_SECONDS: Final = 30.0
+SURVEY_SECONDS: Final = 5.0
 WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
 """The share of an owner's stream buffer space that handoffs may use. The rest is for client
 blocks."""
@@ -86,20 +90,50 @@ class BlockHandoff:
         read_quorum = len(owners.nodes) if readers is None else readers.needed
         return OwnerStatuses(list(statuses.values()), owners.needed, read_quorum)
 
+    async def unreferenced(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
+        """Return the blocks to which their owners know no reference. Each owner is asked once."""
+        if self._store.tables.single_node:
+            return list(blocks)
+        lookup = self._layout.lookup
+        asked: dict[NodeId, list[BlockHash]] = defaultdict(list)
+        for block in blocks:
+            sets = lookup.write_sets(partition_of(block), data=True)
+            for node in sorted({node for one in sets for node in one.nodes}):
+                asked[node].append(block)
+        replies = await asyncio.gather(
+            *(self._request_statuses(*each, SURVEY_SECONDS, NORMAL) for each in asked.items())
+        )
+        statuses: dict[BlockHash, dict[NodeId, BlockStatus]] = defaultdict(dict)
+        for (node, some), reply in zip(asked.items(), replies, strict=True):
+            for block, status in zip(some, reply, strict=True):
+                statuses[block][node] = status
+        return [
+            block
+            for block in blocks
+            if (readers := lookup.read_set(partition_of(block), data=True)) is not None
+            and is_unreferenced(statuses[block], readers.nodes, readers.needed)
+        ]
+
     async def _request_status(self, node: NodeId, block: BlockHash) -> BlockStatus:
+        return (await self._request_statuses(node, [block], NEED_SECONDS, BACKGROUND))[0]
+
+    async def _request_statuses(
+        self, node: NodeId, blocks: list[BlockHash], seconds: float, priority: int
+    ) -> list[BlockStatus]:
         if node == self._cluster.node:
-            return await self._store.status(block)
+            return [await self._store.status(block) for block in blocks]
+        unknown = [BlockStatus.UNKNOWN] * len(blocks)
         try:
-            reply = await self._cluster.call(
-                node, NEED, [block], timeout=NEED_SECONDS, priority=BACKGROUND
-            )
+            reply = await self._cluster.call(node, NEED, blocks, timeout=seconds, priority=priority)
         except NodeError as error:
-            log.debug("an owner of block %s does not answer: %s", block.hex(), error.message)
-            return BlockStatus.UNKNOWN
+            log.debug("an owner of block %s does not answer: %s", blocks[0].hex(), error.message)
+            return unknown
         match reply.payload:
-            case [int() as status] if status in _KNOWN:
-                return BlockStatus(status)
-        return BlockStatus.UNKNOWN
+            case [*statuses] if len(statuses) == len(blocks) and all(
+                isinstance(status, int) and status in _KNOWN for status in statuses
+            ):
+                return [BlockStatus(status) for status in statuses]
+        return unknown
 
     async def _push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> BlockStatus:
         try:

@@ -177,6 +177,8 @@ class PaxosAcceptorService:
                 if fence := fence_against(Update(*row), get):
                     raise fence_error(fence)
             self._check_conditions(before, request.proposal)
+            if _is_new_version(request):  # Reads must be able to complete an older proposal.
+                self._replica.check_limit(request.proposal.rows)
             changes.extend(_updates(request.carry))
             if any(fence_against(Update(*row), get) for row in request.carry):
                 # A carried row whose data was removed is aborted here now, and the next proposer
@@ -214,6 +216,8 @@ class PaxosAcceptorService:
 
         def guard() -> None:
             before = self.state(register)
+            if before.accepted < chosen.ballot:  # The quorum that accepted it will store it.
+                self._replica.check_limit(chosen.rows)
             changes.extend(self._learnable_rows(chosen.rows))
             changes.extend(
                 _acceptor_changes(register, before, before.learn(chosen.ballot, chosen.names))
@@ -414,6 +418,14 @@ def _acceptor_changes(register: bytes, before: Acceptor, after: Acceptor) -> lis
 
 def _updates(rows: Rows) -> list[Update]:
     return [Update(key, value) for key, value in rows]
+
+
+def _is_new_version(request: Accept) -> bool:
+    """Return whether the request proposes an object version for the first time."""
+    for key, value in request.proposal.rows[:1]:
+        if table_of(key) == Table.OBJECT:
+            return ObjectVersion.decode(timestamp_of(key), value).ballot == request.ballot
+    return False
 
 
 def _is_settled(row: Update) -> bool:

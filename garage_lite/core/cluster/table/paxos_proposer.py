@@ -26,6 +26,7 @@ from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.errors import (
     BucketClosing,
     CallerError,
+    DiskFull,
     Fenced,
     GivenUp,
     NodeError,
@@ -223,6 +224,9 @@ class Proposer:
             raise self._outcome_unknown() if self._proposed else VersioningChanged
         if isinstance(self.last_error, CallerError):
             raise self._outcome_unknown() if self._proposed else self.last_error
+        full = set(outcome.failed_with(DiskFull))
+        if full and any(len(set(one.nodes) - full) < one.needed for one in outcome.sets):
+            raise DiskFull(str(outcome.failures[min(full)]))  # No retry can reach a quorum.
         if self.last_error is not None and not isinstance(self.last_error, NodeError):
             raise self.last_error
         return Nack(max(above, default=NEVER))

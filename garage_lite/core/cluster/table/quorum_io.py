@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
@@ -24,6 +25,7 @@ from garage_lite.core.cluster.table.service import (
 from garage_lite.core.errors import (
     BucketClosing,
     CallerError,
+    DiskFull,
     Fenced,
     QuorumNotReached,
     StaleLayout,
@@ -281,17 +283,20 @@ class QuorumRows:
         wanted = {row.key: row for rows in merged.lacking.values() for row in rows}
         companions = await self._fetch_companions(lookup, wanted.values(), responses)
 
-        async def send(node: NodeId) -> None:
+        async def send(flags: int, node: NodeId) -> None:
             for part in _split_messages(merged.lacking.get(node, wanted.values()), companions):
                 if node == self._cluster.node:
-                    await self._rows.write(part, (), _REPAIR)
+                    await self._rows.write(part, (), flags)
                 else:
-                    payload = [lookup.versions[-1], _pack_changes(part), int(_REPAIR), ()]
+                    payload = [lookup.versions[-1], _pack_changes(part), int(flags), ()]
                     await self._write_at(node, payload)
 
         known = dict.fromkeys(node for node in responses if node not in merged.lacking)
         size = size_of(wanted.values())
-        outcome = await self._calls.write(writers, send, size, known=known)
+        outcome = await self._calls.write(writers, partial(send, _REPAIR), size, known=known)
+        if outcome.verdict() is not QuorumResult.DONE and outcome.failed_with(DiskFull):
+            needed = partial(send, _REPAIR | WriteFlags.OVER_LIMIT)
+            outcome = await self._calls.write(writers, needed, size, known=known)
         if outcome.verdict() is not QuorumResult.DONE:
             _fail(outcome)
         return {

@@ -100,6 +100,8 @@ class WriteFlags(IntEnum):
     REPAIR = 4
     """The sender must know that the rows were stored. If a fence conflicts with one row, the whole
     write is rejected; other merges just skip that row."""
+    OVER_LIMIT = 8
+    """A read cannot finish without this repair, so the storage limit does not apply."""
 
 
 class ReadOp(IntEnum):
@@ -204,7 +206,8 @@ class RowService:
         now_ms = self._clock.now_us() // 1000
         if flags & WriteFlags.MERGE and (resync_entries := self._resync_entries(changes)):
             await self._replica.apply(resync_entries, now_ms, None, False)
-        await self._replica.apply(taken, now_ms, guard, bool(flags & WriteFlags.DELETES))
+        deletes, over_limit = bool(flags & WriteFlags.DELETES), bool(flags & WriteFlags.OVER_LIMIT)
+        await self._replica.apply(taken, now_ms, guard, deletes, over_limit=over_limit)
         return late
 
     async def write_computed(

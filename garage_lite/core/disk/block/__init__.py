@@ -3,6 +3,8 @@
 files          `BlockFiles`: asynchronous put, get and delete, with a small-block cache
 blocking_io    the blocking file operations behind `files`
 directories    opening the data directories, and batched directory syncs
+space          the storage limit, and whether the node is short of space
+usage          the count of stored bytes for the storage limit
 locks          per-block locks, and leases for long reads
 doctor         offline check of the data directories
 read_only      reading the blocks of a stopped node

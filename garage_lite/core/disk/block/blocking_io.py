@@ -11,7 +11,7 @@ import errno
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from itertools import count
 from typing import Final, NamedTuple, TypeVar
 
@@ -31,7 +31,9 @@ from garage_lite.core.block.format import (
     plain_content,
 )
 from garage_lite.core.block.placement import Placement
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.block.usage import BlockUsage
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX
@@ -43,6 +45,8 @@ T = TypeVar("T")
 CACHED_FILES_MAX: Final = 32
 """Number of newly written files left in the page cache, since uploads are often read back at
 once."""
+_RECOUNT_LEAVES: Final = 16
+"""Leaves measured per job of a recount, so that it does not keep a thread from reads for long."""
 _STORED_BYTES_MAX: Final = BLOCK_BYTES_MAX + 64 * 1024
 """Maximum size of a block file. A longer file is read only this far and then found corrupt."""
 _DISK_ERRNOS: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
@@ -67,6 +71,8 @@ class UnsyncedChange(NamedTuple):
     paths: list[str]
     leaf: int
     stored_bytes: int = 0
+    is_removal: bool = False
+    """Another removal may delete the leaf directory before it is synced."""
 
 
 class CorruptCopy(BlockCorrupt):
@@ -100,6 +106,7 @@ class BlockIo:
     ) -> None:
         self.directories = {directory.id: directory for directory in directories}
         self.placement = placement
+        self.usage = BlockUsage()
         self._files = files
         self._fsync = fsync
         self._level = level
@@ -268,8 +275,9 @@ class BlockIo:
                     file.sync()
             finally:
                 file.close()
-            copy.directory.make_leaf(leaf)
-            self._files.rename(temporary, copy.path)
+            with self._changing(copy):
+                copy.directory.make_leaf(leaf)
+                self._files.rename(temporary, copy.path)
         except OSError:
             copy.directory.invalidate_leaf(leaf)
             self._discard(temporary)
@@ -324,6 +332,16 @@ class BlockIo:
                 return copy
         return None
 
+    def check_room(self) -> None:
+        """Raise DiskFull if every directory that takes blocks is full."""
+        usable = [each for each in self.directories.values() if each.writable and each.mounted()]
+        if usable and not any(each.has_room(0) for each in usable):
+            raise DiskFull(f"disk full: {usable[0].path} has less than its reserve left")
+
+    def is_low(self) -> bool:
+        """Return whether a directory that takes blocks is short of space."""
+        return any(each.writable and each.is_low() for each in self.directories.values())
+
     def _choose_directory(self, block: BlockHash, size: int) -> BlockDirectory:
         """Return the directory for a new block: its home, or another one while the home is full."""
         full: BlockDirectory | None = None
@@ -373,7 +391,8 @@ class BlockIo:
         if copy.directory.read_only:
             return False
         quarantined = BlockCopy(copy.directory, copy.name._replace(corrupted=True))
-        self._files.rename(copy.path, quarantined.path)
+        with self._changing(copy, quarantined):
+            self._files.rename(copy.path, quarantined.path)
         return True
 
     def restore(self, copy: BlockCopy) -> bool:
@@ -383,9 +402,9 @@ class BlockIo:
             self.read(copy)
         except CorruptCopy:
             return False
-        self._files.rename(
-            copy.path, BlockCopy(copy.directory, copy.name._replace(corrupted=False)).path
-        )
+        restored = BlockCopy(copy.directory, copy.name._replace(corrupted=False))
+        with self._changing(copy, restored):
+            self._files.rename(copy.path, restored.path)
         return True
 
     def copy_to(self, source: BlockCopy, target: BlockDirectory) -> UnsyncedChange:
@@ -394,34 +413,36 @@ class BlockIo:
         self._verified(source, stored)
         return self.write(BlockCopy(target, source.name), [stored])
 
-    def remove(self, copy: BlockCopy) -> UnsyncedChange:
-        """Remove the file if it exists.
+    def remove(self, *copies: BlockCopy) -> UnsyncedChange:
+        """Remove those of a block's files in one directory that exist, and then an empty leaf.
 
-        Its directory must be synced either way, because an earlier removal may have stopped before
+        A directory must be synced either way, because an earlier removal may have stopped before
         the sync.
         """
-        try:
-            self._files.remove(copy.path)
-        except FileNotFoundError:
-            log.debug("%s was removed before", copy.path)
-        leaf = leaf_of(copy.name.block)
-        paths = [leaf_path(copy.directory.path, leaf)] if self._fsync else []
-        return UnsyncedChange(copy.directory, paths, leaf)
+        directory, leaf = copies[0].directory, leaf_of(copies[0].name.block)
+        with self._changing(*copies):
+            for copy in copies:
+                with suppress(FileNotFoundError):
+                    self._files.remove(copy.path)
+            is_gone = directory.remove_leaf_if_empty(leaf)
+        changed = (folder_path if is_gone else leaf_path)(directory.path, leaf)
+        return UnsyncedChange(directory, [changed] if self._fsync else [], leaf, is_removal=True)
 
     def remove_all(self, block: BlockHash) -> list[UnsyncedChange]:
         """Remove every file of a block, including quarantined ones, except in read-only
         directories."""
         self.check_mounted()
-        changed = []
-        for copy in self.candidates(block):
-            directory = copy.directory
-            if directory.read_only or not self._files.exists(
-                leaf_path(directory.path, leaf_of(block))
-            ):
-                continue
-            self.remove(BlockCopy(directory, copy.name._replace(corrupted=True)))
-            changed.append(self.remove(copy))
-        return changed
+        names = [
+            BlockName(block, compressed=is_compressed, corrupted=is_corrupted)
+            for is_compressed in (False, True)
+            for is_corrupted in (True, False)
+        ]
+        return [
+            self.remove(*(BlockCopy(directory, name) for name in names))
+            for directory in self.directories.values()
+            if not directory.read_only
+            and self._files.exists(folder_path(directory.path, leaf_of(block)))
+        ]
 
     # --- walking
 
@@ -439,7 +460,7 @@ class BlockIo:
                 for last in self._subdirectory_numbers(path, max(leaf - first, 0)):
                     number = first + last
                     path = leaf_path(directory.path, number)
-                    parsed = [parse_name(text) for text in self._files.names(path)]
+                    parsed = [parse_name(text) for text in self._names_in_leaf(path)]
                     return number, [
                         BlockCopy(directory, name) for name in parsed if name is not None
                     ]
@@ -447,12 +468,60 @@ class BlockIo:
                 raise UnreadableFolder(path, number) from error
         return None
 
+    def _names_in_leaf(self, path: str) -> list[str]:
+        try:
+            return self._files.names(path)
+        except FileNotFoundError:  # Its last block was just deleted.
+            return []
+
     def _subdirectory_numbers(self, path: str, least: int) -> list[int]:
         """Return the numbers of the two-digit hexadecimal subdirectories of `path`, from `least`
         on."""
         folders = [name[:2] for name in self._files.names(path) if len(name) == 3]
         numbers = [int(digits, 16) for digits in folders if _is_folder(digits)]
         return [number for number in numbers if number >= least]
+
+    # --- counting
+
+    def _changing(self, *copies: BlockCopy) -> AbstractContextManager[None]:
+        """Return the context in which files of one leaf, and the leaf itself, may be changed."""
+        leaf = leaf_of(copies[0].name.block)
+
+        def measure() -> int:
+            if not self._files.exists(leaf_path(copies[0].directory.path, leaf)):
+                return 0
+            return PAGE_BYTES + sum(self._allocated(copy.path) for copy in copies)
+
+        return self.usage.changing(leaf, measure)
+
+    def _allocated(self, path: str) -> int:
+        try:
+            return allocated_bytes(self._files.file_size(path))
+        except FileNotFoundError:
+            return 0
+
+    def begin_recount(self, folder: int) -> None:
+        """Start to recount a top-level folder in all directories. Raises StorageFailed, OSError."""
+        first = folder * LEAVES_PER_FOLDER
+        paths = [folder_path(each.path, first) for each in self.directories.values()]
+
+        def leaves() -> Iterator[int]:
+            for path in filter(self._files.exists, paths):
+                yield from (first + last for last in self._subdirectory_numbers(path, 0))
+
+        self.check_mounted()
+        self.usage.begin_recount(folder, leaves)
+
+    def continue_recount(self) -> bool:
+        """Measure some more leaves, and return whether the folder is done. Raises OSError."""
+        return any(self.usage.continue_recount(self._leaf_bytes) for _ in range(_RECOUNT_LEAVES))
+
+    def _leaf_bytes(self, leaf: int) -> int:
+        paths = [leaf_path(each.path, leaf) for each in self.directories.values()]
+        return sum(
+            PAGE_BYTES + sum(self._allocated(f"{path}/{name}") for name in self._files.names(path))
+            for path in filter(self._files.exists, paths)
+        )
 
 
 def _is_folder(digits: str) -> bool:

@@ -38,6 +38,7 @@ from garage_lite.core.block.markers import (
     remember,
 )
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
+from garage_lite.core.block.space import SHORT_INODES, is_low
 from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
 from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import GIB
@@ -108,6 +109,18 @@ class BlockDirectory:
         """Raises OSError."""
         return self._files.volume(self.path)
 
+    def has_inodes(self) -> bool:
+        """Return whether a block's file and its two directories can be created. Raises OSError."""
+        volume = self.volume()
+        return not volume.total_inodes or volume.free_inodes >= 3
+
+    def is_low(self) -> bool:
+        """Return whether the file system is short of bytes or inodes. Raises OSError."""
+        free, volume = self._files.free_bytes(self.path) - self.reserve_bytes, self.volume()
+        return is_low(free, self._files.total_bytes(self.path)) or is_low(
+            volume.free_inodes, volume.total_inodes, SHORT_INODES
+        )
+
     def make_leaf(self, leaf: int) -> None:
         """Ensure that a leaf directory exists."""
         if not self._durable_leaves[leaf]:
@@ -122,6 +135,18 @@ class BlockDirectory:
 
     def mark_leaf_durable(self, leaf: int) -> None:
         self._durable_leaves[leaf] = 1
+
+    def remove_leaf_if_empty(self, leaf: int) -> bool:
+        """Remove a leaf directory that has no files, and return whether it is gone."""
+        try:
+            self._files.remove_directory(leaf_path(self.path, leaf))
+        except OSError as error:
+            if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+                return False
+            if error.errno != errno.ENOENT:
+                raise
+        self._durable_leaves[leaf] = 0
+        return True
 
     def invalidate_leaf(self, leaf: int) -> None:
         """Forget that a leaf and its siblings are durable, after a write to the leaf failed.

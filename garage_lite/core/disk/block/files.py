@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -27,8 +27,9 @@ from enum import Enum
 from functools import partial
 from typing import Final, TypeVar
 
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import StoredBlock, folder_path
 from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy, BlockIo, CorruptCopy, UnsyncedChange
 from garage_lite.core.disk.block.directories import (
     NO_SPACE_ERRNOS,
@@ -39,6 +40,8 @@ from garage_lite.core.disk.block.directories import (
     save_placement,
 )
 from garage_lite.core.disk.block.locks import BlockLocks
+from garage_lite.core.disk.block.space import StorageSpace
+from garage_lite.core.disk.block.usage import FOLDERS
 from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
@@ -87,6 +90,7 @@ T = TypeVar("T")
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 """Errors that indicate a bad sector or file system corruption."""
 _UNREADABLE_MAX: Final = 10_000
+_USAGE: Final = "block usage"
 _READ_ATTEMPTS: Final = 8
 """Maximum number of corrupt copies of one block that a read encounters before it fails."""
 
@@ -182,6 +186,13 @@ class BlockFiles:
         self._reads = asyncio.Semaphore(options.reads_max)
         self._busy = BlockLocks()
         self._syncs = DirectorySyncs(files, self._writers)
+        usage = block_io.usage
+        self.space = StorageSpace(
+            state, options.node[:16], lambda: usage.total_bytes, lambda: self._read(block_io.is_low)
+        )
+        usage.enabled = self.space.limit is not None
+        if saved := state.get(_USAGE):
+            usage.restore(saved)
 
     @classmethod
     async def open(
@@ -241,12 +252,32 @@ class BlockFiles:
     async def _put(self, block: BlockHash, put: Callable[[], UnsyncedChange], size: int) -> None:
         with _timed(self.write_times, "block write"):
             async with self._busy.hold(block):
-                done = await self._write(put, f"block {block.hex()} was not stored")
+                done = await self._write_if_room(block, put, allocated_bytes(size) + PAGE_BYTES)
                 await self._sync_changes([done])
         self._unreadable.discard(block)
         self.counts.written += 1
         self.counts.written_bytes += size
         self.counts.stored_bytes += done.stored_bytes
+
+    async def _write_if_room(
+        self, block: BlockHash, put: Callable[[], UnsyncedChange], size: int
+    ) -> UnsyncedChange:
+        if not self.space.fits(size) and not self.has(block):
+            raise self.space.limit_error()
+        try:
+            with self.space.reserve(size):
+                return await self._write(put, f"block {block.hex()} was not stored")
+        except DiskFull as error:
+            raise self.space.disk_error(error.message) from error
+
+    async def check_room(self) -> None:
+        """Raise DiskFull if no block at all can be stored, so that none is fetched in vain."""
+        if not self.space.fits(2 * PAGE_BYTES):
+            raise self.space.limit_error()
+        try:
+            await self._read(self._io.check_room)
+        except DiskFull as error:
+            raise self.space.disk_error(error.message) from error
 
     async def expand(self, block: BlockHash, stored: StoredBlock) -> bytes:
         """Return the verified, uncompressed content of a block from another node. Raises
@@ -359,6 +390,32 @@ class BlockFiles:
             )
             await self._sync_changes(done)
         self.counts.deleted += present
+
+    # --- the count for the storage limit
+
+    async def recount(self) -> AsyncIterator[None]:
+        """Measure all blocks again, yielding after each short step. Raises StorageFailed.
+
+        From the first step on, every change is counted until `stop_counting`.
+        """
+        self._io.usage.enabled = True
+        for folder in range(FOLDERS):
+            await self._read(partial(self._io.begin_recount, folder))
+            while not await self._read(self._io.continue_recount):
+                yield
+            yield
+
+    async def save_count(self) -> None:
+        """Save the count for the next start, if it has changed. Raises DiskFull, StorageFailed."""
+        usage = self._io.usage
+        if usage.enabled and (encoded := usage.encode()) != self._state.get(_USAGE):
+            await self._state.set(_USAGE, encoded)
+
+    async def stop_counting(self) -> None:
+        """Stop counting, and forget the count. Raises DiskFull, StorageFailed."""
+        self._io.usage.disable()
+        if self._state.get(_USAGE) is not None:
+            await self._state.set(_USAGE, None)
 
     # --- scrub and rebalance
 
@@ -514,13 +571,21 @@ class BlockFiles:
         blocks."""
         for change in {change.directory.id: change for change in changes}.values():
             try:
-                await self._syncs.sync(change.paths)
+                await self._sync_change(change)
             except OSError as error:
                 change.directory.failed = f"{change.directory.path} failed: {error.strerror}"
                 log.error("%s; it takes no more blocks", change.directory.failed)
                 raise _failure(error, f"{change.directory.path} could not be synced") from error
-            if change.paths:
+            if change.paths and not change.is_removal:
                 change.directory.mark_leaf_durable(change.leaf)
+
+    async def _sync_change(self, change: UnsyncedChange) -> None:
+        try:
+            await self._syncs.sync(change.paths)
+        except FileNotFoundError:
+            if not change.is_removal:
+                raise
+            await self._syncs.sync([folder_path(change.directory.path, change.leaf)])
 
     async def _write(self, job: Callable[[], T], what: str) -> T:
         return await _run(self._writers, job, what)

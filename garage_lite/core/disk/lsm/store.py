@@ -536,6 +536,12 @@ class MetadataStore:
         """The store's id and the sequence number of its newest durable record."""
         return self._live_files.manifest.store_id, self._sequence
 
+    def stored_bytes(self) -> int:
+        """Return the size of the SSTables and of the rows that have yet to be flushed."""
+        frozen = self._memtables.frozen
+        unflushed = self._memtables.active.bytes + (frozen.table.bytes if frozen else 0)
+        return unflushed + sum([s.size for s in self._live_files.manifest.sstables])
+
     def status(self) -> MetadataStatus:
         sstables = self._live_files.manifest.sstables
         return MetadataStatus(

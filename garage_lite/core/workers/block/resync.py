@@ -251,6 +251,7 @@ class ResyncQueue:
         try:
             return await self.store.files.get_stored(block)
         except StorageFailed:
+            await self.store.files.check_room()
             stored = await self._fetch(block)
         self.received += 1
         self.is_fetching = True

@@ -44,6 +44,8 @@ class SnapshotHold:
         self._lease: contextlib.ExitStack | None = None
         self._until_us = 0
         """The end of the hold on the monotonic clock."""
+        self._refusals = 0
+        """The number of writes that had been refused for lack of space when the hold began."""
         self._changing = asyncio.Lock()
         stored = state.get(_ROW)
         if stored is not None:
@@ -52,6 +54,7 @@ class SnapshotHold:
 
     def _hold(self, duration_us: int) -> None:
         self._until_us = self._store.clock.monotonic_us() + duration_us
+        self._refusals = self._store.files.space.refusals
         if self._lease is None:
             self._lease = contextlib.ExitStack()
             self._lease.enter_context(self._store.leases.hold_all_blocks())
@@ -66,13 +69,17 @@ class SnapshotHold:
 
     def _is_full(self) -> bool:
         directories = self._store.files.directories
-        return not any(each.writable and each.has_room(ROOM_BYTES_MIN) for each in directories)
+        return not any(
+            each.writable and each.has_room(ROOM_BYTES_MIN) and each.has_inodes()
+            for each in directories
+        )
 
     async def work(self) -> StepResult:
         is_full = await asyncio.to_thread(self._is_full)
+        space = self._store.files.space
         async with self._changing:
             if self._store.clock.monotonic_us() < self._until_us:
-                if not is_full:
+                if not (is_full or space.is_at_limit or space.refusals > self._refusals):
                     return IDLE
                 log.warning(
                     "The node is out of space, so it no longer keeps the blocks of the last"

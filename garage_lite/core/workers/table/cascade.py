@@ -325,9 +325,19 @@ class CascadeWorker:
         if self._leases.held(rowkeys.cascade_of(key)[1]):
             return False
         since_us = now_us - rowkeys.due_us_of(key)
-        return since_us >= TAKEOVER_AFTER_US or (
-            since_us >= 0 and self._tables.is_first_replica(_row_of(key))
-        )
+        return since_us >= TAKEOVER_AFTER_US or (since_us >= 0 and self.is_first_replica(key))
+
+    def is_first_replica(self, key: bytes) -> bool:
+        """Return whether this node is the one that should run a cascade."""
+        return self._tables.is_first_replica(_row_of(key))
+
+    async def complete(self, key: bytes) -> None:
+        """Run and remove a confirmed cascade. Raises Unavailable or StorageFailed."""
+        if self.is_first_replica(key) or self._may_have_data(key):
+            await self._delete_data(key)
+            self._completed_count += 1
+        else:
+            await self._tables.write([Update(key, b"")], deletes_only=True)
 
     async def _process(self, key: bytes) -> None:
         try:
@@ -338,11 +348,8 @@ class CascadeWorker:
                 action = await decide_fence(self._tables, key)
             else:
                 action = await check_cause(self._tables, key)
-            if action is CascadeAction.DELETE and (
-                self._tables.is_first_replica(_row_of(key)) or self._may_have_data(key)
-            ):
-                await self._delete_data(key)
-                self._completed_count += 1
+            if action is CascadeAction.DELETE:
+                await self.complete(key)
                 return
         except (Unavailable, DamagedRow) as error:
             log.debug("a cascade waits: %s", error)

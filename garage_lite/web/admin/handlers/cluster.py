@@ -10,7 +10,7 @@ from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.web.admin.handlers.layout import role_json
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 from garage_lite.web.admin.protocol.fields import AdminFields
 
 _NAME_CHARS_MAX: Final = 253
@@ -172,7 +172,7 @@ def _node_json(
 
 async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     """Return the status that this node sends to its peers, which read it in `peer_json`."""
-    partitions = await asyncio.to_thread(partitions_json, context)
+    partitions = _space_json(context, await asyncio.to_thread(_disk_spaces, context))
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
@@ -220,6 +220,9 @@ def _reported_numbers(reported: dict[Any, Any]) -> dict[str, Any]:
         match reported.get(name):
             case int(number):
                 shown[name] = number
+    match reported.get("storageLimit"):
+        case {"limit": int(limit), "used": int(used), "counted": bool(counted)}:
+            shown["storageLimit"] = {"limit": limit, "used": used, "counted": counted}
     match reported.get("empty"):
         case bool(empty):
             shown["empty"] = empty
@@ -253,13 +256,30 @@ def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
     return False
 
 
+def storage_limit_json(context: AdminContext) -> dict[str, Any]:
+    """Return the member `storageLimit`, or nothing if this node has no limit."""
+    space = context.blocks.files.space
+    if space.limit is None:
+        return {}
+    counted = space.counted.is_set()
+    return {"storageLimit": {"limit": space.limit, "used": space.used_bytes, "counted": counted}}
+
+
 def partitions_json(context: AdminContext) -> dict[str, Any]:
-    """Return the space on this node's disks. A disk that does not respond is omitted."""
-    spaces = {
+    """Return the space that this node can use. A disk that does not respond is omitted."""
+    return _space_json(context, _disk_spaces(context))
+
+
+def _disk_spaces(context: AdminContext) -> dict[str, DiskSpace | None]:
+    return {
         "dataPartition": context.data_space(),
         "metadataPartition": context.try_metadata_space(),
     }
-    return {
+
+
+def _space_json(context: AdminContext, disks: dict[str, DiskSpace | None]) -> dict[str, Any]:
+    spaces = {name: context.within_limit(disk) for name, disk in disks.items()}
+    return storage_limit_json(context) | {
         name: {"available": space.available, "total": space.total}
         for name, space in spaces.items()
         if space is not None

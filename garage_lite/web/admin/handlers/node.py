@@ -20,13 +20,15 @@ from garage_lite.core.workers.table.repair import (
     VersionRepair,
 )
 from garage_lite.units import format_size
-from garage_lite.web.admin.handlers.cluster import draining, partitions_json
+from garage_lite.web.admin.handlers.cluster import draining, partitions_json, storage_limit_json
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 
 DB_ENGINE: Final = "metalog (Garage Lite's own log-structured store)"
+_COUNT_SECONDS: Final = 3.0
+"""How long a new storage limit waits for the first count, so that a small node reports its size."""
 
 
 async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
@@ -55,6 +57,14 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     if role is not None:
         shown["role"] = role_json(role)
     return shown | partitions_json(context)
+
+
+async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
+    limit = fields.optional_number("limit")
+    fields.end()
+    await context.blocks.files.space.set_limit(limit)
+    await context.blocks.files.space.wait_until_counted(_COUNT_SECONDS)
+    return storage_limit_json(context)
 
 
 async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:

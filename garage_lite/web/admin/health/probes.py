@@ -18,6 +18,7 @@ from garage_lite.core.health.conditions import (
     ConditionKind,
     DiskStatus,
     HealthCondition,
+    LimitStatus,
     NodeObservation,
     Observations,
 )
@@ -80,6 +81,8 @@ async def observe(context: AdminContext) -> Observations:
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
         nodes=nodes,
         disks=tuple(disks),
+        limit=_limit(context),
+        freeing_minutes=context.blocks.files.space.freeing_minutes,
         metadata_failed=metadata.failed or None,
         metadata_damaged=next(iter(metadata.damage), None),
         skew_seconds=-median([0, *skews]) / 1e6,
@@ -95,6 +98,13 @@ async def observe(context: AdminContext) -> Observations:
         layout_version=history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
     )
+
+
+def _limit(context: AdminContext) -> LimitStatus | None:
+    space = context.blocks.files.space
+    if space.limit is None:
+        return None
+    return LimitStatus(space.limit, space.left_bytes or 0, space.is_at_limit)
 
 
 def _obstacles(context: AdminContext) -> dict[str, Obstacle]:

@@ -154,6 +154,14 @@ class AdminContext(StoreContext):
             sum(one.free_bytes for one in disks), sum(one.total_bytes for one in disks)
         )
 
+    def within_limit(self, disk: DiskSpace | None) -> DiskSpace | None:
+        """Return the part of a disk's space that the storage limit lets this node use."""
+        space = self.blocks.files.space
+        limit, left = space.limit, space.left_bytes
+        if disk is None or limit is None or left is None:
+            return disk
+        return DiskSpace(min(disk.available, left), min(disk.total, limit))
+
     def try_metadata_space(self) -> DiskSpace | None:
         """Return the space on the metadata disk, or None if it does not respond."""
         try:

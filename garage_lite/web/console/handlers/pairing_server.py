@@ -27,7 +27,7 @@ from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.wizard_state import WizardEvent
 
 CAPACITY_PERCENT: Final = 80
-"""The node's capacity as a percentage of the free space. It can be changed later in the layout."""
+"""The node's capacity and storage limit as a percentage of the free space."""
 
 
 async def identify(ctx: RequestContext) -> web.StreamResponse:

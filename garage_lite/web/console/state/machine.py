@@ -43,6 +43,7 @@ class SetupPlan:
 
     path: str
     capacity: int
+    """The node's storage limit in bytes, and its capacity in the layout."""
     zone: str
     """The node's physical location. Replicas are spread across zones."""
     tags: tuple[str, ...] = ()

@@ -6,11 +6,15 @@ const form = document.querySelector("form.card");
 const hint = document.getElementById("share-hint");
 
 function show() {
-  const free = Number(form.querySelector("[name=place]:checked")?.dataset.free);
+  const place = form.querySelector("[name=place]:checked")?.dataset ?? {};
+  const free = Number(place.free);
   const share = Number(form.elements.share.value);
-  hint.textContent = free
-    ? t("storage.share_is", { share, size: bytes((free * share) / 100) })
-    : t("storage.share_of", { share });
+  // The same rule as `capacity_of` in wizard/storage.py.
+  const wanted = (free * share) / 100;
+  const size = Math.max(wanted / 2, Math.min(wanted, free - Number(form.elements.share.dataset.left)));
+  if ("resumes" in place) hint.textContent = t("storage.share_kept");
+  else if (!free) hint.textContent = t("storage.share_of", { share });
+  else hint.textContent = t(size < wanted ? "storage.share_less" : "storage.share_is", { share, size: bytes(size) });
 }
 
 form.addEventListener("input", show);

@@ -21,7 +21,7 @@ from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
 DEFAULT_PERCENT: Final = 80
-"""The default capacity, as a percentage of the free space."""
+"""The default storage limit, as a percentage of the free space."""
 PERCENT_MIN: Final = 10
 PERCENT_MAX: Final = 95
 LEFT_BYTES_MIN: Final = 5 * 10**9
@@ -71,8 +71,8 @@ async def choose(
 
 
 def capacity_of(place: DataLocation, share: int) -> int:
-    """Return the capacity in bytes: `share` percent of the free space, leaving some for the
-    system."""
+    """Return the storage limit and layout capacity in bytes: `share` percent of the free space,
+    leaving some for the system. static/storage.js shows the same figure."""
     wanted = place.free_bytes * share // 100
     return max(wanted // 2, min(wanted, place.free_bytes - LEFT_BYTES_MIN))
 
@@ -125,7 +125,7 @@ async def _page(
         f'<label for="share">{escape(t("storage.share"))}</label>'
         f'<input type="range" id="share" name="share" min="{PERCENT_MIN}"'
         f' max="{PERCENT_MAX}" step="5"'
-        f' value="{escape(share)}" aria-describedby="share-hint">'
+        f' data-left="{LEFT_BYTES_MIN}" value="{escape(share)}" aria-describedby="share-hint">'
         f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
         f"{button(t('setup.next'))}</form>"
     )
@@ -175,6 +175,7 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
         remark = f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
     remark += disks.health_tag(ctx, disk)
     state = " disabled" if place.problem else " checked" if chosen else ""
+    state += " data-resumes" if place.existing_node else ""
     return (
         f'<label class="choice"><input type="radio" name="place" value="{escape(place.path)}"'
         f' data-free="{place.free_bytes}"{state}><span class="stack tight"><strong>{escape(name)}'

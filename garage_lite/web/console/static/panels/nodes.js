@@ -10,6 +10,7 @@ import { Title } from "../parts/title.js";
 import { bytes, number, percent, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { Invitations } from "./nodes/invitations.js";
+import { Limit } from "./nodes/limit.js";
 import { RebalanceProgress } from "./nodes/rebalance.js";
 import { Role } from "./nodes/role.js";
 import { Staged } from "./nodes/staged.js";
@@ -24,6 +25,7 @@ const fetchNodes = async () => {
 export function Panel() {
   const result = useQuery(fetchNodes, [], 5);
   const [editing, setEditing] = useState(null);
+  const [limiting, setLimiting] = useState(null);
   const [leaving, setLeaving] = useState(null);
   return html`
     <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
@@ -36,8 +38,9 @@ export function Panel() {
         <${ZoneWarnings} warnings=${layout.zoneWarnings} />
         <p class="soft">${durabilityText(layout.durability, pending)}</p>
         ${shown.some(({ place }) => place) && html`<div class="card"><${WorldMap} nodes=${shown} /></div>`}
-        <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} leave=${() => setLeaving(node)} />`)}</ul>
+        <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} limit=${() => setLimiting(node)} leave=${() => setLeaving(node)} />`)}</ul>
         ${leaving && html`<${RemoveNodeDialog} node=${leaving} close=${() => setLeaving(null)} reload=${result.reload} />`}
+        ${limiting && html`<${Limit} node=${limiting} close=${() => setLimiting(null)} reload=${result.reload} />`}
         ${editing && html`<${Role} node=${editing} nodes=${nodes} layout=${layout} close=${() => setEditing(null)} reload=${result.reload} />`}`;
     }}<//>`;
 }
@@ -51,7 +54,7 @@ function RemoveNodeDialog({ node, close, reload }) {
     <p>${t("nodes.leave_hint")}</p><//>`;
 }
 
-function Node({ node, layout, edit, leave }) {
+function Node({ node, layout, edit, limit, leave }) {
   const disk = node.dataPartition;
   const role = layout.roles.find(({ id }) => id === node.id);
   const used = disk ? 1 - disk.available / disk.total : 0;
@@ -63,12 +66,14 @@ function Node({ node, layout, edit, leave }) {
       <dl class="facts small-text">
         <dt>${t("nodes.zone")}</dt><dd>${role?.zone ?? "–"}</dd>
         <dt>${t("nodes.capacity")}</dt><dd>${role ? role.capacity === null ? t("nodes.gateway") : bytes(role.capacity) : t("nodes.no_role")}</dd>
+        ${node.isUp && html`<dt>${t("limit.name")}</dt><dd>${node.storageLimit ? bytes(node.storageLimit.limit) : t("limit.none")}</dd>`}
         <dt>${t("nodes.address")}</dt><dd class="mono">${node.addr ?? "–"}</dd>
         ${node.roundTripMsec !== undefined && html`<dt>${t("nodes.distance")}</dt><dd>${number(node.roundTripMsec, 1)} ms${node.relayed ? ` (${t("nodes.relayed")})` : ""}</dd>`}
         <dt>${t("nodes.version")}</dt><dd>${node.garageVersion ?? "–"}</dd>
         <dt>${t("nodes.id")}</dt><dd class="mono">${node.id.slice(0, 16)}</dd></dl>
       <div class="actions">${role || node.isUp
         ? html`<button class="button small" onClick=${edit}><${Icon} name="settings" />${t(role ? "nodes.change" : "nodes.give_role")}</button>`
-        : !node.draining && html`<button class="button small" onClick=${leave}><${Icon} name="trash" />${t("remove")}</button>`}</div>
+        : !node.draining && html`<button class="button small" onClick=${leave}><${Icon} name="trash" />${t("remove")}</button>`}
+        ${node.isUp && html`<button class="button small" onClick=${limit}>${t("limit.name")}</button>`}</div>
     </li>`;
 }

@@ -37,7 +37,7 @@ export function Role({ node, nodes, layout, close, reload }) {
           <span><strong>${t(`role.${each}`)}</strong><span class="hint">${t(`role.${each}_hint`)}</span></span></label>`)}</fieldset>
       <div class="grid">
         <${Field} label=${t("nodes.zone")} hint=${t("role.zone_hint")} name="zone" required defaultValue=${role?.zone ?? ""} list="zones" autocomplete="off" />
-        ${kind === "storage" && html`<${Field} label=${t("role.capacity")} hint=${room ? t("role.disk", { total: bytes(room) }) : null}
+        ${kind === "storage" && html`<${Field} label=${t("role.capacity")} hint=${[t("role.capacity_hint"), room && t("role.disk", { total: bytes(room) })].filter(Boolean).join(" ")}
           name="capacity" type="number" min="1" step="any" required defaultValue=${proposed ? proposed / GB : ""} />`}
       </div>
       <datalist id="zones">${zones.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>

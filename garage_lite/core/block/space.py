@@ -1,0 +1,44 @@
+"""The rules for a node that is short of space: when it is, and what it tells a refused client.
+
+Deleted data is normally kept for some minutes, because that costs nothing and needs no
+coordination. A node that is short of space replaces the waiting with checks. See
+`core/workers/table/early_cascade.py` and `core/workers/block/reclaim.py`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS, MIB
+
+SHORT_PERCENT: Final = 10
+SHORT_BYTES: Final = 64 * MIB
+SHORT_INODES: Final = 1000
+SHORT_SECONDS: Final = BLOCK_DELETE_DELAY_MS / 1000
+"""How long a shortage or a refused write counts. The rollback of a refused upload frees space, but
+not enough for the next attempt."""
+PAGE_BYTES: Final = 4096
+
+
+def is_low(free: int, total: int, floor: int = SHORT_BYTES) -> bool:
+    """Return whether `free` of `total` bytes or inodes is little. A total of 0 means unlimited."""
+    return total > 0 and free < max(floor, total * SHORT_PERCENT // 100)
+
+
+def allocated_bytes(size: int) -> int:
+    """Return the space that a file of `size` bytes takes on a common file system."""
+    return -(-size // PAGE_BYTES) * PAGE_BYTES
+
+
+def advice(*, freeing: bool, old_nodes: bool) -> str:
+    """Return the sentences that tell a refused client how and when space comes back.
+
+    `freeing` means that deleted data is waiting to be removed. `old_nodes` means that some node
+    cannot report its reads, so that the data must be kept for the usual time.
+    """
+    when = "ten minutes (a node runs an older version)" if old_nodes else "a minute"
+    start = "Space is about to come back" if freeing else "Reads and deletes still work"
+    return (
+        f"{start}: the space of deleted objects is usable within {when},"
+        " unless a download or a backup still needs them."
+    )

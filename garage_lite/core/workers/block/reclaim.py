@@ -1,0 +1,115 @@
+"""Deletes unreferenced blocks before the end of their deletion delay, if space is short.
+
+The delay covers two things, and this worker checks each of them instead:
+
+    a read of a deleted object     Its references are removed only after its leases have ended
+                                   (core/workers/table/cascade.py and early_cascade.py).
+    a reference that has not       A read quorum of the block's owners must report that they have
+    arrived here yet               no reference, and no owner may report one.
+
+An upload that deduplicates against a block needs no delay. It holds the block's lock, so either its
+reference is counted here, or it finds the file missing and stores the block again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from garage_lite.core.block.resync import (
+    DELETE_DELAY_US,
+    ResyncEntry,
+    dequeue_rows,
+    due_key,
+    due_of,
+    is_index_row_valid,
+    may_delete_early,
+    waits_for_deletion,
+)
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.ids import BlockHash
+from garage_lite.core.tasks import map_bounded
+from garage_lite.core.workers.block.resync import ResyncEntryChanged
+from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
+
+Unreferenced = Callable[[Sequence[BlockHash]], Awaitable[list[BlockHash]]]
+"""Function that returns those of some blocks to which their owners know no reference."""
+
+BATCH_BLOCKS: Final = 256
+POLL_SECONDS: Final = 4.0
+REST_SECONDS_MAX: Final = 30.0
+_START: Final = due_key(0, BlockHash(b""))
+
+
+class ReclaimWorker:
+    """Passes over the resync queue while space is short, one batch of blocks per step."""
+
+    name = "Space reclaim worker"
+
+    def __init__(self, store: BlockStore, unreferenced: Unreferenced) -> None:
+        self._store = store
+        self._unreferenced = unreferenced
+        self._scan_from = _START
+        self._wasted_us = 0
+        """Time that this pass has spent on batches of which nothing could be deleted."""
+        self._deleted_count = 0
+
+    async def work(self) -> StepResult:
+        store, space = self._store, self._store.files.space
+        begun_us, now_us = store.clock.monotonic_us(), store.clock.now_us()
+        start, self._scan_from = self._scan_from, _START
+        end = due_key(now_us + DELETE_DELAY_US + 1, BlockHash(b""))
+        batches = store.tables.latest().scan(start, end)
+        keys = next((keys for keys, _ in batches if keys), [])[:BATCH_BLOCKS]
+        if not keys or not await space.is_short():
+            return IDLE
+        waiting = {
+            block: (due_us, entry)
+            for due_us, block in map(due_of, keys)
+            if (entry := store.entry(block)) is not None
+            and is_index_row_valid(due_us, entry)
+            and entry.unreferenced_since_us
+        }
+        if waiting:
+            space.report_deleted_data()
+        ready = [
+            block
+            for block, (_, entry) in waiting.items()
+            if waits_for_deletion(entry, now_us) and not store.leases.held(block)
+        ]
+        blocks = await self._unreferenced(ready) if ready else []
+        before = self._deleted_count
+        async for deleted in map_bounded(self._delete, [(one, *waiting[one]) for one in blocks]):
+            self._deleted_count += deleted
+        if self._deleted_count == before:
+            self._wasted_us += store.clock.monotonic_us() - begun_us
+        self._scan_from = keys[-1] + b"\0"
+        return BUSY
+
+    async def _delete(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
+        """Delete and dequeue a block unless it is needed again. Return whether it was deleted."""
+        store = self._store
+
+        def guard() -> None:
+            if store.entry(block) != seen or store.local_state(block).live:
+                raise ResyncEntryChanged
+
+        async with store.locks.hold(block):
+            if store.entry(block) != seen or not may_delete_early(store.local_state(block)):
+                return False
+            await store.files.delete(block)
+            try:
+                await store.write(dequeue_rows(block, due_us), guard)
+            except ResyncEntryChanged:
+                # A reference arrived during the deletion, so resync must fetch the block.
+                await store.queue_resync(block)
+        return True
+
+    async def wait(self) -> None:
+        """Rest for longer after a pass over a long queue of blocks that must stay."""
+        wasted_seconds, self._wasted_us = self._wasted_us / 1_000_000, 0
+        await asyncio.sleep(min(max(POLL_SECONDS, 10 * wasted_seconds), REST_SECONDS_MAX))
+
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress(freeform=(f"{self._deleted_count} blocks deleted early",))

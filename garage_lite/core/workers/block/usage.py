@@ -1,0 +1,86 @@
+"""Keeps the count of stored bytes right while a storage limit is set.
+
+The count is saved every few seconds, so a node enforces its limit from the moment that it starts. A
+crash loses the changes since the last save. The blocks are therefore recounted in the background
+after every start, and when a limit is set.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Final
+
+from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.disk.block.files import BlockFiles
+from garage_lite.core.ports import Clock
+from garage_lite.core.workers.runtime.runner import (
+    BUSY,
+    IDLE,
+    StepResult,
+    WorkerProgress,
+    WorkerState,
+)
+
+SAVE_SECONDS: Final = 2.0
+FULL_SPEED_US: Final = 10_000_000
+"""A recount runs at full speed for this long, and then takes half of the disk's time."""
+
+
+class UsageWorker:
+    """Recounts the blocks and saves their count."""
+
+    name = "Storage limit worker"
+
+    def __init__(self, files: BlockFiles, clock: Clock) -> None:
+        self._files = files
+        self._space = files.space
+        self._clock = clock
+        self._pace = Tranquilizer()
+        self._recount: AsyncIterator[None] | None = None
+        self._recount_us = 0
+        self._saved_us = 0
+
+    async def work(self) -> StepResult:
+        self._space.limit_changed.clear()
+        if self._space.limit is None:
+            self._recount = None
+            self._space.counted.clear()
+            await self._files.stop_counting()
+            return IDLE
+        begun_us = self._clock.monotonic_us()
+        if self._space.counted.is_set() or begun_us - self._saved_us >= SAVE_SECONDS * 1_000_000:
+            self._saved_us = begun_us
+            await self._files.save_count()
+        if self._space.counted.is_set():
+            return IDLE
+        await self._recount_some()
+        now_us = self._clock.monotonic_us()
+        if now_us - self._recount_us < FULL_SPEED_US:
+            return BUSY
+        return StepResult(WorkerState.THROTTLED, self._pace.rest_us(now_us - begun_us, 1))
+
+    async def _recount_some(self) -> None:
+        # After an error, the recount starts again.
+        recount, self._recount = self._recount, None
+        if recount is None:
+            recount, self._recount_us = self._files.recount(), self._clock.monotonic_us()
+        try:
+            await anext(recount)
+        except StopAsyncIteration:
+            self._space.counted.set()
+        else:
+            self._recount = recount
+
+    async def wait(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None if self._space.limit is None else SAVE_SECONDS):
+                await self._space.limit_changed.wait()
+
+    def progress(self) -> WorkerProgress:
+        if self._space.limit is None:
+            return WorkerProgress(freeform=("no limit is set",))
+        return WorkerProgress(
+            freeform=() if self._space.counted.is_set() else ("counting the blocks",)
+        )

@@ -1,0 +1,23 @@
+// Sets or removes a node's storage limit. Unlike a change of its role, this takes effect at once.
+import { onNode } from "../../api.js";
+import { nodeName } from "../../cluster.js";
+import { Field, FormDialog } from "../../parts/dialog.js";
+import { bytes, t } from "../../texts.js";
+import { html } from "../../view.js";
+
+const GB = 1e9;
+
+export function Limit({ node, close, reload }) {
+  const current = node.storageLimit;
+  const submit = async ({ limit }) => {
+    await onNode(node.id, "SetNodeStorageLimit", { limit: limit === "" ? null : Math.round(Number(limit) * GB) });
+    await reload();
+  };
+  return html`
+    <${FormDialog} title=${t("limit.title", { name: nodeName(node) })} action=${t("save")} close=${close} submit=${submit}>
+      <p>${t("limit.intro")}</p>
+      ${current && html`<p class="soft">${t("limit.used", { size: bytes(current.used) })}</p>`}
+      <${Field} label=${t("limit.field")} hint=${t("limit.hint")} name="limit" type="number" min="0.002" max="1000000" step="any"
+        defaultValue=${current ? Number((current.limit / GB).toFixed(3)) : ""} />
+    <//>`;
+}

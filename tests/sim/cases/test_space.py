@@ -1,0 +1,291 @@
+"""Tests of the storage limit and of early deletion on simulated nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import random
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+
+from garage_lite.core.cluster.block.read_leases import CLOSE
+from garage_lite.core.errors import DiskFull, InvalidArgument, NoSuchKey, Unavailable
+from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.table.schema import Update
+from garage_lite.node import Node
+from tests.core.store.world import Bytes
+from tests.sim.cases.test_conditional import ABSENT, BUCKET
+from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.faults import block_paths
+from tests.sim.harness.loop import SimLoop, run
+
+LIMIT = 2 * MIB
+BLOCK = 64 * KIB
+MINUTE = 60
+
+
+def simulate(test: Callable[[Cluster], Coroutine[Any, Any, None]], nodes: int = 3) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3, nodes=nodes, copies=nodes, block_bytes=BLOCK)
+        await cluster.start()
+        row = Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
+        await cluster.nodes[0].run(lambda node: node.tables.write([row]))
+        await asyncio.sleep(2)
+        await test(cluster)
+        for node in cluster.up():
+            await node.stop()
+
+    run(main(), 3)
+
+
+def content(number: int, size: int) -> bytes:
+    return random.Random(number).randbytes(size)
+
+
+async def limit(sim: SimNode, size: int | None = LIMIT) -> None:
+    await sim.run(lambda node: node.space.set_limit(size))
+    await sim.run(lambda node: node.space.wait_until_counted(MINUTE))
+
+
+async def put(
+    sim: SimNode, number: int, size: int = 4 * BLOCK, guard: WriteCondition | None = None
+) -> None:
+    request = PutRequest(BUCKET, b"%d" % number, Bytes(content(number, size)), guard=guard)
+    await sim.run(lambda node: node.objects.put(request))
+
+
+async def get(sim: SimNode, number: int, pause: float = 0) -> bytes:
+    async def read(node: Node) -> bytes:
+        version = await node.objects.head(BUCKET.id, b"%d" % number)
+        pieces = []
+        async for piece in await node.objects.read(BUCKET.id, version, 0, version.size):
+            pieces.append(piece)
+            await asyncio.sleep(pause)
+        return b"".join(pieces)
+
+    return await sim.run(read)
+
+
+async def delete(sim: SimNode, number: int) -> None:
+    await sim.run(lambda node: node.objects.delete(BUCKET, b"%d" % number))
+
+
+async def fill(sim: SimNode, size: int = 4 * BLOCK, first: int = 0) -> tuple[int, str]:
+    """Write objects until one is refused. Return its number and the error message."""
+    for number in itertools.count(first):
+        assert (number - first) * size <= 2 * LIMIT
+        try:
+            await put(sim, number, size)
+        except DiskFull as error:
+            return number, error.message
+    raise AssertionError
+
+
+def block_bytes(sim: SimNode) -> int:
+    return sum(map(sim.files.file_size, block_paths(sim).values()))
+
+
+def used(sim: SimNode) -> int:
+    assert sim.running is not None
+    return sim.running.space.used_bytes
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        first = cluster.nodes[0]
+        for sim in cluster.nodes:
+            await limit(sim)
+        count, message = await fill(first)
+        assert "storage limit reached" in message
+        assert "2.1 MB" in message
+        assert "within a minute" in message
+        assert count >= 6
+        assert await get(cluster.nodes[-1], 0) == content(0, 4 * BLOCK)
+        for number in range(count):
+            await delete(first, number)
+        await cluster.until(lambda: not any(map(block_paths, cluster.nodes)), MINUTE)
+        assert (await fill(first, first=100))[0] - 100 >= count - 1
+
+    simulate(test, nodes)
+
+
+def test_concurrent_uploads_stay_within_the_limit() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await limit(sim)
+        puts = (put(sim, number, BLOCK) for number in range(64))
+        outcomes = await asyncio.gather(*puts, return_exceptions=True)
+        assert {type(outcome) for outcome in outcomes} == {type(None), DiskFull}
+        assert LIMIT // 2 < block_bytes(sim) <= LIMIT
+
+    simulate(test, 1)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_inline_objects_and_conditional_writes_respect_the_limit(nodes: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        first = cluster.nodes[0]
+        for sim in cluster.nodes:
+            await limit(sim)
+        count, _ = await fill(first)
+        end, message = await fill(first, 3000, count)
+        assert "storage limit reached" in message
+        with pytest.raises(DiskFull):
+            await put(first, end + 1, 3000, ABSENT)
+        for sim in cluster.nodes:
+            assert await get(sim, end - 1) == content(end - 1, 3000)
+            with pytest.raises(NoSuchKey):
+                await get(sim, end + 1)
+        await delete(first, end - 1)
+        for sim in cluster.nodes:
+            await limit(sim, None)
+        await put(first, end)
+
+    simulate(test, nodes)
+
+
+def test_one_node_of_three_at_its_limit_stops_no_write_and_catches_up_later() -> None:
+    async def test(cluster: Cluster) -> None:
+        full = cluster.nodes[0]
+        await limit(full)
+        for number in range(12):
+            await put(full, number)
+        await asyncio.sleep(2 * MINUTE)
+        assert block_bytes(full) <= LIMIT
+        assert await get(full, 11) == content(11, 4 * BLOCK)
+        await limit(full, None)
+        await cluster.until(lambda: len(block_paths(full)) == 48, 20 * MINUTE)
+
+    simulate(test)
+
+
+def test_the_limit_and_the_count_survive_a_power_cut() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await put(sim, 0)
+        await limit(sim)
+        await put(sim, 1)
+        await asyncio.sleep(5)
+        await put(sim, 2)
+        sim.kill(power=True)
+        await sim.start()
+        assert sim.running is not None
+        assert sim.running.space.limit == LIMIT
+        assert used(sim) >= 8 * BLOCK
+        await cluster.until(sim.running.space.counted.is_set)
+        assert 12 * BLOCK <= used(sim) <= 14 * BLOCK
+
+    simulate(test, 1)
+
+
+@pytest.mark.parametrize("size", [0, 500, 2**63])
+def test_an_unusable_limit_changes_nothing(size: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        with pytest.raises(InvalidArgument, match=r"at least 2\.0 MB"):
+            await limit(sim, size)
+        assert sim.running is not None
+        assert sim.running.space.limit is None
+
+    simulate(test, 1)
+
+
+def test_data_deleted_before_the_disk_filled_is_removed_without_a_refused_write() -> None:
+    async def test(cluster: Cluster) -> None:
+        await put(cluster.nodes[0], 0)
+        await put(cluster.nodes[0], 0, 10)
+        await asyncio.sleep(2 * MINUTE)
+        assert all(map(block_paths, cluster.nodes))
+        full = cluster.nodes[1]
+        full.files.capacity = full.files.used_bytes() + MIB
+        await cluster.until(lambda: not block_paths(full), MINUTE)
+        assert block_paths(cluster.nodes[0])
+
+    simulate(test)
+
+
+@pytest.mark.parametrize("down", [0, 1, 2])
+def test_space_comes_back_while_a_node_is_down(down: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        full = cluster.nodes[down - 1]
+        await limit(full)
+        await put(full, 0)
+        await cluster.nodes[down].stop()
+        await delete(full, 0)
+        await cluster.until(lambda: not block_paths(full), MINUTE)
+
+    simulate(test)
+
+
+def test_a_node_that_cannot_report_its_reads_keeps_the_usual_delay() -> None:
+    async def test(cluster: Cluster) -> None:
+        full, _, old = cluster.nodes
+        assert old.running is not None
+        del old.running.cluster.endpoints.handlers[CLOSE]
+        await limit(full)
+        await put(full, 0, 10 * BLOCK)
+        reading = asyncio.create_task(get(old, 0, pause=12))
+        await asyncio.sleep(1)
+        await delete(full, 0)
+        assert await reading == content(0, 10 * BLOCK)
+        assert len(block_paths(full)) == 10
+        await cluster.until(lambda: not block_paths(full), 5 * MINUTE)
+
+    simulate(test)
+
+
+def test_a_read_that_starts_after_the_early_cascade_is_refused_before_its_first_byte() -> None:
+    async def test(cluster: Cluster) -> None:
+        full, _, late = cluster.nodes
+        await limit(full)
+        await put(full, 0)
+        version = await late.run(lambda node: node.objects.head(BUCKET.id, b"0"))
+        await delete(full, 0)
+        await full.run(lambda node: node.storage.blocks.leases.close_to_readers([version.id]))
+        with pytest.raises(Unavailable, match="just changed"):
+            await late.run(lambda node: node.objects.read(BUCKET.id, version, 0, version.size))
+
+    simulate(test)
+
+
+def test_a_read_and_a_backup_keep_their_blocks_on_a_single_node() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        assert sim.running is not None
+        await limit(sim)
+        await put(sim, 0, 10 * BLOCK)
+        reading = asyncio.create_task(get(sim, 0, pause=12))
+        await asyncio.sleep(1)
+        await delete(sim, 0)
+        assert await reading == content(0, 10 * BLOCK)
+        with sim.running.storage.blocks.store.leases.hold_all_blocks():
+            await asyncio.sleep(2 * MINUTE)
+            assert len(block_paths(sim)) == 10
+            assert "Space is about to come back" in (await fill(sim, first=1))[1]
+            before = len(block_paths(sim))
+        await cluster.until(lambda: len(block_paths(sim)) <= before - 10, MINUTE)
+
+    simulate(test, 1)
+
+
+def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await limit(sim)
+        await put(sim, 0)
+        of_deleted = set(block_paths(sim))
+        await sim.run(lambda node: node.background.snapshot_hold.begin())
+        await delete(sim, 0)
+        await asyncio.sleep(2 * MINUTE)
+        assert set(block_paths(sim)) == of_deleted
+        await fill(sim, first=1)
+        await cluster.until(lambda: not of_deleted & set(block_paths(sim)), MINUTE)
+
+    simulate(test, 1)
