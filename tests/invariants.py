@@ -372,7 +372,14 @@ S3: Final = (
         "Of two writes one after the other the later one wins, whatever the clocks say.",
         f"{FAULTS}::test_i38_what_comes_last_wins_over_a_clock_that_is_ahead",
         SEEDS,
-        workloads=("copies onto self", "registers", "beside blind", "a late write is met"),
+        workloads=(
+            "copies onto self",
+            "registers",
+            "beside plain",
+            "a late write is met",
+            "a slow clock writes last",
+            "an unlock is slow",
+        ),
     ),
     _held(
         39,

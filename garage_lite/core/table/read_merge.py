@@ -210,6 +210,18 @@ def rows_of_version(row: Update) -> tuple[bytes, bytes]:
     return b"", b""
 
 
+def rows_that_remove(key: bytes, rows: Mapping[bytes, bytes]) -> list[Update]:
+    """Return those of an object's `rows` that may have removed the version `key` for good."""
+    found = []
+    for row, value in rows.items():
+        version = ObjectVersion.decode(timestamp_of(row), value)
+        removes = bool(version.supersedes or version.replaces)
+        is_final = not (version.aborted or version.may_be_aborted)
+        if (row == key and version.removed) or (row < key and removes and is_final):
+            found.append(Update(row, value))
+    return found
+
+
 def highest_counters(values: Iterable[bytes | None]) -> Counters:
     """Return the field-wise maximum of the replicas' counters.
 

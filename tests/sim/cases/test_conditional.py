@@ -173,14 +173,14 @@ def test_compare_and_set_loses_no_update() -> None:
     run_on(test)
 
 
-def test_racers_beside_blind_writes_and_deletes() -> None:
+def test_racers_beside_plain_writes_and_deletes() -> None:
     async def test(cluster: Cluster) -> None:
         async def delete(number: int) -> DeleteResult:
             return await at(cluster, number, lambda node: node.objects.delete(BUCKET, b"key"))
 
         await asyncio.gather(
             *(put(cluster, number % 3, b"if%d" % number) for number in range(12)),
-            *(put(cluster, number, b"blind%d" % number, None) for number in range(3)),
+            *(put(cluster, number, b"plain%d" % number, None) for number in range(3)),
             delete(1),
             return_exceptions=True,
         )

@@ -1,6 +1,7 @@
 """Simulates nodes of a newer version, whose messages have fields that the other nodes do not know.
 
 The workload upgrades the nodes one by one while clients make conditional and unconditional writes.
+`writing_blindly` simulates the coordinators of release 1225d80.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from garage_lite.core.cluster.block.service import HAS, NEED
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, PREPARE
 from garage_lite.core.cluster.table.service import READ
 from garage_lite.core.cluster.table.settings_lease import APPLIED, RENEW
+from garage_lite.core.cluster.table.version_changes import companion_rows
 from garage_lite.core.ids import NodeId
+from garage_lite.core.store.objects.commit import VersionCommit
+from tests.core.blind_writes import resolve_late_write, write_blindly
 from tests.sim.harness.clients import Client
 from tests.sim.harness.network import SimPeers
 from tests.sim.harness.simulation import Run
@@ -48,6 +52,27 @@ def saying_more(newer: Collection[NodeId]) -> Iterator[set[str]]:
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr(SimPeers, "call", call)
         yield called
+
+
+@contextlib.contextmanager
+def writing_blindly(older: NodeId) -> Iterator[None]:
+    """Make one node write small objects without reading first, and finish late ones by Paxos."""
+    plain = VersionCommit.write
+
+    async def write(self: VersionCommit, above: Any) -> Any:
+        tables = self._tables
+        if tables._cluster.node != older or self._commit is not None:
+            return await plain(self, above)
+        if await write_blindly(tables, self._rows_at_clock(tables.next_timestamp()), self._checks):
+            return self._version
+        late = self._version
+        companions = companion_rows(self._companions, late)
+        change = resolve_late_write(self._prefix, late, late.id, companions)
+        return await tables.registers.decide(self._prefix, change, self._checks)
+
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr(VersionCommit, "write", write)
+        yield
 
 
 async def upgraded(run: Run) -> None:

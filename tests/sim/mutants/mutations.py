@@ -131,17 +131,29 @@ QUORUMS: Final = (
         ("answers end apart", *MANY),
         named("garage_lite.core.cluster.table.quorum_io._RANGE_OPS", ()),
     ),
-    Mutant("no read repair", ("registers",), setting(QuorumRows, "_repair", _unrepaired)),
+    Mutant(
+        "no read repair",
+        ("a lone write is read", "registers"),
+        setting(QuorumRows, "_repair", _unrepaired),
+    ),
     Mutant("replicas hide tombstones", MANY, around(RowService, "read", _not_asked)),
     Mutant("acknowledged before durable", ("power goes",), around(Replica, "apply", _undurable)),
     Mutant(
         "writes do not read the newest timestamp",
-        ("pairs", "registers"),
+        ("a slow clock writes last", "registers"),
         setting(TableCoordinator, "newest_clocks", _nothing_read),
     ),
     Mutant(
+        "plain writes may share a clock value",
+        ("two writes read the same clock",),
+        named(
+            "garage_lite.core.table.cas.plain_timestamp",
+            lambda at_least, rank, nodes, id_: rowkeys.VersionTimestamp(at_least, 0, id_),
+        ),
+    ),
+    Mutant(
         "no write is ever late",
-        ("pairs", "registers"),
+        ("an older node writes last",),
         named(
             "garage_lite.core.cluster.table.service.RowService._newest", lambda self, prefix: None
         ),
@@ -413,7 +425,7 @@ KEEPING: Final = (
     ),
     Mutant(
         "an emptied node knows what is newest",
-        ("the newest is forgotten", *LOST),
+        ("an older node forgets the newest",),
         both(  # a recovering node cannot confirm the bucket's state either
             setting(RecoveryTracker, "knows_newest", _always),
             named("garage_lite.core.cluster.table.service._NEED_COMPLETE_ROWS", ()),

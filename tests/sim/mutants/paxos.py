@@ -32,9 +32,9 @@ from garage_lite.core.table.schema import Update
 from tests.sim.mutants.patches import around, both, named, pass_over, setting
 from tests.sim.mutants.runner import Mutant
 
-DECIDED: Final = ("pairs", "racers", "conditional", "beside blind")
+DECIDED: Final = ("pairs", "racers", "conditional", "beside plain")
 LATE: Final = ("a late write is met", *DECIDED)
-OVERTAKEN: Final = ("a creator is overtaken", "beside blind")
+OVERTAKEN: Final = ("a creator is overtaken", "beside plain")
 
 
 def _accepting(self: Acceptor, ballot: Ballot, proposal: Proposal, notes: Any) -> Acceptor:

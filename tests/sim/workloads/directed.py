@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final
 
 from garage_lite.core.cluster.layout.gossip import ENDPOINT as LAYOUT
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
-from garage_lite.core.cluster.table.service import FIRST, WRITE, WriteFlags
+from garage_lite.core.cluster.table.service import FIRST, READ, WRITE, WriteFlags
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId, partition_of
 from garage_lite.core.model.rowkeys import Table, object_prefix
@@ -22,7 +22,15 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from tests.sim.harness.clients import SIZES, Client
 from tests.sim.harness.network import Hold
 from tests.sim.harness.simulation import Run
-from tests.sim.workloads.pairs import NODES, by_pairs, forgetting, healed, small_and_late
+from tests.sim.harness.versions import writing_blindly
+from tests.sim.workloads.pairs import (
+    NODES,
+    by_pairs,
+    forgetting,
+    healed,
+    isolated_after_read,
+    small_and_late,
+)
 
 LAYOUT_TRIES: Final = 40
 MOVE_SECONDS: Final = 20.0
@@ -115,17 +123,17 @@ async def a_creator_is_overtaken(run: Run) -> None:
 
 
 async def a_late_write_is_met(run: Run) -> None:
-    """Let another client make a conditional write on top of a late write.
+    """Let another client make a conditional write on top of an older node's late write.
 
     The late write reaches one node after a deletion with a higher timestamp, and is delayed to
     another node. The conditional write happens before the writer learns that it was late.
     """
     ahead, writer, other = run.random.sample(NODES, 3)
     value = small(run)
-    with small_and_late():
+    with small_and_late(), writing_blindly(run.cluster.nodes[writer].id):
         run.cluster.nodes[ahead].clock.skew_us = 20_000_000
-        run.cluster.isolate([ahead])
-        await run.client("ahead", ahead).delete("key")
+        with isolated_after_read(run, [ahead]):
+            await run.client("ahead", ahead).delete("key")
         await forgetting(run)
         slow = holding(run, ROWS, [other], [writer])
         asking = holding(run, FIRST, [ahead], [writer])
@@ -156,8 +164,8 @@ async def a_creator_is_refused_later(run: Run) -> None:
     alone, creator, other = run.random.sample(NODES, 3)
     with small_and_late():
         run.cluster.nodes[alone].clock.skew_us = 20_000_000
-        run.cluster.isolate([alone])
-        await run.client("alone", alone).delete("key")
+        with isolated_after_read(run, [alone]):
+            await run.client("alone", alone).delete("key")
         await forgetting(run)
         apart = holding(run, BALLOT, [other], [creator]), holding(run, BALLOT, [alone], [other])
         first = holding(run, PREPARE, [alone], [creator])
@@ -187,8 +195,8 @@ async def a_refusal_rests_on_one(run: Run) -> None:
     decider = outsider(run)
     alone, other, away = run.random.sample([n for n in range(4) if n != decider], 3)
     with small_and_late():
-        run.cluster.isolate([alone])
-        await run.client("alone", alone).put("key", small(run))
+        with isolated_after_read(run, [alone]):
+            await run.client("alone", alone).put("key", small(run))
         for one, two in itertools.combinations(range(4), 2):
             run.cluster.network.drop(*run.cluster.ids((one, two)))
         await asyncio.sleep(0.1)
@@ -220,6 +228,97 @@ async def a_reader_is_first(run: Run) -> None:
     await writing
     for number in NODES:
         await run.client("reader", number).get("key")
+
+
+# --- the order of plain writes
+
+
+async def an_unlock_is_slow(run: Run) -> None:
+    """Delay the DELETE of a lock file on its way to two nodes.
+
+    The next holder finds the deletion on the third node, takes the lock and keeps renewing it. The
+    DELETE must not remove that lock when it arrives.
+    """
+    first, second, third = run.random.sample(NODES, 3)
+    holder, next_holder = run.client("holder", first), run.client("next holder", second)
+    await holder.put("lock", small(run))
+    slow = holding(run, WRITE, [second, third], [first])
+    unlocking = asyncio.create_task(holder.delete("lock"))
+    await met(slow)
+    unread = holding(run, READ, [third], [second])
+    await next_holder.get("lock")
+    unread.let_go()
+    for _ in range(10):
+        await next_holder.put("lock", small(run))
+    slow.let_go()
+    await unlocking
+    for number in NODES:
+        await run.client("reader", number).get("lock")
+
+
+async def a_slow_clock_writes_last(run: Run) -> None:
+    """Write through a node that missed the previous write, whose writer's clock is ahead."""
+    ahead, behind, _ = run.random.sample(NODES, 3)
+    run.cluster.nodes[ahead].clock.skew_us = 600_000_000
+    first, last = run.client("ahead", ahead), run.client("behind", behind)
+    with small_and_late():
+        run.cluster.isolate([behind])
+        await first.put("key", small(run))
+        await forgetting(run)
+        await last.put("key", small(run))
+        await by_pairs(run, ask)
+
+
+def by_older_nodes(scenario: Callable[[Run], Awaitable[None]]) -> Callable[[Run], Awaitable[None]]:
+    """Return the scenario with blind small PUTs, which replicas must report if they are late."""
+
+    async def drive(run: Run) -> None:
+        with contextlib.ExitStack() as stack:
+            for node in run.cluster.nodes:
+                stack.enter_context(writing_blindly(node.id))
+            await scenario(run)
+
+    return drive
+
+
+async def a_lone_write_is_read(run: Run) -> None:
+    """Leave a failed write on its own node, and read from each pair of nodes."""
+    writer = run.random.choice(NODES)
+    with small_and_late():
+        with isolated_after_read(run, [writer]):
+            await run.client("writer", writer).put("key", small(run))
+        await forgetting(run)
+        await by_pairs(run, ask)
+
+
+async def two_writes_read_the_same_clock(run: Run) -> None:
+    """Let two nodes stamp their writes above the same newest version, which is in the future.
+
+    A conditional write is decided on one of them. The other one arrives and is read before the
+    decision is accepted, so it must not be ordered between the two.
+    """
+    one, other, ahead = run.random.sample(NODES, 3)
+    run.cluster.nodes[ahead].clock.skew_us = 600_000_000
+    await run.client("ahead", ahead).put("key", small(run))
+    await asyncio.sleep(1)
+    with small_and_late():
+        slow = holding(run, WRITE, [one, ahead], [other])
+        writing = asyncio.create_task(run.client("other", other).put("key", small(run)))
+        await met(slow)
+        apart = holding(run, ROWS, [other], [one]), holding(run, BALLOT, [other], [one])
+        client = run.client("one", one)
+        seen = await client.put("key", small(run))
+        accept = holding(run, ACCEPT, [ahead], [one])
+        swapping = asyncio.create_task(client.swap("key", seen.value))
+        await met(accept)
+        slow.let_go()
+        await writing
+        unread = holding(run, READ, [one], [ahead])
+        await run.client("reader", ahead).get("key")
+        for hold in (unread, accept, *apart):
+            hold.let_go()
+        await swapping
+        await by_pairs(run, ask)
 
 
 # --- layout changes

@@ -22,11 +22,9 @@ from tests.sim.harness.simulation import Run, Workload
 from tests.sim.workloads import bucket_settings, pairs, races, tagging
 from tests.sim.workloads.k2v import Items
 
-PHASES_MAX: Final = 8
-"""Round trips of a late write that is outbid once: the settings lease, the write, the check of
-which write came first, a prepare, a pause of two round trips, another prepare and an accept."""
-PHASES_PER_OUTBID: Final = 4
-"""Added each further time that a write is outbid: a pause of two, prepare and accept."""
+PHASES_MAX: Final = 5
+"""Round trips of the slowest operation, a write with blocks: the settings lease, the pending row,
+the blocks, a replica's own settings lease, and the commit."""
 PATIENCE_SECONDS: Final = 0.5
 """Total time allowed for waiting on the unresponsive node in those phases, excluding link
 latency."""
@@ -99,14 +97,14 @@ async def registers(run: Run) -> None:
     await each(run, step)
 
 
-async def conditional(run: Run, blind: bool = False) -> None:
-    """Run creations and swaps. With `blind`, mix in unconditional writes of the same keys."""
+async def conditional(run: Run, plain: bool = False) -> None:
+    """Run creations and swaps. With `plain`, mix in unconditional writes of the same keys."""
     keys = keys_of(run)
 
     async def step(client: Client) -> None:
         key = client.random.choice(keys)
         known = (await client.get(key)).found
-        match client.random.randrange(6 if blind else 4):
+        match client.random.randrange(6 if plain else 4):
             case 0 | 1:
                 await (client.create(key) if known is None else client.swap(key, known))
             case 2:
@@ -121,8 +119,8 @@ async def conditional(run: Run, blind: bool = False) -> None:
     await each(run, step, OPERATIONS // 2)
 
 
-async def beside_blind(run: Run) -> None:
-    await conditional(run, blind=True)
+async def beside_plain(run: Run) -> None:
+    await conditional(run, plain=True)
 
 
 async def racers(run: Run) -> None:
@@ -266,10 +264,10 @@ async def overwrite_without_quorum(run: Run) -> None:
 
     async def alone(client: Client) -> None:
         for _ in range(3):
-            run.cluster.isolate([0])
             key = client.random.choice(keys)
             write = client.put(key) if client.random.random() < 0.7 else client.delete(key)
-            await write
+            with pairs.isolated_after_read(run, [0]):
+                await write
             run.cluster.network.heal()
             await asyncio.sleep(client.random.choice((0, 1.0)))
             await client.get(key)
@@ -321,12 +319,8 @@ def prompt(run: Run) -> Sequence[str]:
     """
     weather = run.weather
     round_trip = 2 * (weather.delay + 3 * weather.jitter)  # a body also waits for earlier ones
-    most = {}
-    for node in run.cluster.nodes:
-        outbids = node.running.tables.registers.steps[("pause",)] if node.running else 0
-        phases = PHASES_MAX + PHASES_PER_OUTBID * max(0, outbids - 1)
-        most[f"client {node.number}"] = PATIENCE_SECONDS + phases * round_trip
-    slow = [op for op in run.journal.operations if op.end - op.begin > most[op.client]]
+    most = PATIENCE_SECONDS + PHASES_MAX * round_trip
+    slow = [op for op in run.journal.operations if op.end - op.begin > most]
     return [*unhurt(run), *(f"took too long: {op}" for op in slow)]
 
 
@@ -413,7 +407,7 @@ WORKLOADS: Final[dict[str, Workload]] = {
     ),
     "racers": Workload(racers, (linearizable,), faults.ALL, look, seeds=80),
     "conditional": Workload(conditional, (linearizable,), faults.ALL, look, seeds=130),
-    "beside blind": Workload(beside_blind, (linearizable,), faults.ALL, look, seeds=130),
+    "beside plain": Workload(beside_plain, (linearizable,), faults.ALL, look, seeds=130),
     "tags": Workload(tagging.drive, (linearizable,), faults.ALL, tagging.rest, seeds=100),
     "tags of lost disks": Workload(
         tagging.drive,

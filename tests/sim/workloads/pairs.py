@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import pytest
 
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.lsm.merge import live_rows
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
@@ -55,9 +56,14 @@ async def partly(run: Run, write: Step) -> None:
     chance = run.random
     writers = chance.sample(NODES, chance.choice((1, 1, 2)))
     away = chance.choice([node for node in NODES if node != writers[0]])
-    match chance.randrange(8):
+    stranded: Sequence[int] = ()
+    match chance.randrange(10):
         case 0:
             run.cluster.isolate([writers[0]])
+        case 8:
+            stranded = writers[:1]
+        case 9:
+            stranded = NODES
         case 1 | 2 | 3 | 4:
             run.cluster.isolate([away])
         case 5:  # one node receives but cannot send
@@ -68,14 +74,34 @@ async def partly(run: Run, write: Step) -> None:
         case _:
             pass
     later = asyncio.create_task(cut_off(run)) if chance.random() < 0.3 else None
-    await run.together(
-        *(write(run.client(f"writer {chance.random():.6f}", node)) for node in writers)
-    )
+    with isolated_after_read(run, stranded):
+        await run.together(
+            *(write(run.client(f"writer {chance.random():.6f}", node)) for node in writers)
+        )
     if later is not None:
         await later
     if chance.random() < 0.3:
         await asyncio.sleep(chance.choice((1, 12)))
     await forgetting(run)
+
+
+@contextlib.contextmanager
+def isolated_after_read(run: Run, nodes: Sequence[int]) -> Iterator[None]:
+    """Isolate each of `nodes` once a write has read the newest timestamp.
+
+    The write then reaches only its own node. If that were isolated earlier, it would reach none.
+    """
+    read = TableCoordinator.newest_clocks
+
+    async def read_then_isolate(self: TableCoordinator, prefixes: list[bytes]) -> dict[bytes, int]:
+        clocks = await read(self, prefixes)
+        for node in nodes:
+            run.cluster.isolate([node])
+        return clocks
+
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr(TableCoordinator, "newest_clocks", read_then_isolate)
+        yield
 
 
 def cut_links(run: Run) -> None:

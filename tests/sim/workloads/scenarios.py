@@ -12,7 +12,15 @@ from typing import Final
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
 from tests.sim.workloads import aborts, completions, directed, layout_changes, space
-from tests.sim.workloads.general import WORKLOADS, linearizable, listed, look, prompt, regular
+from tests.sim.workloads.general import (
+    WORKLOADS,
+    linearizable,
+    listed,
+    look,
+    prompt,
+    regular,
+    unhurt,
+)
 
 
 def readable(run: Run) -> Sequence[str]:
@@ -41,6 +49,31 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "a reader is first": Workload(
         directed.a_reader_is_first, (linearizable,), (), look, nodes=(3,), seeds=3
+    ),
+    "an unlock is slow": Workload(
+        directed.an_unlock_is_slow, (linearizable, unhurt), (), look, nodes=(3,), seeds=3
+    ),
+    "a slow clock writes last": Workload(
+        directed.a_slow_clock_writes_last, (linearizable, unhurt), (), look, nodes=(3,), seeds=2
+    ),
+    "an older node writes last": Workload(
+        directed.by_older_nodes(directed.a_slow_clock_writes_last),
+        (linearizable, unhurt),
+        (),
+        look,
+        nodes=(3,),
+        seeds=2,
+    ),
+    "two writes read the same clock": Workload(
+        directed.two_writes_read_the_same_clock,
+        (linearizable, unhurt),
+        (),
+        look,
+        nodes=(3,),
+        seeds=6,
+    ),
+    "a lone write is read": Workload(
+        directed.a_lone_write_is_read, (linearizable,), (), look, nodes=(3,), seeds=4
     ),
     "a gateway is behind": Workload(
         directed.a_gateway_is_behind, (linearizable, readable), (), look, (3,), spare=4, seeds=2
@@ -71,6 +104,14 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "the newest is forgotten": Workload(
         directed.the_newest_is_forgotten, (linearizable,), (), look, nodes=(3,), seeds=3
+    ),
+    "an older node forgets the newest": Workload(
+        directed.by_older_nodes(directed.the_newest_is_forgotten),
+        (linearizable,),
+        (),
+        look,
+        nodes=(3,),
+        seeds=3,
     ),
     "a commit comes late": Workload(
         aborts.a_commit_comes_late, (linearizable, readable), (), aborts.rest, (3,), seeds=2

@@ -8,7 +8,7 @@ not know how a layout is made.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
@@ -36,7 +36,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_RESPONSE_BYTES_MAX, TRANSACTION_BYTES_MAX
-from garage_lite.core.model.rowkeys import Table, table_of
+from garage_lite.core.model.rowkeys import Table, object_prefix_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.preconditions import Precondition
@@ -45,9 +45,10 @@ from garage_lite.core.table.read_merge import (
     ReadResponse,
     merge_responses,
     rows_of_version,
+    rows_that_remove,
 )
 from garage_lite.core.table.schema import Change, Removal, Update
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.tasks import cancel_and_wait, map_bounded
 
 _ROW_BYTES: Final = 32
 """Upper bound on a row's overhead in a message, beyond its key and value."""
@@ -281,10 +282,12 @@ class QuorumRows:
         Replicas that were not read are included. Return the inline rows that were sent along.
         """
         wanted = {row.key: row for rows in merged.lacking.values() for row in rows}
-        companions = await self._fetch_companions(lookup, wanted.values(), responses)
+        bundles = await self._bundles(lookup, wanted.values(), responses)
+        gone = [(lookup, key, responses) for key in wanted if key not in bundles]
+        bundles.update([pair async for pair in map_bounded(self._replacements, gone)])
 
         async def send(flags: int, node: NodeId) -> None:
-            for part in _split_messages(merged.lacking.get(node, wanted.values()), companions):
+            for part in _split_messages(merged.lacking.get(node, wanted.values()), bundles):
                 if node == self._cluster.node:
                     await self._rows.write(part, (), flags)
                 else:
@@ -301,21 +304,36 @@ class QuorumRows:
             _fail(outcome)
         return {
             row.key: row.value
-            for rows in companions.values()
+            for rows in bundles.values()
             for row in rows
             if table_of(row.key) == Table.INLINE
         }
 
-    async def _fetch_companions(
-        self, lookup: Lookup, rows: Iterable[Update], responses: Mapping[NodeId, ReadResponse]
-    ) -> dict[bytes, list[Update]]:
-        """Fetch the rows that must accompany each row (inline data, part lists), by row key.
+    async def _replacements(
+        self, lookup: Lookup, key: bytes, responses: Mapping[NodeId, ReadResponse]
+    ) -> tuple[bytes, list[Update]]:
+        """Return `key` and the rows that have removed this version since a replica returned it.
 
-        A version is omitted if no replica has those rows any more, which means that it is being
-        replaced.
+        The version's data is gone, so it cannot be repaired. The read may still return it once
+        these rows are on a quorum, because later reads then return something newer.
+        """
+        node = next(node for node, response in responses.items() if key in response.rows)
+        arguments = object_prefix_of(key), [key], b"", int(Prefetch.INLINE)
+        now = await self.read_responses(lookup, NodeSet(0, (node,), 1), ReadOp.VERSIONS, *arguments)
+        bundles = await self._bundles(lookup, rows_that_remove(key, now[node].rows), now)
+        return key, [row for rows in bundles.values() for row in rows]
+
+    async def _bundles(
+        self, lookup: Lookup, rows: Collection[Update], responses: Mapping[NodeId, ReadResponse]
+    ) -> dict[bytes, list[Update]]:
+        """Return each row with the rows that must accompany it (inline data, part lists), by key.
+
+        A version is omitted if no replica has those rows any more.
         """
         ranges = {row.key: rows_of_version(row) for row in rows}
         found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
+        sent = dict(row for response in responses.values() for row in response.inline)
+        found |= {key: [Update(row, sent[row])] for key, (row, _) in ranges.items() if row in sent}
 
         async def held(node: NodeId, op: ReadOp, *arguments: Any) -> dict[bytes, bytes]:
             response = await self.read_responses(lookup, NodeSet(0, (node,), 1), op, *arguments)
@@ -337,7 +355,7 @@ class QuorumRows:
                 await asyncio.gather(
                     *(fetch_list(node, k) for k in listed[at : at + _LISTS_AT_ONCE])
                 )
-        return found
+        return {row.key: [row, *found[row.key]] for row in rows if row.key in found}
 
 
 async def _race_with_offer(offer: asyncio.Task[bool], write: Coroutine[Any, Any, None]) -> None:
@@ -385,15 +403,13 @@ def _fail(outcome: QuorumRound) -> NoReturn:
 
 
 def _split_messages(
-    rows: Iterable[Update], companions: Mapping[bytes, list[Update]]
+    rows: Iterable[Update], bundles: Mapping[bytes, list[Update]]
 ) -> Iterable[list[Update]]:
     """Split the rows into bounded messages, keeping each row with the rows that accompany it."""
     part: list[Update] = []
     size = 0
     for row in rows:
-        if row.key not in companions:
-            continue
-        together = [row, *companions[row.key]]
+        together = bundles[row.key]
         more = size_of(together)
         if part and size + more > _REPAIR_BYTES_MAX:
             yield part

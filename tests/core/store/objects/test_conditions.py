@@ -145,10 +145,10 @@ async def test_one_of_fifty_replaces(w: World, size: int) -> None:
 async def test_a_conditional_write_comes_after_what_it_was_decided_on(
     w: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A blind write of the same content commits after the conditional write got its timestamp.
+    """A plain write of the same content commits after the conditional write got its timestamp.
 
     The condition still holds, but with its old timestamp the conditional write would be ordered
-    below the blind write and be lost.
+    below the plain write and be lost.
     """
     old = await w.put(b"key", b"old")
     room, calls = w.metadata.room, 0
@@ -164,6 +164,22 @@ async def test_a_conditional_write_comes_after_what_it_was_decided_on(
     await w.put(b"key", b"new", guard=WriteCondition(if_match=old.etag_text))
     assert await w.get(b"key") == b"new"
     assert calls > 1
+
+
+async def test_a_conditional_write_does_not_hide_a_plain_one_that_it_overtakes(
+    w: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The plain write has its timestamp and waits for the WAL."""
+    old = await w.put(b"key", b"old")
+    room = w.metadata.room
+
+    async def overtaken() -> None:
+        monkeypatch.setattr(w.metadata, "room", room)
+        await w.put(b"key", b"conditional", guard=WriteCondition(if_match=old.etag_text))
+
+    monkeypatch.setattr(w.metadata, "room", overtaken)
+    await w.put(b"key", b"plain")
+    assert await w.get(b"key") == b"plain"
 
 
 async def test_a_refusal_comes_before_the_body_is_read(w: World) -> None:
