@@ -11,11 +11,14 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import random
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
 READ_BYTES: Final = 32 * 1024
+SECONDS_BETWEEN_STALLS: Final = 2.0
+"""The average, with --stall-ms."""
 
 
 @dataclass
@@ -25,11 +28,17 @@ class Way:
     delay: float
     """One-way delay in seconds."""
     bytes_per_second: float
+    stall: float = 0.0
+    """Maximum duration of a stall in seconds."""
+    stalls_at: float = 0.0
     free_at: float = 0.0
     """Time at which the link will have sent all queued bytes."""
 
     def arrival(self, size: int, now: float) -> float:
         """Queue `size` bytes at time `now` and return their arrival time."""
+        if self.stall and now >= self.stalls_at:
+            self.free_at = max(now, self.free_at) + random.uniform(0, self.stall)
+            self.stalls_at = self.free_at + random.expovariate(1 / SECONDS_BETWEEN_STALLS)
         self.free_at = max(now, self.free_at) + size / self.bytes_per_second
         return self.free_at + self.delay
 
@@ -89,10 +98,12 @@ class Pipe:
 class LinkProxy:
     """Accepts connections on one address and forwards them to another."""
 
-    def __init__(self, target: tuple[str, int], delay_ms: float, mbps: float) -> None:
+    def __init__(
+        self, target: tuple[str, int], delay_ms: float, mbps: float, stall_ms: float = 0
+    ) -> None:
         """`delay_ms` is the one-way delay."""
         self._target = target
-        self._ways = [Way(delay_ms / 1000, mbps * 1e6 / 8) for _ in range(2)]
+        self._ways = [Way(delay_ms / 1000, mbps * 1e6 / 8, stall_ms / 1000) for _ in range(2)]
 
     async def serve(self, host: str, port: int) -> asyncio.Server:
         return await asyncio.start_server(self._accept, host, port)
@@ -123,8 +134,10 @@ async def main() -> None:
     parser.add_argument("target", type=address)
     parser.add_argument("--delay-ms", type=float, default=100, help="one way")
     parser.add_argument("--mbps", type=float, default=50)
+    parser.add_argument("--stall-ms", type=float, default=0, help="longest random stall")
     asked = parser.parse_args()
-    server = await LinkProxy(asked.target, asked.delay_ms, asked.mbps).serve(*asked.listen)
+    proxy = LinkProxy(asked.target, asked.delay_ms, asked.mbps, asked.stall_ms)
+    server = await proxy.serve(*asked.listen)
     async with server:
         await server.serve_forever()
 

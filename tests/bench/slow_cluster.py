@@ -19,7 +19,7 @@ BUCKET = "bench"
 
 @contextlib.contextmanager
 def slow_cluster(
-    directory: Path, delay_ms: float, mbps: float, count: int = 3
+    directory: Path, delay_ms: float, mbps: float, count: int = 3, stall_ms: float = 0
 ) -> Iterator[ProcessCluster]:
     """Start connected nodes, each behind a slow link unless `delay_ms` is 0.
 
@@ -36,7 +36,8 @@ def slow_cluster(
             node = ClusterNode(home, machine, 3, secret=secret, public=public, deaf=slow)
             nodes.append(node)
             if public is not None:
-                proxy = _proxy(machine, public, f"127.0.0.1:{node.rpc_port}", delay_ms, mbps)
+                target = f"127.0.0.1:{node.rpc_port}"
+                proxy = _proxy(machine, public, target, delay_ms, mbps, stall_ms)
                 undo.callback(proxy.wait)
                 undo.callback(proxy.kill)
         cluster = ProcessCluster(nodes)
@@ -46,10 +47,11 @@ def slow_cluster(
 
 
 def _proxy(
-    machine: Machine, listen: str, target: str, delay_ms: float, mbps: float
+    machine: Machine, listen: str, target: str, delay_ms: float, mbps: float, stall_ms: float
 ) -> subprocess.Popen[bytes]:
     command = [*machine.prefix, sys.executable, "-m", "tests.bench.link_proxy", listen, target]
-    return subprocess.Popen([*command, f"--delay-ms={delay_ms}", f"--mbps={mbps}"])
+    link = [f"--delay-ms={delay_ms}", f"--mbps={mbps}", f"--stall-ms={stall_ms}"]
+    return subprocess.Popen([*command, *link])
 
 
 def make_bucket(cluster: ProcessCluster) -> None:

@@ -107,12 +107,18 @@ class Worker(threading.Thread):
                 self._do(node, Kind.GET, key, "GET")
 
     def _do(
-        self, node: ClusterNode, kind: Kind, key: str, method: str, value: int | None = None
+        self,
+        node: ClusterNode,
+        kind: Kind,
+        key: str,
+        method: str,
+        value: int | None = None,
+        headers: dict[str, str] | None = None,
     ) -> None:
         operation = Operation(self.name, kind, key, time.monotonic(), value)
         self.operations.append(operation)
         body = content_of(value) if value is not None else b""
-        extra = {"if-none-match": "*"} if kind is Kind.CREATE else {}
+        extra = {"if-none-match": "*"} if kind is Kind.CREATE else headers
         client = client_of(node, self._key)
         try:
             reply = client.call(method, BUCKET, key, body=body, extra=extra)
@@ -137,7 +143,7 @@ class Worker(threading.Thread):
                 operation.found = value_of(reply.body)
         elif reply.status == 404 and operation.kind is Kind.GET:
             operation.outcome = Outcome.OK
-        elif reply.status == 412:
+        elif reply.status == 412 or (reply.status == 404 and operation.kind is Kind.SWAP):
             operation.outcome = Outcome.REFUSED
         elif reply.status == 409 or operation.kind is Kind.GET:
             operation.outcome = Outcome.FAILED

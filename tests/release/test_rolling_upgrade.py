@@ -28,6 +28,8 @@ from tests.release.nodes import ROOT, TreeNode, wait_until_healthy
 from tests.sigv4 import Client
 
 WORKERS = 3
+VERSIONED = "versioned"
+ENABLE_VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
 
 
@@ -128,10 +130,14 @@ class Load:
         reply = self.call(cluster.nodes[0], "POST", "spanning", "uploads=")
         (upload,) = parse_xml(reply.body)["InitiateMultipartUploadResult"][0]["UploadId"]
         self._upload = f"uploadId={upload}"
+        self.call(cluster.nodes[0], "PUT", "", bucket=VERSIONED)
+        self.call(cluster.nodes[0], "PUT", "", "versioning=", ENABLE_VERSIONING, bucket=VERSIONED)
 
-    def call(self, node, method, name, query="", body=b"", headers=None, statuses=(200,)):
+    def call(
+        self, node, method, name, query="", body=b"", headers=None, statuses=(200,), bucket=BUCKET
+    ):
         with contextlib.closing(client_of(node, self.cluster.key)) as client:
-            reply = client.call(method, BUCKET, name, query, body, headers)
+            reply = client.call(method, bucket, name, query, body, headers)
         assert reply.status in statuses, (method, name, reply, node.log_tail())
         return reply
 
@@ -146,6 +152,7 @@ class Load:
         """Run the load until each of `nodes` has served every kind of request."""
         counts = self.route(nodes)
         self._race(nodes)
+        self._take_turns(nodes)
         for node in nodes:
             for size in (100, 70_000):
                 name = f"kept/{len(self.written)}"
@@ -159,6 +166,14 @@ class Load:
             return all(count[kind] for count in counts.values() for kind in REQUEST_KINDS)
 
         self.cluster.until(is_covered)
+
+    def _take_turns(self, nodes):
+        """Delete and write one key with many versions through each node, and read it elsewhere."""
+        for node, other in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
+            self.call(node, "DELETE", "key", statuses=(204,), bucket=VERSIONED)
+            self.call(other, "GET", "key", statuses=(404,), bucket=VERSIONED)
+            self.call(node, "PUT", "key", body=node.host.encode(), bucket=VERSIONED)
+            assert self.call(other, "GET", "key", bucket=VERSIONED).body == node.host.encode()
 
     def _race(self, nodes):
         """Create one key through all nodes at once. Exactly one request may win."""
