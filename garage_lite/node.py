@@ -426,7 +426,7 @@ def foreign_metadata(directory: str, owner: bytes, node: bytes) -> DataDirError:
     return DataDirError(
         f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there"
         f" is that of {node.hex()[:16]}: put back the node_key that belongs to this"
-        " metadata, or start with an empty metadata_dir"
+        " metadata. If it is lost, move metadata_dir away, keep it, and start with an empty one"
     )
 
 

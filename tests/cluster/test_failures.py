@@ -100,6 +100,9 @@ def test_a_node_is_off_for_good_and_another_takes_its_place(cluster: ProcessClus
     cluster.until(lambda: is_settled(first), MOVED_SECONDS_MAX)
     cluster.until(lambda: first.asked("ListClusterTroubles")["troubles"] == [])
     assert gone not in json.dumps(first.asked("GetClusterLayout")["roles"])
+    cluster.until(lambda: first.asked("ListClusterTroubles")["notices"] == [], MOVED_SECONDS_MAX)
+    blocks = [{p.name for p in (n.directory / "data").glob("??/??/*")} for n in (first, spare)]
+    assert blocks[0] and blocks[0] == blocks[1], "all is well only once the new node has its copies"
     cluster.until(lambda: first.asked("ListClusterTroubles")["safety"]["leastCopies"] == 3)
     assert holds_all(cluster, spare)
 

@@ -71,7 +71,7 @@ def test_alerts_arrive(page: Page, node: ConsoleNode, receiver: tuple[str, list[
     page.get_by_label("Address", exact=True).fill(address)
     page.get_by_role("button", name="Save").click()
     page.get_by_role("button", name="Send a test").click()
-    expect(page.get_by_text("It arrived: To a web address")).to_be_visible()
+    expect(page.get_by_text("The test was sent: To a web address")).to_be_visible()
     assert b"This is a test alert" in got[0]
 
 
@@ -119,8 +119,10 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     }
     safety = {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
 
+    real = client.ask("GET", "/v2/ListClusterTroubles")
+
     def answer(route: Route) -> None:
-        route.fulfill(json={**route.fetch().json(), "safety": safety, "troubles": [trouble]})
+        route.fulfill(json={**real, "safety": safety, "troubles": [trouble]})
 
     page.route("**/v2/ListClusterTroubles", answer)
     page.goto(f"{node.url}/#/overview")
@@ -183,10 +185,11 @@ def test_it_says_how_long_data_will_be_on_the_move(
 def test_no_copies_are_promised_that_are_still_being_made(
     page: Page, node: ConsoleNode, client: Client
 ) -> None:
-    status = client.ask("GET", "/v2/GetClusterStatus?details=true")
-    status["nodes"][0]["catchingUp"] = True
-    page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
+    found = client.ask("GET", "/v2/ListClusterTroubles")
+    found["notices"] = [{"kind": "copying", "names": ["attic"]}]
+    found["durability"] |= {"survival": "reads_and_writes", "copies": 3, "places": 3}
+    page.route("**/v2/ListClusterTroubles", lambda route: route.fulfill(json=found))
     page.goto(f"{node.url}/#/")
-    said = page.get_by_role("status").filter(has_text="Working, with fewer copies for now")
-    expect(said).to_contain_text("is still getting its copies. Wait for that", timeout=15_000)
-    assert said.inner_text().strip().endswith("another node or disk.")
+    said = page.get_by_role("status").filter(has_text="Working, and still copying data")
+    expect(said).to_contain_text("attic is still getting its copies. Wait for that", timeout=15_000)
+    expect(said).to_contain_text("only once every node is on and has all its copies. 3 copies")

@@ -59,6 +59,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         picture(page, "join-wrong")
         page.get_by_label("Invitation", exact=True).fill(invitation)
         page.get_by_role("button", name="Next").click()
+        expect(page.get_by_text("Places in this cluster: home.")).to_be_visible()
         page.get_by_label("Place", exact=True).fill("parents")
         expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
         form = page.locator("form.card")
@@ -134,6 +135,14 @@ def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:
         assert time.monotonic() < until, second.log_tail()
         time.sleep(0.1)
     assert roles(first) == roles(second) == ["home", "parents"]
+
+
+def test_a_joining_box_reuses_the_spelling_of_a_place(boxes: list[Appliance]) -> None:
+    first, second = boxes
+    second.set_up(
+        zone=" H\u00d4ME ", cluster="join", join=first.cli("node", "invite", "-q").strip()
+    )
+    assert roles(second) == ["home", "home"]
 
 
 def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:

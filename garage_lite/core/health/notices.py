@@ -18,6 +18,7 @@ class NoticeKind(Enum):
     NO_LAYOUT = "no_layout"
     OFFLINE = "offline"
     NO_REPORT = "no_report"
+    ALARM = "alarm"
     RECOVERING = "recovering"
     JOINING = "joining"
     RETIRING = "retiring"
@@ -48,6 +49,8 @@ class NodeProgress:
     is_checking: bool = False
     is_silent: bool = False
     """It is connected, but did not report its state."""
+    has_alarm: bool = False
+    """It has a conflict with another node, such as a different layout or the same identity."""
     has_stopped_compacting: bool = False
 
 
@@ -72,6 +75,8 @@ def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
         return
     if node.is_silent:
         yield NoticeKind.NO_REPORT
+    if node.has_alarm:
+        yield NoticeKind.ALARM
     if node.is_joining:
         yield NoticeKind.JOINING
     elif node.is_retiring:

@@ -13,6 +13,7 @@ from html import escape
 from typing import Final
 
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.units import format_size
 from garage_lite.web.admin.handlers.cluster import health
@@ -96,7 +97,8 @@ async def health_summary(context: AdminContext) -> tuple[str, str, Sequence[str]
             [*remarks, "Give it one: garage-lite layout assign, then garage-lite layout apply."],
         )
     remarks += map(zone_warning_text, zone_warnings(context.layout.history.current))
-    needs_attention = bool(remarks)
+    faults = (NoticeKind.ALARM, NoticeKind.COMPACTION_STOPPED)
+    needs_attention = bool(remarks) or any(notice.kind in faults for notice in state.notices)
     remarks += [notice_text(notice.kind.value, notice.names) for notice in state.notices]
     status = health(context).status
     if status == "unavailable":

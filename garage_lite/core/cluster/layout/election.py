@@ -99,7 +99,7 @@ class LayoutElection:
             raise Unavailable(
                 f"a new layout needs the agreement of {majority(voters)} of the"
                 f" {len(voters)} nodes that stay in it, and only {reached} can be reached."
-                " Remove the nodes that are gone for good, or wait for them."
+                " Switch the others on again. Remove only nodes that are gone for good."
             )
         return responses
 

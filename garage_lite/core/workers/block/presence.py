@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.refcount import references
-from garage_lite.core.block.resync import ResyncEntry, due_key, due_of, resync_rows
+from garage_lite.core.block.resync import ARRIVAL_US, ResyncEntry, due_key, due_of, resync_rows
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
@@ -91,7 +91,7 @@ class MissingBlocks(NamedTuple):
     failed: int
     """Those that an attempt to fetch did not bring."""
     waiting: int
-    """Those that are due to be fetched. At most SAMPLE_BLOCKS are counted."""
+    """Those that are about to be fetched. At most SAMPLE_BLOCKS are counted."""
 
 
 async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
@@ -125,8 +125,9 @@ def _failed_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
 
 
 def _due_blocks(store: BlockStore) -> Iterator[BlockHash]:
-    """Yield the due blocks that have not failed yet."""
-    start, end = (due_key(at_us, BlockHash(b"")) for at_us in (0, store.clock.now_us() + 1))
+    """Yield the blocks that have not failed yet and are due, or whose references just arrived."""
+    end_us = store.clock.now_us() + ARRIVAL_US + 1
+    start, end = (due_key(at_us, BlockHash(b"")) for at_us in (0, end_us))
     for keys, _ in islice(store.tables.durable().scan(start, end), _SCAN_BATCHES_MAX):
         for key in keys[:SAMPLE_BLOCKS]:
             _, block = due_of(key)

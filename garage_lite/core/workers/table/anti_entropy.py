@@ -160,6 +160,19 @@ class AntiEntropyWorker:
         """
         return self._now_us() < self._behind_until_us
 
+    def has_uncompared_shards(self) -> bool:
+        """Return whether a shard that a connected peer also stores has yet to be compared with one.
+
+        Until then this node cannot know whether it lacks rows, and `is_behind` may be false.
+        """
+        lookup = self._layout.lookup
+        left = set(shards_of(lookup, self._node)) - self._compared if lookup.ready else set()
+        return bool(left) and any(
+            not left.isdisjoint(shards_of(lookup, peer))
+            for peer in self._cluster.peers.connected()
+            if peer in lookup.nodes
+        )
+
     def _caught_up(self) -> None:
         self._behind_until_us = min(self._behind_until_us, self._now_us() + 2 * ARRIVAL_US)
 

@@ -128,7 +128,7 @@ def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
     return nodes
 
 
-def _alarms(context: AdminContext) -> list[str]:
+def peer_alarms(context: AdminContext) -> list[str]:
     """Return the current alarms about this node's relations with its peers."""
     reported = context.mesh.warnings.alarms.values() if context.mesh else ()
     return sorted({*reported, *context.layout.forked_peers.values()})
@@ -157,7 +157,7 @@ def _node_json(
             "hostname": context.facts.hostname,
             "resyncQueueLen": context.background.resync.length,
             "resyncSecsLeft": context.background.resync.seconds_left,
-            "alarms": _alarms(context),
+            "alarms": peer_alarms(context),
         }
         shown |= partitions_json(context)
         empty = context.background.drain.empty
@@ -245,15 +245,18 @@ def was_retired(context: AdminContext, node: NodeId) -> bool:
 
 
 def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
-    """Return whether a retired node is up and reports that it has blocks left to hand over."""
-    if node not in context.up or not was_retired(context, node):
+    """Return whether a node no longer stores data, is up, and has not yet reported that it has
+    handed over all its blocks."""
+    history = context.layout.history
+    has_stored = any(node in version.storage_nodes for version in history.retired)
+    if node not in context.up or node in history.current.storage_nodes or not has_stored:
         return False
     if node == context.facts.node:
-        return context.background.drain.empty is False
+        return not context.background.drain.empty
     match {} if context.mesh is None else context.mesh.facts_of(node).get(STATUS_FACT):
-        case {"empty": False}:
-            return True
-    return False
+        case {"empty": True}:
+            return False
+    return True
 
 
 def storage_limit_json(context: AdminContext) -> dict[str, Any]:

@@ -58,8 +58,12 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     """List the current problems of all nodes with their remedies, and the notices."""
     fields.end()
     state = await cluster_state(context, ask_peers=True)
-    fetching = {node for node, report in state.reports.items() if report.get("fetching")}
-    found = safety(context, [problem for problem, _ in state.problems], fetching)
+    unsure = {
+        node
+        for node, report in state.reports.items()
+        if report.get("fetching") or report.get("comparing")
+    }
+    found = safety(context, [problem for problem, _ in state.problems], unsure)
     problems = problems_of(state.problems, situation(context, found))
     current = context.layout.history.current
     return {

@@ -193,11 +193,11 @@ def situation(context: AdminContext, found: Safety) -> Situation:
 
 
 def safety(
-    context: AdminContext, problems: Sequence[HealthCondition] = (), fetching: Collection[str] = ()
+    context: AdminContext, problems: Sequence[HealthCondition] = (), unsure: Collection[str] = ()
 ) -> Safety:
     """Return the redundancy of the worst partition, considering both rows and blocks.
 
-    `fetching` are the hex ids of the nodes that are known to lack blocks.
+    `unsure` are the hex ids of the nodes that lack blocks or may lack rows.
     """
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
@@ -216,7 +216,7 @@ def safety(
         return {node for node in up if node.hex() not in affected}
 
     intact, able = without(LOSES_COPIES), without(FAILS_WRITES)
-    behind = {node for node in up if node.hex() in fetching or is_catching_up(context, node)}
+    behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
     replicas = [intact.intersection(replica_set.nodes) for replica_set in writers]
     # If all replicas are catching up, each gets its missing data from another, so together they
     # count as one copy.

@@ -21,7 +21,12 @@ from garage_lite.core.health.events import HealthEvent, still_open
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
 from garage_lite.web.admin.fan_out import on_nodes
-from garage_lite.web.admin.handlers.cluster import is_catching_up, quorum_nodes, still_holds_blocks
+from garage_lite.web.admin.handlers.cluster import (
+    is_catching_up,
+    peer_alarms,
+    quorum_nodes,
+    still_holds_blocks,
+)
 from garage_lite.web.admin.health.alerts import cluster_settings
 from garage_lite.web.admin.health.event_log import EventLog
 from garage_lite.web.admin.health.probes import display_name, observe
@@ -58,7 +63,9 @@ def _report(
             if each.node == seen.me and each.kind not in MOMENTARY
         ],
         "checking": seen.is_checking,
+        "comparing": context.background.sync.has_uncompared_shards(),
         "fetching": seen.is_fetching,
+        "alarms": peer_alarms(context),
         "compactionError": seen.compaction_error,
         "resyncQueueLen": context.background.resync.length,
     }
@@ -135,7 +142,8 @@ def _progress(
         is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),
         is_copying=is_fetching or is_catching_up(context, node),
-        is_checking=bool(report.get("checking")),
+        is_checking=bool(report.get("checking") or report.get("comparing")),
         is_silent=is_silent,
+        has_alarm=bool(report.get("alarms")),
         has_stopped_compacting=bool(report.get("compactionError")),
     )

@@ -49,7 +49,7 @@ export function healthSummary(health, current) {
   if (health.status === "unavailable" || !safety.readable || !safety.writable) return summary("bad", "health.bad");
   if (kinds.includes("offline")) return summary("warn", "health.degraded", t("health.degraded_text"));
   const promise = durabilityText(durability, lacksCopies(current));
-  const stalled = kinds.includes("no_report") || kinds.includes("compaction_stopped");
+  const stalled = kinds.some((kind) => ["no_report", "alarm", "compaction_stopped"].includes(kind));
   if (troubles.length || zoneWarnings.length || stalled) return summary("warn", "health.troubled", promise);
   if (kinds.some((kind) => kind !== "checking")) return summary("warn", "health.copying", promise);
   if (kinds.length) return summary("warn", "health.checking");

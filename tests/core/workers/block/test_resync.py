@@ -9,9 +9,10 @@ import random
 import pytest
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.resync import entry_key, resync_rows
+from garage_lite.core.block.resync import ARRIVAL_US, entry_key, resync_rows
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import block_refs_prefix
+from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker, failed_entries
 from garage_lite.core.workers.runtime.runner import IDLE, WorkerRunner, WorkerState
 from garage_lite.core.workers.runtime.variables import RESYNC_TRANQUILITY, RESYNC_WORKER_COUNT
@@ -496,6 +497,20 @@ def test_the_length_is_current_after_every_write_and_after_a_restart() -> None:
         await node.store.queue_resync(named(contents[-1]))
         await node.queue.count()
         assert (node.queue.length, node.queue.persistent_errors) == (10, 9)
+        await node.close()
+
+    run(scenario())
+
+
+def test_a_block_whose_reference_just_arrived_counts_as_missing() -> None:
+    async def scenario() -> None:
+        node = await Node.open()
+        await node.refer(named(A), 1)
+        await node.store.queue_resync(named(A), ARRIVAL_US)
+        await node.forget(await node.put(noise(1), 2), 2)
+        assert await missing_blocks(node.queue) == (0, 1)
+        await node.settle(1)
+        assert await missing_blocks(node.queue) == (1, 0)
         await node.close()
 
     run(scenario())

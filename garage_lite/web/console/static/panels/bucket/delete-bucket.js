@@ -9,6 +9,7 @@ import { nameOf } from "./name.js";
 
 function hint(bucket) {
   if (bucket.objects) return t("remove.not_empty", { n: bucket.objects });
+  if (bucket.unfinishedMultipartUploads) return t("remove.uploads");
   if (!bucket.versioning) return t("remove.hint");
   return bucket.bytes ? t("remove.versions", { size: bytes(bucket.bytes) }) : t("remove.markers");
 }
