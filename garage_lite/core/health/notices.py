@@ -50,7 +50,7 @@ class NodeProgress:
     is_silent: bool = False
     """It is connected, but did not report its state."""
     has_alarm: bool = False
-    """It has a conflict with another node, such as a different layout or the same identity."""
+    """It distrusts its clock, shares its identity with a process, or has a forked layout."""
     has_stopped_compacting: bool = False
 
 

@@ -507,7 +507,7 @@ def test_a_block_whose_reference_just_arrived_counts_as_missing() -> None:
         node = await Node.open()
         await node.refer(named(A), 1)
         await node.store.queue_resync(named(A), ARRIVAL_US)
-        await node.forget(await node.put(noise(1), 2), 2)
+        await node.forget(await node.put(noise(99), 2), 2)
         assert await missing_blocks(node.queue) == (0, 1)
         await node.settle(1)
         assert await missing_blocks(node.queue) == (1, 0)
