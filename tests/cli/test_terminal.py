@@ -141,6 +141,9 @@ def test_a_repair_is_followed_to_its_end(node: FakeNode, cli: Cli) -> None:
         ["ID  Repair finished"],
         "",
     )
+    stopped = {**done, "errors": 1, "progress": "incomplete"}
+    code, (line,), _ = follow(node, cli, "blocks", [old], [old, stopped])
+    assert code == 1 and "Repair stopped early" in line
     failed = {**done, "errors": 2}
     assert follow(node, cli, "blocks", [old], [old, failed]) == (
         1,

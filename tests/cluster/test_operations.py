@@ -226,7 +226,7 @@ def test_operations_reach_all_nodes(cluster: ProcessCluster) -> None:
     listed = first.cli("worker", "list", "--node", last.id()[:8])
     assert "version repair worker" in listed
     assert first.cli("stats", "-a").count("==== NODE [") == 4
-    assert "Cluster health:            HEALTHY" in first.cli("health")
+    cluster.until(lambda: "Cluster health:            HEALTHY" in first.cli("health"))
     frozen = cluster.nodes[2]
     frozen.freeze()
     answered = first.cli("worker", "get", "-a", "scrub-tranquility")

@@ -117,6 +117,8 @@ def _print_results(
         errors = worker["errors"] - before[node].get(worker["id"], {"errors": 0})["errors"]
         failed += bool(errors)
         outcome = f"Repair finished with {errors} errors" if errors else "Repair finished"
+        if (worker.get("progress") or "").startswith("incomplete"):
+            outcome = f"Repair stopped early after {errors} errors. Fix the cause and run it again"
         rows.append((short_id(node), outcome))
     print_table(rows)
     if failed:
