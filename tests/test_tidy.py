@@ -75,7 +75,7 @@ BANNED_IN_PURE = {
 
 IO_MODULES: dict[str, tuple[str, ...]] = {
     "aiohttp": ("web", "node", "server.discovery", "server.otlp"),
-    "fcntl": ("backup.host", "core.disk.fs.lock", "core.disk.fs.files"),
+    "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
     "mmap": ("core.disk.fs.files",),
     "multiprocessing": (),
     "os": (

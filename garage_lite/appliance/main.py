@@ -46,7 +46,7 @@ from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 from garage_lite.core.wire.address import parse_address
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
-from garage_lite.node import Node
+from garage_lite.node import METALOG, Node
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET
 from garage_lite.server.main import (
@@ -250,7 +250,7 @@ class Appliance:
             directory = tomllib.loads(text.decode()).get("metadata_dir", "")
         except ValueError:
             return  # `load` reports the syntax error
-        if not self._files.exists(f"{directory}/{SECRET_NAME}"):
+        if not any(self._files.exists(f"{directory}/{name}") for name in (SECRET_NAME, METALOG)):
             raise DataDirError(
                 f"{directory} is empty: its disk is not connected or not mounted."
                 " Connect it, then try again"

@@ -24,6 +24,7 @@ from garage_lite.backup.format import (
 )
 from garage_lite.backup.host import Host, InThread, threads
 from garage_lite.backup.source import PARALLEL_BLOCKS_MAX, Contents, Source
+from garage_lite.core.disk.block.directories import NO_SPACE_ERRNOS
 from garage_lite.core.health.backups import GoodBackup, Progress
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.tasks import gather_or_cancel
@@ -69,16 +70,28 @@ async def create(
             report(Progress("snapshot"))
             contents = await source.begin(path, mount)
             copy = _Copy(source, contents, folder, run, report)
-            generation = await copy.generation(None if check_all else index)
+            try:
+                generation = await copy.generation(None if check_all else index)
+            except OSError as error:
+                if error.errno in NO_SPACE_ERRNOS:
+                    # Otherwise these pieces would keep the disk full, even after their objects
+                    # have been deleted.
+                    with contextlib.suppress(OSError, PieceDamaged):
+                        await _remove_unneeded(folder, index, run)
+                raise
             index = await run(_commit, folder, index, generation)
             report(Progress("cleanup", size=copy.copied_bytes))
-            steps = folder.remove_unneeded(index)
-            while await run(next, steps, True) is None:
-                pass
+            await _remove_unneeded(folder, index, run)
     if generation.is_complete:
         summary = generation.summary
         await source.succeeded(GoodBackup(summary.made_ms, path, summary.objects, generation.size))
     return Created(index, copy.copied_blocks, copy.copied_bytes)
+
+
+async def _remove_unneeded(folder: Folder, index: Index, run: InThread) -> None:
+    steps = folder.remove_unneeded(index)
+    while await run(next, steps, True) is None:
+        pass
 
 
 def _commit(folder: Folder, index: Index, generation: Generation) -> Index:

@@ -92,7 +92,7 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
             plan.files[f"{wanted.embedded}/{CREDENTIALS_NAME}"] = saved[CREDENTIALS_NAME]
         _add_tokens(plan, {}, saved)
     elif (text := read_whole(host.files, config_file, MIB)) is not None:
-        plan = _with_existing_config(host, _parse(text, config_file), config_file, appliance, saved)
+        plan = _with_existing_config(host, text, config_file, appliance, saved)
         if wanted.into is not None and not is_within(plan.metadata_dir, host.resolve(wanted.into)):
             raise BackupFailed(
                 f"{config_file} exists and puts the node in {plan.metadata_dir}. Leave out --into,"
@@ -144,12 +144,13 @@ def _directories(host: Host, table: Table, config_file: str | None, appliance: s
 
 
 def _with_existing_config(
-    host: Host, table: Table, config_file: str, appliance: str | None, saved: Mapping[str, bytes]
+    host: Host, text: bytes, config_file: str, appliance: str | None, saved: Mapping[str, bytes]
 ) -> Plan:
+    table = _parse(text, config_file)
     plan = _directories(host, table, config_file, appliance)
     _add_named_files(host, plan, table, saved)
     _add_tokens(plan, table, saved)
-    if CONFIG_NAME in saved and _parse(saved[CONFIG_NAME], "The saved configuration") != table:
+    if saved.get(CONFIG_NAME, text) != text:
         path = f"{plan.metadata_dir}/{SAVED_CONFIG_NAME}"
         plan.files[path] = saved[CONFIG_NAME]
         plan.notes.append(f"{config_file} is unchanged. The backup's own settings are in {path}.")

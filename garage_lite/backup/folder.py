@@ -50,13 +50,12 @@ from garage_lite.core.ports import Files, OpenMode
 
 _INDEX_BYTES_MAX: Final = 64 * MIB
 _TEMPORARY: Final = ".new"
-_IGNORED: Final = frozenset(
-    {
-        *("lost+found/", "System Volume Information/", "$RECYCLE.BIN/", ".DS_Store"),
-        *(".Trashes/", ".fseventsd/", ".Spotlight-V100/", f"{INDEX_COPY}{_TEMPORARY}"),
-    }
+_IGNORED: Final = (
+    *("lost+found/", "System Volume Information/", "$RECYCLE.BIN/", ".DS_Store", ".Trash"),
+    *(".fseventsd/", ".Spotlight-V100/", f"{INDEX_COPY}{_TEMPORARY}"),
 )
-"""Names that do not make a folder non-empty: those of operating systems, and a first index."""
+"""The beginnings of the names that an empty folder may have: those that operating systems create,
+and an unfinished first index."""
 _UNREADABLE: Final = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR})
 
 
@@ -335,9 +334,13 @@ def claim(
             )
         files.make_directory(path)
     locks.enter_context(host.lock_folder(path, to_write=True))
+    if not host.may_write(path):
+        raise PermissionError(
+            errno.EACCES, "it is read-only, or this user may not write to it", path
+        )
     index = folder.read_index()
     if index is None:
-        foreign = [name for name in files.names(path) if name not in _IGNORED]
+        foreign = [name for name in files.names(path) if not name.startswith(_IGNORED)]
         if foreign:
             raise BackupFailed(
                 f"{path} is not a Garage Lite backup and is not empty (it holds {foreign[0]})."
@@ -358,6 +361,9 @@ def claim(
             f"{path} holds a backup from before this node lost its metadata, and a new backup would"
             " replace it. Restore it, or choose a new or empty folder."
         )
+    elif files.exists(f"{path}/{INDEX}"):
+        # Root may be updating the folder of the node's schedule.
+        locks.enter_context(host.keeping_owner(path, INDEX))
     return index
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import os
 import pwd
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -14,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 
 from garage_lite.backup.format import BackupFailed
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.disk.fs.lock import locked, try_lock
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.system import SystemClock, SystemEntropy
@@ -40,14 +39,11 @@ class Host:
         """
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            try:
-                mode = fcntl.LOCK_EX if to_write else fcntl.LOCK_SH
-                fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not try_lock(descriptor, shared=not to_write):
                 raise BackupFailed(
                     f"{path} is in use by another backup, verification or restore."
                     " Try again when that has finished."
-                ) from None
+                )
             yield
         finally:
             os.close(descriptor)
@@ -66,6 +62,9 @@ class Host:
         while path != "/" and self.files.device(parent_of(path)) == self.files.device(path):
             path = parent_of(path)
         return path
+
+    def may_write(self, directory: str) -> bool:
+        return os.access(directory, os.W_OK | os.X_OK)
 
     def user_for(self, name: str | None, paths: Sequence[str]) -> User | None:
         """Return the user who is to own restored files, or None to leave them as they are.
@@ -94,6 +93,19 @@ class Host:
         for _, directories, names, descriptor in os.fwalk(self.resolve(path)):
             for name in (*directories, *names):
                 os.chown(name, *user, dir_fd=descriptor, follow_symlinks=False)
+
+    @contextlib.contextmanager
+    def keeping_owner(self, directory: str, name: str) -> Iterator[None]:
+        """As root, give the files created in `directory` to the user who owns its file `name`."""
+        before = os.lstat(f"{directory}/{name}")
+        try:
+            yield
+        finally:
+            if before.st_uid and not os.geteuid():
+                # A disk without owners may refuse, and one that was unplugged has no such file.
+                with contextlib.suppress(PermissionError, FileNotFoundError):
+                    os.lstat(f"{directory}/{name}")
+                    self.give(directory, (before.st_uid, before.st_gid), recursive=True)
 
     def sync(self) -> None:
         """Make the changes of `give` durable."""

@@ -34,6 +34,7 @@ from garage_lite.core.wire.mux import PeerFailed
 OPERATION: Final = "BackupSource"
 RENEW_SECONDS: Final = 10.0
 LEASE_SECONDS: Final = 120.0
+_CLOSE_SECONDS: Final = 3.0
 _CALL_SECONDS: Final = 7 * 86_400.0
 """Checking a large snapshot takes long. A node that hangs is noticed by the `renew` call."""
 
@@ -216,5 +217,8 @@ async def running_node(client: RpcClient) -> AsyncIterator[Source]:
     source = _RemoteSource(client)
     await source.open()
     async with in_background(source.keep_renewing()):
-        yield source
-        await source.call("close", seconds=LEASE_SECONDS)
+        try:
+            yield source
+        finally:
+            with contextlib.suppress(BackupFailed):  # the session then ends by itself
+                await source.call("close", seconds=_CLOSE_SECONDS)

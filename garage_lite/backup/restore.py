@@ -198,6 +198,13 @@ class _Target:
                 " restore never overwrites. Restore to another place, or move the data away first:"
                 f" {moves}"
             )
+        written = [parent_of(path) for path, content in plan.files.items() if content is not None]
+        for directory in (plan.metadata_dir, *self._data_paths, *written):
+            if not self._host.may_write(nearest_existing(self._files, directory)):
+                raise BackupFailed(
+                    f"The restore needs to write to {directory}, which this user can't. Run it as"
+                    " root, or restore to another place with --into. Nothing was changed."
+                )
         if earlier is None:
             self._check_space(generation)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import logging
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -37,6 +38,10 @@ POLL_SECONDS: Final = 10.0
 BUSY_SECONDS: Final = 5.0
 """How long a backup waits for the previous one to end."""
 _MESSAGE_CHARS_MAX: Final = 1000
+_RIGHTS_ADVICE: Final = (
+    " The user who runs the node must be able to write there. The packaged service runs as"
+    " garage-lite, and can write only below /srv, /mnt and /media."
+)
 
 
 class BackupService:
@@ -52,6 +57,7 @@ class BackupService:
         self.progress: Progress | None = None
         """The progress of the scheduled run, or None if there is none."""
         self._exclusive = asyncio.Lock()
+        self._recording = asyncio.Lock()
         self._wake = asyncio.Event()
         self._is_requested = False
         self._scheduled_run: asyncio.Task[None] | None = None
@@ -79,11 +85,12 @@ class BackupService:
     async def _note(self, change: Change) -> None:
         """Change the record. A node whose metadata takes no writes must still be backed up, so
         the change then lasts only until the node stops."""
-        self.record = change(self.record)
-        try:
-            await self._node.state.set(STATE_NAME, self.record.encode())
-        except GarageLiteError as error:
-            log.warning("The record of backups can't be saved: %s", error.message)
+        async with self._recording:
+            self.record = change(self.record)
+            try:
+                await self._node.state.set(STATE_NAME, self.record.encode())
+            except GarageLiteError as error:
+                log.warning("The record of backups can't be saved: %s", error.message)
 
     def _remove_snapshot(self) -> None:
         path = f"{self._node.config.metadata_dir}/{SNAPSHOT_NAME}"
@@ -143,7 +150,8 @@ class BackupService:
                         await run(claim, self._host, folder, self._claimant(), locks, force)
                     mount = await run(self._host.mount_point, path)
         except BackupFailed as error:
-            raise InvalidArgument(error.message) from error
+            is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
+            raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
         now_ms = self._now_ms()
         await self._store_schedule(
             lambda record: record.scheduled(path, interval_s, now_ms).with_mount(path, mount)
@@ -158,8 +166,10 @@ class BackupService:
         self._cancel_run()
 
     async def _store_schedule(self, change: Change) -> None:
-        await self._node.state.set(STATE_NAME, change(self.record).encode())
-        self.record = change(self.record)
+        async with self._recording:
+            changed = change(self.record)
+            await self._node.state.set(STATE_NAME, changed.encode())
+            self.record = changed
         self._wake.set()
 
     def _cancel_run(self) -> None:

@@ -18,10 +18,12 @@ from garage_lite.backup.host import Host, InThread, threads
 from garage_lite.backup.settings import collect
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.refcount import Reference, references
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.files import BlockFiles
+from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
 from garage_lite.core.disk.lsm.recovery import MANIFEST
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
@@ -31,7 +33,7 @@ from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.limits import MIB
+from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
@@ -305,23 +307,32 @@ def _explaining_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise BackupFailed(f"Can't read the node's metadata: {error}.") from error
+        raise BackupFailed(f"Can't read the node's files: {error}.") from error
 
 
-class _ReadOnlyState:
+class _UnsavedState:
     """The `SmallState` of a stopped node, whose metadata must not change."""
 
     def __init__(self, rows: ExaminedStore) -> None:
         self._rows = rows
+        self._changed: dict[str, bytes | None] = {}
 
     def get(self, name: str) -> bytes | None:
-        return self._rows.get(state_row(name))
+        return self._changed[name] if name in self._changed else self._rows.get(state_row(name))
 
     async def set(self, name: str, value: bytes | None) -> None:
-        raise BackupFailed(
-            "The data directories have changed since the node last ran. Start the node, then"
-            " back it up."
-        )
+        self._changed[name] = value
+
+
+def _check_markers(host: Host, config: Config) -> None:
+    """Raise BackupFailed if opening the data directories would write a marker. The node would not
+    know that marker afterwards."""
+    for directory in config.data_dir:
+        if not (read_whole(host.files, f"{directory.path}/{MARKER_NAME}", KIB) or b"").strip():
+            raise BackupFailed(
+                f"{directory.path} is not one of the node's data directories yet. Is its disk"
+                " mounted? If it is new, start the node first."
+            )
 
 
 @contextlib.asynccontextmanager
@@ -336,8 +347,14 @@ async def stopped_node(
             directory = f"{config.metadata_dir}/{METALOG}"
             if key is None or not host.files.exists(directory):
                 raise BackupFailed(f"There is no node to back up in {config.metadata_dir}.")
+            await run(_check_markers, host, config)
             metadata = await run(Metadata, host, directory, stack)
-        state = _ReadOnlyState(metadata.rows)
+        if metadata.damage:
+            raise BackupFailed(
+                f"{metadata.damage[0]}. Run `garage-lite doctor`, or start the node and back up"
+                " what it can read."
+            )
+        state = _UnsavedState(metadata.rows)
         if state.get("owner") != key.node:
             raise BackupFailed("The node has not run with this metadata yet. Start it first.")
         check_single_node(stored_layout(metadata.rows), key)

@@ -295,26 +295,30 @@ async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
             await node.back_up()
 
 
+@pytest.mark.parametrize("failure", [errno.ENOSPC, errno.EIO])
 @simulated
-async def test_a_full_disk_keeps_the_previous_backup_and_the_next_run_continues():
+async def test_a_failed_write_keeps_the_previous_backup_and_the_next_run_continues(failure):
     host = await backed_up()
     written = []
 
     def fill_up(call, path):
         if call == "write" and path.startswith(f"{FOLDER}/blocks"):
             written.append(path)
-            return errno.ENOSPC * (len(written) > 6)
+            return failure * (len(written) > 6)
         return 0
 
     async with host.running() as node:
         await node.put(c=content(3, 10))
         host.files.fail_if(fill_up)
-        with pytest.raises(BackupFailed, match="is full"):
+        with pytest.raises(
+            BackupFailed, match="is full" if failure == errno.ENOSPC else "Can't use"
+        ):
             await node.back_up()
         host.files.fail_if(None)
         assert not [path for path in host.contents(FOLDER) if path.endswith(".new")]
         assert await restored(host) == OBJECTS
-        assert (await node.back_up()).copied_blocks == 4
+        # A full disk gets its space back. After another failure, the copied blocks are kept.
+        assert (await node.back_up()).copied_blocks == (10 if failure == errno.ENOSPC else 4)
 
 
 @pytest.mark.parametrize("phase", ["snapshot", "metadata", "blocks"])
@@ -381,8 +385,11 @@ async def test_a_restore_replaces_an_unused_node_but_never_data():
 
 
 @simulated
-async def test_a_restore_that_does_not_fit_changes_nothing():
+async def test_a_restore_that_is_not_allowed_or_does_not_fit_changes_nothing():
     other = (await backed_up()).new_machine()
+    other.files.make_directory("/usr")
+    with pytest.raises(BackupFailed, match="needs to write to /usr/garage/meta"):
+        await other.restore(into="/usr/garage")
     other.files.capacity = other.files.used_bytes() + BLOCK_BYTES
     with pytest.raises(BackupFailed, match="is free"):
         await other.restore()

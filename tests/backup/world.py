@@ -62,11 +62,17 @@ class SimHost(Host):
     def lock_node(self, directory):
         return contextlib.nullcontext()
 
+    def keeping_owner(self, directory, name):
+        return contextlib.nullcontext()
+
     def resolve(self, path):
         return path
 
     def mount_point(self, path):
         return "/usb" if self.is_mounted and path.startswith("/usb") else "/"
+
+    def may_write(self, directory):
+        return not directory.startswith("/usr")
 
     def user_for(self, name, paths):
         return None

@@ -91,10 +91,14 @@ def _optional_path(path: str | None) -> str | None:
     return None if path is None else _absolute(path)
 
 
+def _counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
 def _contents(generation: Generation) -> str:
     summary = generation.summary
     return (
-        f"{summary.objects} objects in {summary.buckets} buckets"
+        f"{_counted(summary.objects, 'object')} in {_counted(summary.buckets, 'bucket')}"
         f" ({format_size(summary.object_bytes)}), as of {format_time(format_date(summary.made_ms))}"
     )
 
@@ -273,7 +277,7 @@ def _print_status(found: dict[str, Any]) -> int:
             f"every {_interval(planned['intervalSeconds'])} into {planned['folder']}",
         )
     if good is not None:
-        totals = f"{good['objects']} objects, {format_size(good['bytes'])}"
+        totals = f"{_counted(good['objects'], 'object')}, {format_size(good['bytes'])}"
         rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {good['folder']} ({totals})")
     if found["isRunning"]:
         progress = found["progress"]

@@ -14,6 +14,7 @@ from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.node_state import NodeState
+from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import MIB
 from garage_lite.core.workers.runtime.runner import (
     DONE,
@@ -61,11 +62,16 @@ class SnapshotHold:
             self._runner.add(self)
 
     async def begin(self) -> None:
-        """Start or extend the hold. Call it before the snapshot. Raises NodeError."""
+        """Start or extend the hold. Call it before the snapshot."""
         async with self._changing:
-            until_us = self._store.clock.now_us() + HOLD_HOURS * _HOUR_US
-            await self._state.set(_ROW, until_us.to_bytes(8, "big"))
             self._hold(HOLD_HOURS * _HOUR_US)
+            until_us = self._store.clock.now_us() + HOLD_HOURS * _HOUR_US
+            try:
+                await self._state.set(_ROW, until_us.to_bytes(8, "big"))
+            except NodeError as error:  # a store that takes no writes can still be snapshotted
+                log.warning(
+                    "The snapshot's blocks are kept only until a restart: %s", error.message
+                )
 
     def _is_full(self) -> bool:
         directories = self._store.files.directories

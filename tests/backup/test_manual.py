@@ -1,0 +1,83 @@
+"""Runs the commands of the manual's backup and recovery pages against real processes."""
+
+import contextlib
+import random
+
+from tests.backup.machine import BUCKET, examples, until
+from tests.durability.load import Owed, Writer, settle
+
+COPY_BY_HAND = "A snapshot and a copy of the data directory"
+LOST_METADATA = "A single node lost its metadata"
+
+
+class RecordingWriter(Writer):
+    """A writer that also collects every state that its keys have while it runs."""
+
+    def __init__(self, machine):
+        owed = {f"busy{number}": Owed() for number in range(8)}
+        super().__init__("writer", machine.client(), BUCKET, owed)
+        self.ever = {key: Owed() for key in owed}
+
+    def _change(self, key, state, act):
+        self.ever[key].states.add(state)
+        super()._change(key, state, act)
+
+
+@contextlib.contextmanager
+def overwrites_and_deletes(machine):
+    """Yield a function that checks a restored node against what was written."""
+    quiet = {f"quiet{size}": random.Random(size).randbytes(size) for size in (10, 9000, 2_500_000)}
+    for key, body in quiet.items():
+        machine.call("PUT", key, body)
+    writer = RecordingWriter(machine)
+
+    def check():
+        assert {key: machine.call("GET", key) for key in quiet} == quiet
+        with contextlib.closing(machine.client()) as client:
+            allowed = {key: Owed(set(owed.states)) for key, owed in writer.ever.items()}
+            assert settle(client, BUCKET, allowed) == []
+        machine.call("PUT", "afterwards", bytes(5000))
+
+    writer.start()
+    try:
+        until(lambda: writer.acknowledged > 20)
+        before = writer.acknowledged
+        yield check
+        assert writer.acknowledged > before
+    finally:
+        writer.stopping.set()
+        writer.join()
+    assert writer.refused is None
+
+
+def test_a_backup_made_under_load_restores_on_an_empty_machine(machine):
+    identity, settings = machine.cli("node", "id", "-q"), machine.config.read_text()
+    with overwrites_and_deletes(machine) as check:
+        machine.follow(*examples("durability.md", "Back up a single node"))
+        machine.follow(*examples("backup.md", "Back up"))
+        assert "Last good backup:  20" in machine.follow(
+            *examples("backup.md", "Scheduled backups")
+        )
+    in_place, elsewhere, _packaged = examples("backup.md", "Restore")
+    machine.wipe()
+    assert "intact" in machine.follow(*examples("backup.md", "Verify"))
+    for lines in (in_place, examples("recovery.md", LOST_METADATA)[0], elsewhere):
+        machine.wipe()
+        machine.follow(lines)
+        check()
+        assert machine.cli("node", "id", "-q") == identity
+        assert (machine.config.read_text() == settings) == (lines is not elsewhere)
+    machine.stop()
+    assert "Sound" in machine.cli("doctor", "--blocks")
+
+
+def test_a_snapshot_and_a_copy_restore_on_an_empty_machine(machine):
+    settings = machine.config.read_text()
+    with overwrites_and_deletes(machine) as check:
+        (lines,) = examples("backup.md", COPY_BY_HAND)
+        machine.follow(lines)
+    assert "Snapshot block hold" in machine.cli("worker", "list")
+    machine.wipe()
+    machine.config.write_text(settings)
+    machine.follow(examples("recovery.md", LOST_METADATA)[1])
+    check()
