@@ -232,7 +232,7 @@ def waits_for_deletion(entry: ResyncEntry, now_us: int) -> bool:
 
 def may_delete_early(state: LocalBlockState) -> bool:
     """Return whether nothing on this node keeps a block from being deleted early."""
-    return state.owner and state.complete and state.present and not (state.live or state.leased)
+    return state.owner and state.complete and not (state.live or state.leased)
 
 
 def is_unreferenced(

@@ -289,3 +289,14 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
         await cluster.until(lambda: not of_deleted & set(block_paths(sim)), MINUTE)
 
     simulate(test, 1)
+
+
+def test_no_space_is_promised_for_a_refused_block() -> None:
+    async def test(cluster: Cluster) -> None:
+        (sim,) = cluster.nodes
+        await limit(sim)
+        count, _ = await fill(sim, BLOCK)
+        await asyncio.sleep(5)
+        assert "about to come back" not in (await fill(sim, BLOCK, count))[1]
+
+    simulate(test, 1)

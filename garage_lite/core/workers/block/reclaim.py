@@ -14,7 +14,7 @@ reference is counted here, or it finds the file missing and stores the block aga
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 from garage_lite.core.block.resync import (
@@ -71,8 +71,7 @@ class ReclaimWorker:
             and is_index_row_valid(due_us, entry)
             and entry.unreferenced_since_us
         }
-        if waiting:
-            space.report_deleted_data()
+        await self._report(waiting)
         ready = [
             block
             for block, (_, entry) in waiting.items()
@@ -87,6 +86,18 @@ class ReclaimWorker:
         self._scan_from = keys[-1] + b"\0"
         return BUSY
 
+    async def _report(self, blocks: Iterable[BlockHash]) -> None:
+        """Report that space will come back if one of the blocks has a file and no reference.
+
+        A refused upload queues blocks that were never stored.
+        """
+        for block in blocks:
+            state = self._store.local_state(block)
+            if state.present and not state.live:
+                self._store.files.space.report_deleted_data()
+                return
+            await asyncio.sleep(0)
+
     async def _delete(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
         """Delete and dequeue a block unless it is needed again. Return whether it was deleted."""
         store = self._store
@@ -96,7 +107,8 @@ class ReclaimWorker:
                 raise ResyncEntryChanged
 
         async with store.locks.hold(block):
-            if store.entry(block) != seen or not may_delete_early(store.local_state(block)):
+            state = store.local_state(block)
+            if store.entry(block) != seen or not may_delete_early(state):
                 return False
             await store.files.delete(block)
             try:
@@ -104,7 +116,7 @@ class ReclaimWorker:
             except ResyncEntryChanged:
                 # A reference arrived during the deletion, so resync must fetch the block.
                 await store.queue_resync(block)
-        return True
+        return state.present
 
     async def wait(self) -> None:
         """Rest for longer after a pass over a long queue of blocks that must stay."""
