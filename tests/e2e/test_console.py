@@ -223,6 +223,17 @@ def test_french_and_dark_by_choice(page: Page, node: ConsoleNode) -> None:
     assert page.evaluate(background) == "rgb(16, 21, 27)"
 
 
+def test_a_storage_limit_is_set_and_removed(page: Page, node: ConsoleNode) -> None:
+    page.goto(f"{node.url}/#/nodes")
+    shown = page.locator("dt:text-is('Storage limit') + dd")
+    for typed, text in (("1.5", "1.5 GB"), ("", "None")):
+        page.get_by_role("button", name="Storage limit").click()
+        page.get_by_label("Limit in GB").fill(typed)
+        picture(page, "limit")
+        page.get_by_role("button", name="Save").click()
+        expect(shown).to_have_text(text)
+
+
 def test_a_layout_is_seen_before_it_is_applied(
     watched: tuple[Page, Watched], node: ConsoleNode, client: Client
 ) -> None:
@@ -233,11 +244,11 @@ def test_a_layout_is_seen_before_it_is_applied(
     expect(page.get_by_role("heading", name="Prepared changes")).to_have_count(0)
     page.get_by_role("button", name="Change").click()
     page.get_by_label("Place").fill("attic")
-    page.get_by_label("Space for it in GB").fill("50")
+    page.get_by_label("Capacity in GB").fill("50")
     page.locator(".picking").click()
     page.get_by_role("button", name="Prepare change").click()
     expect(page.get_by_text("becomes: attic, 50 GB")).to_be_visible()
-    expect(page.get_by_text("Room for 50 GB of files.")).to_be_visible()
+    expect(page.get_by_text("The capacities add up to 50 GB of files.")).to_be_visible()
     picture(page, "staged")
     for path in ("v0/layout/apply", "v1/layout/apply", "v2/ClusterLayoutSkipDeadNodes"):
         refused = client.call("POST", f"/{path}", b'{"version": 2}')

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -82,6 +83,8 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         with page.expect_download() as saved:
             person.click("Save a recovery kit")
         assert "GLK1" in saved.value.path().read_text()
+        limits = box.command("-c", str(box.config), "node", "limit")
+        assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits
         expect(page.get_by_role("status")).to_contain_text("These six words")
         person.see("Your node is ready")
     until = time.monotonic() + SECONDS_MAX
