@@ -22,6 +22,7 @@ from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
+from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
@@ -202,6 +203,7 @@ async def _start_services(
     directory = await CatalogCache.load(tables)
     objects, uploads = Objects(storage), Uploads(storage, features)
     background = _background(config, platform, storage, sync, state, layout)
+    replicas = BucketFlush(sync, features)
     await sync.start()
     lifecycle = _add_timed_workers(
         background, config, platform, metadata, storage, directory, state
@@ -230,7 +232,12 @@ async def _start_services(
         copies=Copies(storage, objects, uploads),
         listing=Listing(tables),
         buckets=Buckets(
-            tables, clock, entropy, allow_punycode=config.allow_punycode, holds_items=k2v.holds_any
+            tables,
+            clock,
+            entropy,
+            allow_punycode=config.allow_punycode,
+            holds_items=k2v.holds_any,
+            replicas=replicas,
         ),
         keys=AccessKeys(tables, directory, clock, entropy),
         k2v=k2v,

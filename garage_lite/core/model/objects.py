@@ -4,8 +4,9 @@ The content of a version (kind, size, ETag, headers) never changes. The mutable 
 monotonically: the flags `removed` and `order_final` can only be set, and `supersedes` can only
 increase.
 
-A removal is recorded in the row that causes it. A version with `Supersedes.ALL` removes every older
-version, so the write and the removal cannot become separated.
+A removal is recorded in the row that causes it, so the write and the removal cannot become
+separated. Only null versions are ever superseded. A write from before versioning was enabled may
+appear above versions that have an id, and it must not remove them.
 
 Attributes, such as tags, are the values that clients can change without creating a new version.
 They are last-writer-wins, independently of what happens to the version in the meantime.
@@ -57,7 +58,7 @@ class Supersedes(IntEnum):
     NULL = 1
     """Older null versions are removed (versioning suspended)."""
     ALL = 2
-    """All older versions are removed (versioning off)."""
+    """Older null versions are removed, and a delete marker is a tombstone (versioning off)."""
 
 
 class ChecksumType(IntEnum):
@@ -346,31 +347,33 @@ def live_versions(versions: list[ObjectVersion]) -> list[ObjectVersion]:
     """Return the versions that are neither removed nor superseded.
 
     `versions` are those of one key, newest first. A removed version that nothing supersedes is not
-    live, but it keeps its row because the `removed` flag must reach every replica.
+    live, but it keeps its row because the `removed` flag must reach every replica. A tombstone
+    above a live version is not live, because clients could neither list nor delete it.
     """
     alive: list[ObjectVersion] = []
     replaced = {v.replaces for v in versions if v.replaces and not v.aborted}
-    all_below = null_below = False
+    null_below = False
     for version in versions:
-        if all_below:
-            break
-        if version.aborted:
+        if version.aborted or version.timestamp in replaced:
             continue
-        if not (version.removed or version.timestamp in replaced or (null_below and version.null)):
+        if not (version.removed or (null_below and version.null)):
+            if alive and alive[-1].is_tombstone:
+                alive.pop()
             alive.append(version)
-        if version.timestamp not in replaced:
-            all_below = version.supersedes is Supersedes.ALL
-            null_below = null_below or version.supersedes is Supersedes.NULL
+        null_below = null_below or version.supersedes is not Supersedes.NONE
     return alive
 
 
 class LiveVersionFilter:
-    """The incremental form of `live_versions`, which is given one row at a time, newest first."""
+    """The incremental form of `live_versions`, which is given one row at a time, newest first.
 
-    __slots__ = ("_all", "_null", "_replaced")
+    It admits a tombstone without knowing whether a live version follows.
+    """
+
+    __slots__ = ("_null", "_replaced")
 
     def __init__(self) -> None:
-        self._all = self._null = False
+        self._null = False
         self._replaced: set[VersionTimestamp] = set()
 
     def admit(self, version: ObjectVersion) -> bool:
@@ -379,10 +382,9 @@ class LiveVersionFilter:
         replaced = version.timestamp in self._replaced
         if version.aborted:
             return False
-        alive = not (version.removed or replaced or self._all or (self._null and version.null))
+        alive = not (version.removed or replaced or (self._null and version.null))
         if not replaced:
-            self._all = self._all or version.supersedes is Supersedes.ALL
-            self._null = self._null or version.supersedes is Supersedes.NULL
+            self._null = self._null or version.supersedes is not Supersedes.NONE
         if version.replaces:
             self._replaced.add(version.replaces)
         return alive
@@ -400,11 +402,11 @@ def prunable_versions(versions: list[ObjectVersion]) -> list[ObjectVersion]:
     all_below = null_below = False
     for version in versions:
         if version.aborted:
-            if all_below:
+            if all_below and version.null:
                 prunable.append(version)
             continue
         stays = version.supersedes is Supersedes.ALL or version.replaces is not None
-        if all_below or (null_below and version.null and not stays):
+        if version.null and (all_below or (null_below and not stays)):
             prunable.append(version)
         if version.timestamp not in replaced:
             all_below = all_below or version.supersedes is Supersedes.ALL

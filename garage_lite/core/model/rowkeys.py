@@ -431,6 +431,12 @@ def bucket_state_row(bucket: BucketId) -> bytes:
     return in_bucket(Table.BUCKET_STATE, bucket)
 
 
+def enabling_row(bucket: BucketId) -> bytes:
+    """Return the key of a second `BucketState`, which is ENABLED while a cluster is enabling
+    versioning and OFF when it has finished. See core/store/catalog/versioning.py."""
+    return bucket_state_row(bucket) + b"\x01"
+
+
 def k2v_prefix(bucket: BucketId, partition_key: bytes) -> bytes:
     """Return the key prefix of the items of one K2V partition key.
 

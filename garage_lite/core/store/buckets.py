@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
+from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import (
     AccessDenied,
@@ -28,12 +29,11 @@ from garage_lite.core.errors import (
     UploadsInProgress,
 )
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
-from garage_lite.core.model.buckets import Bucket, BucketState, Permission, Versioning
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
-    bucket_state_row,
     counter_row,
     in_bucket,
     upload_id_of,
@@ -61,6 +61,7 @@ from garage_lite.core.store.catalog.bucket_rows import (
 )
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.store.catalog.transactions import write_edit
+from garage_lite.core.store.catalog.versioning import set_versioning
 from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.commit import read_counters
@@ -108,7 +109,10 @@ class Buckets:
         *,
         holds_items: HoldsItems,
         allow_punycode: bool = False,
+        replicas: BucketFlush | None = None,
     ) -> None:
+        """`replicas` may be None only on a node that has no peers."""
+        self._replicas = replicas
         self._tables = tables
         self._clock = clock
         self._entropy = entropy
@@ -345,28 +349,14 @@ class Buckets:
     async def set_versioning(self, bucket_id: BucketId, state: Versioning) -> None:
         """Set the bucket's versioning state.
 
-        A write that reaches a replica after this returns never prunes versions according to the old
-        state. A write that a replica accepted earlier may still replace the null version.
+        Once this has enabled versioning, no write that is based on an earlier state removes a
+        version that clients can see.
 
         Raises NotAllowedHere on an attempt to turn versioning off. As in S3, once enabled it can
-        only be suspended.
+        only be suspended. Raises Unavailable, naming the node, if enabling needs a replica that
+        does not take part.
         """
-        await self._tables.settings.fresh()
-        before = stored_bucket(self._tables.latest(), bucket_id).versioning
-        versioning = before.set(int(state), self._tables.next_timestamp())
-
-        def edit(view: View, stamp: int) -> list[Update]:
-            bucket = stored_bucket(view, bucket_id)
-            if state is Versioning.OFF and bucket.versioning.value != Versioning.OFF:
-                raise NotAllowedHere("Versioning can be suspended, not switched off.")
-            return [bucket_update(replace(bucket, versioning=bucket.versioning.merge(versioning)))]
-
-        edit(self._tables.latest(), 0)
-        # Write the state row first, so that replicas reject writers with the old state before any
-        # writer acts on the new one.
-        row = bucket_state_row(bucket_id)
-        await self._tables.write([Update(row, BucketState(versioning).encode())])
-        await write_edit(self._tables, edit)
+        await set_versioning(self._tables, self._replicas, bucket_id, state)
 
     # --- contents
 

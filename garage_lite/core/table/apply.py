@@ -61,6 +61,7 @@ _OBJECT: Final = Table.OBJECT
 _MARKER: Final = VersionKind.DELETE_MARKER
 _INLINE: Final = VersionKind.INLINE
 _ALL: Final = Supersedes.ALL
+_NONE: Final = Supersedes.NONE
 _TRIGGERS: Final = {table: spec.trigger for table, spec in SPECS.items()}
 
 
@@ -420,9 +421,11 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
             batch.queue_tombstone(key)
         if existing := batch.view.with_prefix(prefix, 2):
             old_key, old_value = existing[0]
-            kind, size, _ = decode_summary(old_value)
+            kind, size, old_floor = decode_summary(old_value)
             is_older = old_key > key and old_key[TRAILING_ID] != key[TRAILING_ID]
-            if len(existing) > 1 or kind is None or floor is not _ALL or not is_older:
+            # A version that supersedes nothing has an id, and stays.
+            is_superseded = floor is _ALL and is_older and old_floor is not _NONE
+            if len(existing) > 1 or kind is None or not is_superseded:
                 return False
             batch.drop_data(bucket, kind, old_key)
             batch.rows[old_key] = None

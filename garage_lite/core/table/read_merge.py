@@ -13,7 +13,12 @@ from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import ObjectVersion, VersionKind, prunable_versions
+from garage_lite.core.model.objects import (
+    ObjectVersion,
+    VersionKind,
+    live_versions,
+    prunable_versions,
+)
 from garage_lite.core.model.rowkeys import (
     OBJECT_PREFIX,
     TABLE_AT,
@@ -181,7 +186,23 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
             versions = [ObjectVersion.decode(timestamp_of(key), rows[key]) for key in keys]
             for gone in prunable_versions(versions):
                 del rows[object_row(prefix, gone.timestamp)]
+            _remove_stray_tombstones(rows, keys, versions)
     return rows
+
+
+def _remove_stray_tombstones(
+    rows: dict[bytes, bytes], keys: Sequence[bytes], versions: Sequence[ObjectVersion]
+) -> None:
+    """Mark the tombstones above a live version as removed, as a replica does that has both.
+
+    A listing takes rows one at a time, and would otherwise consider the key deleted.
+    """
+    if not any(version.is_tombstone for version in versions[:-1]):
+        return
+    kept = [version.timestamp for version in live_versions(list(versions)) if not version.null]
+    for key, version in zip(keys, versions, strict=True):
+        if kept and version.is_tombstone and version.timestamp > kept[-1] and key in rows:
+            rows[key] = version._replace(removed=True).encode()
 
 
 def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:

@@ -25,6 +25,7 @@ class Feature(Enum):
     FEATURE_LEVELS = 1, "Reporting of feature levels"
     PART_LISTS_BY_ETAG = 2, "Separate part lists for each completion of an upload"
     EARLY_DELETION = 2, "Early deletion of data on a full disk"
+    BUCKET_FLUSH = 2, "Syncing the replicas of a bucket on request"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

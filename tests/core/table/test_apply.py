@@ -245,7 +245,7 @@ def test_what_is_replaced_removes_nothing_any_more() -> None:
     first = version(1)._replace(null=False)
     view.apply(put(first))
     view.apply(put(version(3, VersionKind.BLOCKS)), alone=False)
-    assert counters(view).total_bytes == 3
+    assert counters(view).total_bytes == 3 + 1, "a version with an id is never superseded"
     again = version(4, VersionKind.BLOCKS, Supersedes.NONE)._replace(replaces=version(3).timestamp)
     view.apply(put(again), alone=False)
     view.apply(put(version(2, floor=Supersedes.NONE)._replace(null=False)), alone=False)

@@ -76,13 +76,15 @@ def some_version(chance: random.Random, clock: int) -> list[Update]:
         clock + chance.choice((0, 0, 0, 9)), 0, VersionId(chance.randbytes(16))
     )
     (kind,) = chance.choices(list(VersionKind), (5, 10, 1, 1))
-    (floor,) = chance.choices(list(Supersedes), (1, 1, 12))
+    # A version with an id stays for good, and keeps later writes of its key off the fast path.
+    name = chance.randrange(12)
+    (floor,) = chance.choices(list(Supersedes), (4 * (name == 0), 1, 12))
     meta = ObjectMeta(chance.choice(((), (("content-type", "text/plain"),))))
     ballot = (1, b"\xc0\xc0") if chance.random() < 0.05 else None
     version = ObjectVersion(
         stamp, kind, 1, kind * clock, null=bool(floor), supersedes=floor, meta=meta, ballot=ballot
     )
-    row = object_row(object_prefix(bucket, b"%d" % chance.randrange(12)), stamp)
+    row = object_row(object_prefix(bucket, b"%d" % name), stamp)
     inline = [Update(inline_row(bucket, stamp.id), b"bytes")] if kind is VersionKind.INLINE else []
     return [Update(row, version.encode()), *inline]
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import pytest
 
+from garage_lite.core.cluster.sync.flush import FLUSH
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId
@@ -17,11 +18,9 @@ from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.buckets import Bucket, BucketState, Versioning
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
-from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.catalog.versioning import set_versioning
+from garage_lite.core.store.objects.delete import DeleteResult
+from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.node import Node
@@ -29,52 +28,12 @@ from tests.core.store.world import Bytes
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, run
 from tests.sim.harness.network import Weather
+from tests.sim.workloads.directed import met
+from tests.sim.workloads.versioning import KEY, VERBS, Verb, complete, delete, put_big, put_small
 
 T = TypeVar("T")
 
-KEY = b"key"
 AGES = 2 * BLOCK_DELETE_DELAY_MS / 1000
-Verb = Callable[[Node, Bucket], Awaitable[None]]
-
-
-async def put_small(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new")))
-
-
-async def put_big(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(50_000))))
-
-
-async def put_if(node: Node, bucket: Bucket) -> None:
-    version = await node.objects.head(bucket.id, KEY)
-    guard = WriteCondition(if_match=f'"{version.etag_text}"')
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new"), guard=guard))
-
-
-async def copy(node: Node, bucket: Bucket) -> None:
-    await node.copies.copy_object(CopyRequest(CopySource(bucket.id, b"other"), bucket, KEY))
-
-
-async def complete(node: Node, bucket: Bucket) -> None:
-    upload, _ = await node.uploads.create(CreateUploadRequest(bucket, KEY, "GK1"))
-    request = PartRequest(bucket, KEY, upload, 1, Bytes(bytes(50_000)))
-    part = await node.uploads.put_part(request)
-    claims = [CompletedPart(1, part.etag_text)]
-    await node.uploads.complete(CompleteRequest(bucket, KEY, upload, claims))
-
-
-async def delete(node: Node, bucket: Bucket) -> None:
-    await node.objects.delete(bucket, KEY)
-
-
-async def delete_if(node: Node, bucket: Bucket) -> None:
-    version = await node.objects.head(bucket.id, KEY)
-    condition = WriteCondition(if_match=f'"{version.etag_text}"')
-    (result,) = await node.objects.delete_many(bucket, [DeleteKey(KEY, condition=condition)])
-    assert not isinstance(result, Exception)
-
-
-VERBS = [put_small, put_big, put_if, copy, complete, delete, delete_if]
 
 
 class Scene:
@@ -101,6 +60,11 @@ class Scene:
 
     async def set(self, number: int, state: Versioning) -> None:
         await self.at(number, lambda node: node.buckets.set_versioning(self.before.id, state))
+
+    async def enable_without_flush(self, number: int) -> None:
+        """Enable versioning as a node of release 1225d80 does, which needs only a quorum."""
+        state = Versioning.ENABLED
+        await self.at(number, lambda node: set_versioning(node.tables, None, self.before.id, state))
 
     async def versions(self, number: int) -> list[ObjectVersion]:
         prefix = object_prefix(self.before.id, KEY)
@@ -155,7 +119,7 @@ def test_what_was_there_when_versioning_was_enabled_stays(verb: Verb, nodes: int
 def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
         scene.cluster.freeze(0)
-        await scene.set(2, Versioning.ENABLED)
+        await scene.enable_without_flush(2)
         scene.cluster.thaw()
         await scene.at(0, lambda node: verb(node, scene.before))
         newest, oldest = await scene.versions(1)
@@ -225,7 +189,7 @@ def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -
         frozen = busy.chance.choice([None, 0, 1, 2])
         if frozen is not None:
             cluster.freeze(frozen)
-        await scene.set((frozen or 0) - 1, Versioning.ENABLED)
+        await scene.enable_without_flush((frozen or 0) - 1)
         at_change = await scene.versions((frozen or 0) - 1)
         await asyncio.sleep(3)
         cluster.thaw()
@@ -254,5 +218,78 @@ def test_a_change_that_did_not_get_far_is_finished_by_whoever_meets_it(verb: Ver
         for number in range(3):
             bucket = await scene.at(number, lambda node: node.directory.find("photos"))
             assert bucket.versioning == enabled
+
+    play(act)
+
+
+def name_of(scene: Scene, number: int) -> str:
+    return scene.cluster.nodes[number].id.hex()[:16]
+
+
+async def state_of(scene: Scene) -> int:
+    return (await scene.at(1, lambda node: node.directory.find("photos"))).versioning.value
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_enabling_without_a_replica_is_refused_and_changes_nothing(is_frozen: bool) -> None:
+    async def act(scene: Scene) -> None:
+        if is_frozen:
+            scene.cluster.freeze(0)
+        else:
+            await scene.cluster.nodes[0].stop()
+        with pytest.raises(Unavailable, match=f"cannot be enabled.*{name_of(scene, 0)}.*Switch"):
+            await scene.set(2, Versioning.ENABLED)
+        assert (
+            await scene.at(1, lambda node: node.objects.delete(scene.before, KEY))
+        ) == DeleteResult()
+        assert await state_of(scene) == Versioning.OFF
+        await scene.cluster.mend()
+        await scene.set(2, Versioning.ENABLED)
+        assert await state_of(scene) == Versioning.ENABLED
+
+    play(act)
+
+
+def test_a_replica_is_not_needed_to_repeat_enabling_or_to_suspend() -> None:
+    async def act(scene: Scene) -> None:
+        await scene.set(2, Versioning.ENABLED)
+        await scene.cluster.nodes[0].stop()
+        await scene.set(1, Versioning.ENABLED)
+        await scene.set(1, Versioning.SUSPENDED)
+        assert await state_of(scene) == Versioning.SUSPENDED
+        await scene.cluster.mend()
+
+    play(act)
+
+
+def test_enabling_that_lost_a_replica_half_way_is_not_acknowledged_when_repeated() -> None:
+    async def act(scene: Scene) -> None:
+        lost = scene.cluster.nodes[0]
+        hold = scene.cluster.network.hold(
+            lambda node, called, _: (node, called) == (lost.id, FLUSH)
+        )
+        enabling = asyncio.create_task(scene.set(2, Versioning.ENABLED))
+        await met(hold)
+        lost.kill(power=False)
+        with pytest.raises(Unavailable, match=f"not safe yet.*{name_of(scene, 0)}"):
+            await enabling
+        with pytest.raises(Unavailable, match=name_of(scene, 0)):
+            await scene.set(1, Versioning.ENABLED)
+        hold.let_go()
+        await scene.cluster.mend()
+        await scene.set(1, Versioning.ENABLED)
+
+    play(act)
+
+
+def test_a_replica_of_the_first_release_is_not_asked_to_flush() -> None:
+    async def act(scene: Scene) -> None:
+        old = scene.cluster.nodes[0]
+        await old.stop()
+        old.feature_level = 0
+        await scene.cluster.mend()
+        hold = scene.cluster.network.hold(lambda node, called, _: (node, called) == (old.id, FLUSH))
+        await scene.set(2, Versioning.ENABLED)
+        assert not hold.met.is_set()
 
     play(act)

@@ -44,6 +44,8 @@ class Run:
     """Violations that the workload itself found."""
     seen: list[str] = field(default_factory=list)
     """Notable events to include in the failure report."""
+    last_checks: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    """Checks that the workload has left for the time after the last fault."""
     watch: Watch = field(init=False)
     weather: Weather = field(init=False)
     """Network conditions while the clients run. The network is reset before the checks."""
@@ -153,6 +155,8 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, Troublemake
     finally:
         driving.cancel()
     await run.cluster.mend()
+    for check in run.last_checks:
+        await check()
     if workload.rest is not None:
         await workload.rest(run)
     if seed % ALIKE_EVERY == 0:

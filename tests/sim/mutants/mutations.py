@@ -14,6 +14,7 @@ from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
@@ -27,12 +28,12 @@ from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import BlockRef, Pending
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, Supersedes
 from garage_lite.core.model.rowkeys import Table, timestamp_of
 from garage_lite.core.model.uploads import Upload
 from garage_lite.core.quorum import Consistency, Quorums, quorums
 from garage_lite.core.sync.digest import ShardDigest, compare
-from garage_lite.core.table import preconditions
+from garage_lite.core.table import apply, preconditions
 from garage_lite.core.table.preconditions import PreconditionKind
 from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
@@ -534,6 +535,62 @@ BLOCKS: Final = (
     ),
 )
 
+
+# --- versioning
+
+
+async def _no_failures(*_: object) -> dict[Any, str]:
+    return {}
+
+
+async def _no(*_: object) -> bool:
+    return False
+
+
+def _superseding_all(original: Any) -> Any:
+    def prunable(versions: list[ObjectVersion]) -> list[ObjectVersion]:
+        """Prune the versions below a write to an unversioned bucket even if they have an id."""
+        for at, version in enumerate(versions):
+            if version.supersedes is Supersedes.ALL and not version.aborted:
+                return [*original(versions[: at + 1]), *versions[at + 1 :]]
+        return original(versions)
+
+    return prunable
+
+
+VERSIONING: Final = (
+    Mutant(
+        "versioning is enabled without a flush",
+        ("versioning, in flight", "versioning, holder down"),
+        setting(BucketFlush, "_flush_among", _no_failures),
+    ),
+    Mutant(
+        "versioning is enabled without a replica",
+        ("versioning, holder down",),
+        named("garage_lite.core.store.catalog.versioning._has_null_version", _no),
+    ),
+    Mutant(
+        "versioning is enabled with proposals undecided",
+        ("versioning, in flight", "versioning, holder down"),
+        setting(PaxosRegisters, "settle_bucket", nothing),
+    ),
+    Mutant(
+        "versioning makes a stored write start again",
+        ("versioning, in flight",),
+        named("garage_lite.core.store.objects.commit.was_stored", _no),
+    ),
+    Mutant(
+        "versioning is ignored in a hand-off",
+        ("versioning, holder replaced",),
+        named("garage_lite.core.workers.table.anti_entropy.drop_outdated_writes", nothing),
+    ),
+    Mutant(
+        "versioning does not protect versions with an id",
+        ("versioning, new bucket",),
+        around(apply, "prunable_versions", _superseding_all),
+    ),
+)
+
 MUTANTS: Final[Sequence[Mutant]] = (
     *QUORUMS,
     *ROWS,
@@ -541,4 +598,5 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *BALLOTS,
     *KEEPING,
     *BLOCKS,
+    *VERSIONING,
 )

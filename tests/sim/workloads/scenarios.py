@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from tests.sim.harness import faults
 from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
-from tests.sim.workloads import aborts, completions, directed, layout_changes, space
+from tests.sim.workloads import aborts, completions, directed, layout_changes, space, versioning
 from tests.sim.workloads.general import (
     WORKLOADS,
     linearizable,
@@ -145,6 +146,26 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "two completions": Workload(
         completions.two_completions, (), (), nodes=(3,), seeds=12, modes=("degraded", "dangerous")
+    ),
+    "versioning, holder down": Workload(
+        versioning.the_holder_is_down, (), (), nodes=(3,), seeds=16
+    ),
+    "versioning, in flight": Workload(
+        versioning.the_write_is_in_flight, (), (), nodes=(3,), spare=1, seeds=16
+    ),
+    "versioning, holder replaced": Workload(
+        versioning.the_holder_is_replaced,
+        (),
+        (),
+        nodes=(3,),
+        spare=1,
+        seeds=12,
+        modes=("degraded", "consistent", "consistent"),
+    ),
+    "versioning, new bucket": Workload(versioning.the_bucket_is_new, (), (), nodes=(3,), seeds=8),
+    "versioning, any fault": Workload(versioning.among_writers, (), seeds=8),
+    "versioning, layouts": Workload(
+        versioning.among_writers, (), (*faults.LAYOUTS * 3, *faults.ALL), spare=2, seeds=2
     ),
     "answers end apart": Workload(
         directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3

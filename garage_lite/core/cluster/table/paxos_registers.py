@@ -30,9 +30,9 @@ from garage_lite.core.errors import (
     Unavailable,
     VersioningChanged,
 )
-from garage_lite.core.ids import NodeId
+from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.metrics import Counter
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket, undecided_row
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.paxos import (
     Acceptor,
@@ -235,6 +235,15 @@ class PaxosRegisters:
                 await self.settle(register)
             settled |= left
 
+    async def settle_bucket(self, bucket: BucketId) -> None:
+        """Resolve the registers of a bucket that are undecided here. Raises like `settle`."""
+        start = in_bucket(Table.UNDECIDED, bucket)
+        end = after_prefix(start)
+        while found := sorted(self._service.undecided_registers(start, end)):
+            for register in found:
+                await self.settle(register)
+            start = after_prefix(undecided_row(found[-1]))
+
     def acceptor_states(self, start: bytes = b"") -> list[tuple[bytes, Acceptor]]:
         """Return the BALLOT rows from `start` on, at most slightly more than `BATCH_REGISTERS`."""
         first, end = bytes((Table.BALLOT,)), bytes((Table.BALLOT + 1,))
@@ -320,7 +329,10 @@ class PaxosRegisters:
                 return Ballot(stamps.pop(), self._cluster.node)
 
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
-            proposer.checks, proposer.extra_acceptors, proposer.gone = checks, acceptors, gone
+            proposer.checks, proposer.gone = checks, gone
+            # A node that has left the layout must not revive a proposal that the others never saw.
+            members = {node for one in voters(lookup, register) for node in one.nodes}
+            proposer.extra_acceptors = acceptors & members
             steps = begin(next_ballot)
             until = asyncio.get_running_loop().time() + DECIDE_SECONDS
             request: PaxosRequest = next(steps)

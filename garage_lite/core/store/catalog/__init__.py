@@ -5,6 +5,7 @@ keys, admin tokens and settings.
     transactions      optimistic read-modify-write, with Paxos for global aliases
     bucket_rows       rows for bucket aliases and permissions
     bucket_deletion   fencing of writes while a bucket is deleted
+    versioning        changes of a bucket's versioning state
     alias_check       inconsistencies between alias, key and bucket rows
     names             naming rules for buckets and access keys
 """

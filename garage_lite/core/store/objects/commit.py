@@ -297,9 +297,7 @@ def check_quota(
         return
     size_max, objects_max = bucket.quotas.value
     freed = sum(
-        version.size
-        for version in alive
-        if new.supersedes is Supersedes.ALL or (new.supersedes is Supersedes.NULL and version.null)
+        version.size for version in alive if new.supersedes is not Supersedes.NONE and version.null
     )
     more = new.size - freed
     if size_max is not None and more > 0 and usage.total_bytes + more > size_max:
@@ -362,9 +360,11 @@ async def commit_version(
             await resolve_abandoned_deletion(tables, storage.clock, bucket.id)
             raise
         bucket = await reload_versioning(tables, bucket)
-        if await was_stored(tables, prefix, sent):
-            bucket = as_if_suspended(bucket)
         if sent is not None:
+            if await was_stored(tables, bucket, prefix, sent):
+                # The write preceded the change. Repeating it ends the upload that it belongs to.
+                again = VersionCommit(tables, prefix, version, companions, (*checks,), commit)
+                return await again.write_at(sent)
             stamp = rewritten_timestamp(sent)
         version, is_retry = version._replace(replaces=sent), True
 
@@ -425,22 +425,16 @@ async def reload_versioning(tables: TableCoordinator, bucket: Bucket) -> Bucket:
 
 
 async def was_stored(
-    tables: TableCoordinator, prefix: bytes, sent: VersionTimestamp | None
+    tables: TableCoordinator, bucket: Bucket, prefix: bytes, sent: VersionTimestamp
 ) -> bool:
-    """Return whether a replica stored the write `sent` before it learned of the versioning change.
+    """Return whether a replica stored the write `sent` before it learned the state of `bucket`.
 
-    That replica may have pruned the null version already, and other replicas may have done so for
-    other writes. If every such write were then discarded, the key would have no null version left.
-    Raises QuorumNotReached.
+    If so, the write has replaced the null version, and is on all replicas on return. If not, none
+    will accept it any more. Raises QuorumNotReached unless every replica responds, because clients
+    may come to see a write that a single replica holds.
     """
-    return sent is not None and await tables.get(object_row(prefix, sent)) is not None
-
-
-def as_if_suspended(bucket: Bucket) -> Bucket:
-    """Return the bucket as seen by a write that must finish as if it preceded the versioning
-    change.
-
-    Such a write replaces the null version, but no version created since the change.
-    """
-    known = bucket.versioning
-    return replace(bucket, versioning=replace(known, value=int(Versioning.SUSPENDED)))
+    row = object_row(prefix, sent)
+    if tables.single_node:
+        return await tables.get(row) is not None
+    state = Update(bucket_state_row(bucket.id), BucketState(bucket.versioning).encode())
+    return bool(await tables.scan_all_replicas(row, row + b"\x00", [state]))

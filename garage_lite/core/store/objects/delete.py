@@ -36,7 +36,6 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.store.objects.commit import (
     SUPERSEDES_BY_VERSIONING,
-    as_if_suspended,
     live_version_by_id,
     placeholder_timestamp,
     reload_versioning,
@@ -231,25 +230,20 @@ class _Deletion:
     ) -> None:
         """Write the markers again under the bucket's current versioning state.
 
-        A marker that a replica stored before the change is rewritten as if it preceded the change.
+        A marker that a replica stored before the change stays as it is, and so does its result.
         """
-
-        async def taken(index: int, key: bytes) -> bool:
-            async with self._lookups:
-                prefix = object_prefix(self._bucket.id, key)
-                return await was_stored(self._tables, prefix, sent.get(index))
-
         now = await self._with_current_versioning()
-        before = _Deletion(self._storage, as_if_suspended(now._bucket))
-        were = await asyncio.gather(*(taken(*one) for one in keys))
-        await asyncio.gather(
-            before._write_markers(
-                [one for one, was in zip(keys, were, strict=True) if was], results, sent
-            ),
-            now._write_markers(
-                [one for one, was in zip(keys, were, strict=True) if not was], results, sent
-            ),
-        )
+
+        async def stands(index: int, key: bytes) -> bool:
+            prefix = object_prefix(self._bucket.id, key)
+            async with self._lookups:
+                return index in sent and await was_stored(
+                    self._tables, now._bucket, prefix, sent[index]
+                )
+
+        stored = await asyncio.gather(*(stands(*one) for one in keys))
+        rest = [one for one, was in zip(keys, stored, strict=True) if not was]
+        await now._write_markers(rest, results, sent)
 
     async def _delete_if(self, index: int, wanted: DeleteKey, results: Results) -> None:
         prefix = object_prefix(self._bucket.id, wanted.key)

@@ -30,6 +30,7 @@ from garage_lite.core.cluster.layout.ownership import (
 )
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.exchange import Comparison
+from garage_lite.core.cluster.sync.missed_versioning import drop_outdated_writes
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, Unavailable
 from garage_lite.core.ids import NodeId
@@ -99,6 +100,7 @@ class AntiEntropyWorker:
         self._peers = sync.peers
         self._cluster = sync.cluster
         self._node = sync.cluster.node
+        self._tables = sync.tables
         self._registers = sync.tables.registers
         self._clock = sync.clock
         self._entropy = sync.entropy
@@ -405,6 +407,12 @@ class AntiEntropyWorker:
         have it."""
         peers = replica_sets(self._layout.lookup, shard)[-1].nodes
         have = 0
+        try:
+            if shard.group is TableGroup.METADATA:
+                await drop_outdated_writes(self._tables, shard.partition)
+        except Unavailable as error:
+            log.debug("checking the rows of partition %d: %s", shard.partition, error)
+            return False
         for peer in sorted(set(peers) & set(self._cluster.peers.connected())):
             try:
                 found = await self._exchange.compare(peer, [shard])

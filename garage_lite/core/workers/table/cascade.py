@@ -128,8 +128,14 @@ async def settle(tables: TableCoordinator, key: bytes) -> None:
         version = ObjectVersion.decode(rowkeys.timestamp_of(row), value)
         if row < cause and version.may_be_aborted:
             confirmations.append(Update(row, version._replace(quorum_confirmed=True).encode()))
+
+    def check_still_replica() -> None:
+        # With a read quorum of one, a removed node may have read a write that only it has.
+        if not tables.stores(rowkeys.partition_of_row(cause)):
+            raise Unavailable("this node no longer stores the version")
+
     if confirmations:
-        await tables.write(confirmations, deletes_only=True, new=False)
+        await tables.write(confirmations, check_still_replica, deletes_only=True, new=False)
 
 
 async def _check_version(tables: TableCoordinator, cause: bytes, removed: bytes) -> CascadeAction:

@@ -71,11 +71,16 @@ class Model:
     versions: dict[bytes, list[ObjectVersion]] = field(default_factory=dict)
 
     def rows(self, bucket: BucketId = BUCKET) -> list[tuple[bytes, bytes]]:
-        return [
-            (object_row(object_prefix(bucket, key), version.timestamp), version.encode())
-            for key, versions in self.versions.items()
-            for version in versions
-        ]
+        """Return the rows as a replica stores them, with tombstones that are not live removed."""
+        rows = []
+        for key, versions in self.versions.items():
+            for version in versions:
+                is_stray = version.is_tombstone and version not in live_versions(versions)
+                stored = version._replace(removed=True) if is_stray else version
+                rows.append(
+                    (object_row(object_prefix(bucket, key), version.timestamp), stored.encode())
+                )
+        return rows
 
     def objects(self) -> list[tuple[bytes, ObjectVersion]]:
         current = [(key, live_versions(self.versions[key])[:1]) for key in sorted(self.versions)]
