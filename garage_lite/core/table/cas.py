@@ -251,7 +251,10 @@ def _finalized_by_decision(
     for version in newest:
         row = object_row(prefix, version.timestamp)
         if not version.order_final and name_of(row) not in known.notes:
-            return (name_of(row),), ((row, version._replace(order_final=True).encode()),)
+            final = {row: version._replace(order_final=True).encode()}
+            # A replica that missed the version learns it from these rows, and needs its data too.
+            final.update({key: known.rows[key] for key in inline_rows(final) if key in known.rows})
+            return (name_of(row),), tuple(final.items())
     return (), ()
 
 

@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.errors import PreconditionFailed
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
-from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
+from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
 from garage_lite.core.paxos import (
     NEVER,
     NOTHING,
@@ -120,6 +120,15 @@ def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
     )
     settled = below._replace(order_final=True)
     assert verdict.confirms == ((object_row(PREFIX, below.timestamp), settled.encode()),)
+
+
+def test_a_finalized_version_is_sent_with_its_inline_data() -> None:
+    below = version(stamp(5, b"a"))
+    inline = (inline_row(BucketId(b"b" * 32), below.id), b"content")
+    rows = dict([(object_row(PREFIX, below.timestamp), below.encode()), inline])
+    state = combine_promises([Promise(rows, NEVER, NOTHING, {}, 0)], merge_rows)
+    verdict = conditional_write(PREFIX, version(stamp(0, b"n")), anything)(state, BALLOT)
+    assert inline in verdict.confirms
 
 
 def test_a_refusal_settles_what_it_was_decided_on_unless_that_is_settled() -> None:
