@@ -375,7 +375,7 @@ class Buckets:
             if upload.started_ms <= limit_ms:
                 with suppress(NoSuchUpload):  # completed or aborted concurrently
                     await abort(bucket_id, upload_name_of(row_key), upload_id_of(row_key))
-                aborted += 1
+                    aborted += 1
         return aborted
 
     async def _open_uploads(

@@ -18,6 +18,7 @@ from garage_lite.core.errors import (
     InvalidName,
     NoSuchAccessKey,
     NoSuchBucket,
+    NoSuchUpload,
     NotAllowedHere,
     OperationAborted,
 )
@@ -369,3 +370,13 @@ async def test_old_uploads_are_cleaned_up(office: Office) -> None:
 
     assert await office.buckets.cleanup_incomplete_uploads(bucket_id, 5000, abort) == 1
     assert aborted == [(bucket_id, b"old\x00", VersionId(b"u" * 16))]
+
+
+async def test_uploads_that_ended_meanwhile_are_not_counted_as_cleaned_up(office: Office) -> None:
+    bucket_id = await office.buckets.create(global_alias="photos")
+    await office.put_upload(bucket_id, b"old", Upload(UploadState.OPEN, 0, "GK"))
+
+    async def abort(bucket: BucketId, key: bytes, upload: VersionId) -> None:
+        raise NoSuchUpload
+
+    assert await office.buckets.cleanup_incomplete_uploads(bucket_id, 5000, abort) == 0
