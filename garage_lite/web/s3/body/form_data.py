@@ -135,9 +135,13 @@ class FormDecoder:
             raise malformed()
         if end < 0:
             return False
+        # In a part without content, the blank line may be the start of the next delimiter.
+        following = self._buffer[end + 2 : end + 2 + len(self._delimiter)]
+        is_empty = following == self._delimiter
+        if not is_empty and self._delimiter.startswith(following):
+            return False
         events.append(_part(self._buffer[:end]))
-        # Skip the headers and the blank line that ends them.
-        self._buffer = self._buffer[end + 4 :]
+        self._buffer = self._buffer[end + (2 if is_empty else 4) :]
         self._state = _State.CONTENT
         return True
 

@@ -196,3 +196,11 @@ def test_boundaries() -> None:
         with pytest.raises(S3Error) as refused:
             boundary_of(other)
         assert refused.value.code == "PreconditionFailed"
+
+
+@pytest.mark.parametrize("size", [1, 7, 1000])
+def test_a_part_that_has_only_headers_is_empty(size: int) -> None:
+    body = part('name="empty"', b"")[:-2] + form(("key", b"--"), ("file", b"content"))
+    events = decode([body[at : at + size] for at in range(0, len(body), size)])
+    found = [(start.name, content) for start, content in contents(events)]
+    assert found == [("empty", b""), ("key", b"--"), ("file", b"content")]
