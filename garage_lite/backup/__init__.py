@@ -5,6 +5,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
 
     format         the files of a backup folder
     host           locks, mount points and file ownership
+    mounts         remembers which disk each backup folder was on
     folder         reads and writes a backup folder; `describe` summarizes one
     settings       collects a node's key, configuration and secrets
     source         a consistent view of a node, from a snapshot or from a stopped node's files

@@ -79,8 +79,8 @@ class BackupService:
     def _now_ms(self) -> int:
         return self._host.clock.now_us() // 1000
 
-    def _claimant(self) -> Claimant:
-        return self._parts.claimant(self._node.metadata.position[0], self.record)
+    async def _claimant(self) -> Claimant:
+        return await asyncio.to_thread(self._parts.claimant, self._node.metadata.position[0])
 
     async def _note(self, change: Change) -> None:
         """Change the record. A node whose metadata takes no writes must still be backed up, so
@@ -129,7 +129,7 @@ class BackupService:
                     ) from error
                 return await run(Metadata, self._host, path, stack)
 
-            yield LocalSource(self._parts, self._claimant(), run, open_metadata, self._note)
+            yield LocalSource(self._parts, await self._claimant(), run, open_metadata, self._note)
 
     # --- the schedule
 
@@ -147,15 +147,14 @@ class BackupService:
             async with threads(1) as (run, locks):
                 with folder.explaining_errors():
                     if not (is_same and self.progress is not None):  # the run has claimed it
-                        await run(claim, self._host, folder, self._claimant(), locks, force)
+                        await run(claim, self._host, folder, await self._claimant(), locks, force)
                     mount = await run(self._host.mount_point, path)
+                await run(self._parts.remember_mount, path, mount)
         except BackupFailed as error:
             is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
             raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
         now_ms = self._now_ms()
-        await self._store_schedule(
-            lambda record: record.scheduled(path, interval_s, now_ms).with_mount(path, mount)
-        )
+        await self._store_schedule(lambda record: record.scheduled(path, interval_s, now_ms))
         if not is_same:
             self._cancel_run()
 

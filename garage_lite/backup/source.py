@@ -15,6 +15,7 @@ from garage_lite import __version__
 from garage_lite.backup.folder import Claimant
 from garage_lite.backup.format import PIECE_BYTES, BackupFailed, Owner, Summary
 from garage_lite.backup.host import Host, InThread, threads
+from garage_lite.backup.mounts import known_mounts, remember_mount
 from garage_lite.backup.settings import collect
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
@@ -30,7 +31,7 @@ from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, parse_file_number
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import STATE_NAME, BackupRecord, GoodBackup
+from garage_lite.core.health.backups import BackupRecord, GoodBackup
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import KIB, MIB
@@ -223,9 +224,14 @@ class NodeParts:
     console_directory: str
     blocks: BlockFiles
 
-    def claimant(self, store_id: bytes, record: BackupRecord) -> Claimant:
+    def claimant(self, store_id: bytes) -> Claimant:
+        """Describe the node for `claim`. This blocks."""
+        mounts = known_mounts(self.host, self.config.metadata_dir)
         directories = [self.config.metadata_dir, *(each.path for each in self.config.data_dir)]
-        return Claimant(Owner(self.key.node.hex(), store_id.hex()), directories, record.mounts)
+        return Claimant(Owner(self.key.node.hex(), store_id.hex()), directories, mounts)
+
+    def remember_mount(self, folder: str, mount: str) -> None:
+        remember_mount(self.host, self.config.metadata_dir, folder, mount)
 
 
 Change = Callable[[BackupRecord], BackupRecord]
@@ -259,8 +265,7 @@ class LocalSource:
 
     async def begin(self, folder: str, mount: str) -> Contents:
         parts = self._parts
-        if self._record is not None:
-            await self._record(lambda record: record.with_mount(folder, mount))
+        await self._run(parts.remember_mount, folder, mount)
         made_ms = parts.host.clock.now_us() // 1000
         with _explaining_errors():
             settings = await self._run(
@@ -365,8 +370,7 @@ async def stopped_node(
         blocks = await BlockFiles.open(host.files, config.data_dir, state, host.entropy)
         try:
             parts = NodeParts(host, config, key, hostname, console_directory, blocks)
-            record = BackupRecord.decode(state.get(STATE_NAME))
-            claimant = parts.claimant(metadata.rows.manifest.store_id, record)
+            claimant = await run(parts.claimant, metadata.rows.manifest.store_id)
             yield LocalSource(parts, claimant, run, open_metadata, None)
         finally:
             await blocks.close()

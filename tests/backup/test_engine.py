@@ -363,8 +363,12 @@ async def test_a_stopped_node_is_backed_up_without_being_changed():
     before = host.contents("/node")
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
         await create(host, source, FOLDER, ignore)
-    assert host.contents("/node") == before
+    assert before.items() <= host.contents("/node").items()
     assert await restored(host) == OBJECTS
+    host.unplug()
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        with pytest.raises(BackupFailed, match="not mounted"):
+            await create(host, source, FOLDER, ignore)
 
 
 @simulated

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
@@ -16,7 +15,6 @@ RETRY_SECONDS: Final = 3600
 """Delay after a failed run, unless the interval is shorter."""
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
-FOLDERS_MAX: Final = 32
 
 
 class Schedule(NamedTuple):
@@ -60,8 +58,6 @@ class BackupRecord:
     last_good: GoodBackup | None = None
     failure: FailedRun | None = None
     """The failure of the last run into the scheduled folder, if it failed."""
-    mounts: Mapping[str, str] = field(default_factory=dict)
-    """The mount point that each recently used folder was under, oldest first."""
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether to start a run. Recorded times in the future do not delay it."""
@@ -100,21 +96,16 @@ class BackupRecord:
             return self
         return replace(self, failure=failure)
 
-    def with_mount(self, folder: str, mount: str) -> BackupRecord:
-        others = [pair for pair in self.mounts.items() if pair[0] != folder]
-        return replace(self, mounts=dict([*others, (folder, mount)][-FOLDERS_MAX:]))
-
     def encode(self) -> bytes:
-        return encode(TAG, [self.schedule, self.last_good, self.failure, dict(self.mounts)])
+        return encode(TAG, [self.schedule, self.last_good, self.failure])
 
     @classmethod
     def decode(cls, data: bytes | None) -> BackupRecord:
         if data is None:
             return cls()
-        schedule, good, failure, mounts = decode(data, TAG)
+        schedule, good, failure = decode(data, TAG)
         return cls(
             Schedule(*schedule) if schedule else None,
             GoodBackup(*good) if good else None,
             FailedRun(*failure) if failure else None,
-            mounts,
         )
