@@ -484,6 +484,13 @@ _NODE_COMMANDS: Final = (
         run="remote.maintenance:snapshot",
     ),
     command(
+        "meta compact",
+        "Free the space of deleted metadata",
+        flag("--all", "On all nodes of the cluster", "-a"),
+        _NODE_OPTION,
+        run="remote.maintenance:compact",
+    ),
+    command(
         "convert-db",
         "Convert a metadata database",
         Option(("-i",), "Input path", "PATH", required=True),

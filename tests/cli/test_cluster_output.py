@@ -452,6 +452,18 @@ def test_worker_variables(node: FakeNode, cli: Cli) -> None:
     assert node.last("SetWorkerVariable")["body"] == {"variable": "v", "value": "3"}
 
 
+def test_compaction_reports_the_sizes(node: FakeNode, cli: Cli) -> None:
+    sizes = {"bytesBefore": 200 << 20, "bytesAfter": 50 << 20, "walBytes": 48 << 20}
+    node.answers["CompactMetadata"] = {
+        "success": {node.id: {**sizes, "snapshotBytes": 1 << 20}},
+        "error": {TWO: "no room"},
+    }
+    code, out, _ = cli("meta", "compact", "--all")
+    assert code == 1 and "b90a0fe8e46f883c  Error: no room\n" in out
+    assert "209.7 MB before, 52.4 MB after (50.3 MB of it is WAL)" in out
+    assert "snapshots keep another 1.0 MB" in out
+
+
 def test_repair_and_snapshot(node: FakeNode, cli: Cli) -> None:
     node.answers["LaunchRepairOperation"] = alone(node, None)
     node.answers["CreateMetadataSnapshot"] = alone(node, None)

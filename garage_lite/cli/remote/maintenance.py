@@ -16,6 +16,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine, showing_elapsed
 from garage_lite.cli.shell.tables import Row, age, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import printable
+from garage_lite.units import format_size
 
 POLL_SECONDS: Final = 1.0
 _PERMANENT_WORKERS: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
@@ -133,6 +134,7 @@ _REPAIR_NAMES = {
     "block-rc": "blockRc",
     "clear-resync-queue": "clearResyncQueue",
 }
+COMPACT_SECONDS = 6 * 3600.0 + 60
 SNAPSHOT_SECONDS = 1860.0
 """Longer than a node's own timeout for a snapshot on another node."""
 _WORKER_COLUMNS = "TID", "State", "Name", "Tranq", "Done", "Queue", "Errors", "Consec", "Last"
@@ -283,6 +285,26 @@ async def snapshot(context: Context, api: Api) -> None:
         )
     rows: list[Row] = [("Node", "Result")]
     rows += [(short_id(node), "Snapshot created") for node in responses["success"]]
+    rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
+    print_table(rows)
+    _check_all(responses)
+
+
+async def compact(context: Context, api: Api) -> None:
+    async with showing_elapsed("Compacting the metadata"):
+        responses = await api.on_nodes(
+            "CompactMetadata",
+            context.values["all"],
+            node=context.values["node"],
+            seconds=COMPACT_SECONDS,
+        )
+    rows: list[Row] = [("Node", "Result")]
+    for node, sizes in responses["success"].items():
+        before, after = format_size(sizes["bytesBefore"]), format_size(sizes["bytesAfter"])
+        result = f"{before} before, {after} after ({format_size(sizes['walBytes'])} of it is WAL)"
+        if sizes["snapshotBytes"]:
+            result += f"; snapshots keep another {format_size(sizes['snapshotBytes'])}"
+        rows.append((short_id(node), result))
     rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
     print_table(rows)
     _check_all(responses)

@@ -8,6 +8,7 @@ core/disk/lsm reads and writes the files.
     bloom        the Bloom filter of an SSTable
     manifest     the list of live SSTables
     compaction   size-tiered compaction policy
+    dead_rows    when dead rows make an SSTable worth rewriting
     merge        batch-wise merging of sorted sources
     cache        LRU cache with a size limit in bytes
     doctor       offline integrity checks of SSTables and WAL files

@@ -26,6 +26,8 @@ FAN_IN_MAX: Final = 8
 SSTABLE_ROWS_MAX: Final = 1_000_000
 """Writing an SSTable holds 4 bytes per row in memory for its Bloom filter."""
 SSTABLE_BYTES_MAX: Final = 256 * MIB
+_SSTABLE_BYTES_MIN: Final = 8 * MIB
+_SSTABLES_PER_STORE: Final = 16
 
 SortedRun = tuple[SSTableEntry, ...]
 
@@ -52,6 +54,25 @@ def choose(
         if len(neighbours) >= fan_in and not is_damaged:
             return neighbours[-FAN_IN_MAX:]
     return []
+
+
+def output_bytes_max(sstables: Sequence[SSTableEntry]) -> int:
+    """Return the size at which a merge starts another SSTable, up to SSTABLE_BYTES_MAX.
+
+    Rewriting an SSTable without its dead rows needs free space for that one file. Files are
+    therefore kept small relative to the store, but not so small that there are many.
+    """
+    return max(_SSTABLE_BYTES_MIN, sum([s.size for s in sstables]) // _SSTABLES_PER_STORE)
+
+
+def after_rewrite(
+    sstables: Sequence[SSTableEntry], old: SSTableEntry, made: SSTableEntry | None
+) -> tuple[SSTableEntry, ...]:
+    """Return the list of SSTables with `made` in the place of `old`, or without `old` if no rows
+    remained. `old` is the entry as it was when the rewrite began."""
+    new = [] if made is None else [replace(made, drops=drops_since([old], sstables))]
+    place = [s.number for s in sstables].index(old.number)
+    return (*sstables[:place], *new, *sstables[place + 1 :])
 
 
 def after_merge_step(

@@ -46,6 +46,8 @@ Run = Callable[[AdminContext, AdminFields], Awaitable[Any]]
 PEER_SECONDS: Final = 20.0
 """Timeout of a call to another node. It is shorter than the client's own timeout
 (cli/shell/run.py), so that the response can name an unresponsive node."""
+COMPACT_SECONDS: Final = 6 * 3600.0
+"""Long enough to rewrite all metadata on a small board."""
 SNAPSHOT_SECONDS: Final = 1800.0
 """Long enough for a full copy, which is needed if snapshots are stored on another disk."""
 
@@ -159,6 +161,7 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
         node.create_metadata_snapshot, body=BodyForm.NONE, seconds=SNAPSHOT_SECONDS
     ),
     "SetNodeStorageLimit": _on_node(node.set_storage_limit),
+    "CompactMetadata": _on_node(node.compact_metadata, body=BodyForm.NONE, seconds=COMPACT_SECONDS),
     "LaunchRepairOperation": _on_node(node.launch_repair),
     "ListWorkers": _on_node(workers.list_workers),
     "GetWorkerInfo": _on_node(workers.get_worker),

@@ -251,6 +251,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
 async def _node(answers: Answers) -> None:
     for name in ("GetNodeInfo", "GetNodeStatistics", "CreateMetadataSnapshot", "ListBlockErrors"):
         await answers.here(name)
+    await answers.here("CompactMetadata")
     (first, *_) = await answers.here("ListWorkers", {"busyOnly": False})
     await answers.here("GetWorkerInfo", {"id": first["id"]})
     name, value = next(iter((await answers.here("GetWorkerVariable", {})).items()))

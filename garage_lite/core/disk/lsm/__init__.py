@@ -8,6 +8,8 @@
     sstable_files    reading and writing SSTable files
     live_files       the manifest and the set of live SSTables
     compactor        flushes, compaction and spare WAL files on a background thread
+    reclaimer        rewrites SSTables that hold many dead rows
+    dead_rows        finds and estimates the dead rows of an SSTable
     recovery         opening a directory and replaying the WAL
     snapshot         creating, pruning and restoring snapshots
     stats            commit latency and estimated row counts

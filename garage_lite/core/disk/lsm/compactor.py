@@ -2,7 +2,8 @@
 
 The thread sleeps between small steps, so that the event loop never waits long for the GIL. The
 steps themselves are generators that use no clock. A flush has priority over a compaction, which is
-suspended between two slices of steps. Nothing runs while no work is due.
+suspended between two slices of steps. Nothing runs while no work is due. reclaimer.py decides when
+SSTables are rewritten without their dead rows.
 
 A job that fails on a full disk is retried with backoff. Each failing attempt writes until the disk
 is full and then removes its output. Repeating that every second would wear out an SD card within
@@ -27,8 +28,11 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeVar
 
+from garage_lite.core.disk.lsm.dead_rows import DeadRows
 from garage_lite.core.disk.lsm.live_files import Entries, LiveFiles
 from garage_lite.core.disk.lsm.memtables import Memtables
+from garage_lite.core.disk.lsm.options import MetadataOptions
+from garage_lite.core.disk.lsm.reclaimer import Reclaimer
 from garage_lite.core.disk.lsm.sstable_files import (
     SSTABLE_PREFIX,
     ReadContext,
@@ -43,9 +47,16 @@ from garage_lite.core.disk.lsm.wal_writer import (
     WalWriter,
     numbered_path,
 )
-from garage_lite.core.errors import DamagedRow, DiskFull
+from garage_lite.core.errors import DamagedRow, DiskFull, StorageFailed, Unavailable
 from garage_lite.core.limits import MIB
-from garage_lite.core.lsm.compaction import SortedRun, after_merge_step, choose, drops_since
+from garage_lite.core.lsm.compaction import (
+    SortedRun,
+    after_merge_step,
+    after_rewrite,
+    choose,
+    drops_since,
+    output_bytes_max,
+)
 from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import merge, reblock, without_deletions, without_ranges
@@ -109,6 +120,8 @@ _RETRY_SECONDS: Final = 1.0
 _RUNS_BEHIND: Final = 12
 """Number of tier-0 runs above which compaction no longer pauses."""
 
+_UNLIMITED: Final = SSTableLimits(1 << 62, 1 << 62)
+
 _FLUSH: Final = "flush"
 _SPARE: Final = "spare"
 _MERGE: Final = "merge"
@@ -116,14 +129,6 @@ _MERGE: Final = "merge"
 
 class _Stopped(Exception):
     """The store is closing. Unfinished output is garbage, which the next startup removes."""
-
-
-@dataclass(frozen=True, slots=True)
-class CompactorOptions:
-    limits: SSTableLimits
-    pause: Callable[[float], None] | None
-    memtable_bytes: int
-    fan_in: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +141,8 @@ class _WrittenSSTable:
 class Compactor:
     """The background task that keeps the memtables, the WAL and the SSTables within bounds.
 
-    `on_change` is called whenever it makes progress. `on_failure` is called when the store must
-    stop writing.
+    `freeze` freezes the active memtable. `on_change` is called whenever the task makes progress.
+    `on_failure` is called when the store must stop writing.
     """
 
     def __init__(
@@ -146,7 +151,9 @@ class Compactor:
         memtables: Memtables,
         log: WalWriter,
         pool: Executor,
-        options: CompactorOptions,
+        options: MetadataOptions,
+        snapshots: str,
+        freeze: Callable[[], None],
         on_change: Callable[[], None],
         on_failure: Callable[[str], None],
     ) -> None:
@@ -155,6 +162,7 @@ class Compactor:
         self._wal = log
         self._pool = pool
         self._options = options
+        self._freeze = freeze
         self._on_change = on_change
         self._on_failure = on_failure
         self._loop = asyncio.get_running_loop()
@@ -163,12 +171,13 @@ class Compactor:
         self._flushing = False
         self._backoff = DiskFullBackoff()
         kept = len(log.spares) + len(log.closed)
-        self.spare_owed = 0 < kept <= SPARES_WANTED and self._free_bytes() < 2 * log.file_bytes
+        self.spare_owed = 0 < kept <= SPARES_WANTED and self.free_bytes() < 2 * log.file_bytes
         """Whether a spare file was released so that deletions can continue, possibly before the
         last restart. The disk counts as full until the spare is replaced, because other writes
         would otherwise use up the freed space."""
         self.disk_full = self.spare_owed
         """Whether a lack of space prevents flushing the memtable or creating a WAL file."""
+        self._was_short = False
         self._waiting = False
         self._reads = 0
         self.merging = 0
@@ -177,6 +186,7 @@ class Compactor:
         """Bytes written to SSTables since startup."""
         self.error = ""
         """Reason why compaction has stopped until the store is reopened, or ""."""
+        self.reclaimer = Reclaimer(self, live_files, memtables, options, snapshots)
         self._task = self._loop.create_task(self._run())
 
     def wake(self) -> None:
@@ -197,6 +207,7 @@ class Compactor:
 
     async def stop(self) -> None:
         self._stopping = True
+        self.reclaimer.stop(Unavailable("the metadata store is closed"))
         self._work.set()
         await self._task
 
@@ -218,13 +229,15 @@ class Compactor:
         """Run the most urgent job, and return whether there was one."""
         due = self._memtables.frozen is not None
         in_vain = self._waiting and (not due or _FLUSH in self._backoff)
-        if self._stopping or in_vain:
+        if self._stopping or (in_vain and not self.reclaimer.due):
             return False
         few_spares = self.spare_owed or len(self._wal.spares) < SPARES_WANTED
         if due and self._may_attempt(_FLUSH):
             await self._attempt(_FLUSH, self._flush())
         elif few_spares and (self.spare_owed or not self.disk_full) and self._may_attempt(_SPARE):
             await self._attempt(_SPARE, self._prepare_spare())
+        elif self.reclaimer.due and not self._is_late():
+            await self.reclaimer.run()
         elif runs := self._mergeable():
             await self._attempt(_MERGE, self._merge_unless_damaged(runs))
         elif few_spares and self._may_attempt(_SPARE):
@@ -245,16 +258,22 @@ class Compactor:
         damaged = {n for n, sstable in self._live_files.opened.items() if sstable.damage}
         return choose(self._live_files.manifest.sstables, damaged, self._options.fan_in)
 
+    def _is_late(self) -> bool:
+        """Return whether so many flushes wait for a merge that it must precede any rewrite."""
+        sstables = self._live_files.manifest.sstables
+        late = len(sstables) > _RUNS_BEHIND and sstables[_RUNS_BEHIND].tier == 0
+        return late and bool(self._mergeable())
+
     # --- disk space
 
     def _may_attempt(self, job: str) -> bool:
         """Return whether to attempt a job: its last attempt had enough space, or a retry is due."""
         short = self._backoff
-        return job not in short or short.may_try(job, self._free_bytes(), self._loop.time())
+        return job not in short or short.may_try(job, self.free_bytes(), self._loop.time())
 
     async def _attempt(self, job: str, work: Coroutine[None, None, None]) -> None:
         """Run a job, and postpone it if the disk is full. All other errors propagate."""
-        free = self._free_bytes()
+        free = self.free_bytes()
         try:
             await work
         except (OSError, DiskFull) as error:
@@ -275,7 +294,8 @@ class Compactor:
         self.disk_full = self.disk_full or given
         return given
 
-    def _free_bytes(self) -> int:
+    def free_bytes(self) -> int:
+        """Return the free space on the store's file system."""
         try:
             return self._live_files.files.free_bytes(self._live_files.directory)
         except OSError:
@@ -285,6 +305,9 @@ class Compactor:
         """Record whether the disk is full, and if so schedule another check."""
         if short and not self.disk_full:
             _log.error("the disk of the metadata is full")
+        if short and not self._was_short:
+            self.reclaimer.check_soon()
+        self._was_short = short
         self.disk_full = short
         if short and not self._waiting:
             self._waiting = True
@@ -297,7 +320,9 @@ class Compactor:
 
     def _failed(self, error: Exception) -> bool:
         self._stopping = True
-        self._on_failure(f"the metadata can't be written: {error!r}")
+        why = f"the metadata can't be written: {error!r}"
+        self.reclaimer.stop(StorageFailed(why))
+        self._on_failure(why)
         return False
 
     # --- jobs
@@ -311,9 +336,8 @@ class Compactor:
             rows = without_ranges(frozen.table.blocks(b"", None), tuple(frozen.drops))
             kept = without_deletions(rows, self._live_files.view.may_hold)
             batches = reblock(kept, BLOCK_ROWS, BLOCK_BYTES)
-            endless = SSTableLimits(1 << 62, 1 << 62)
             run = next(self._live_files.numbers)
-            made = await self._drive(self._write(batches, endless, run, 0))
+            made = await self.drive(self._write(batches, _UNLIMITED, run, 0))
 
             def edit(sstables: Entries) -> Entries:
                 if made.entry is None:
@@ -328,12 +352,62 @@ class Compactor:
         finally:
             self._flushing = False
 
+    async def flush_now(self) -> bool:
+        """Flush all rows that are durable now, and return whether there was space for that."""
+        if self._memtables.frozen is not None:
+            await self._attempt(_FLUSH, self._flush())
+        if self._memtables.frozen is None and (len(self._memtables.active) or self._wal.closed):
+            self._freeze()
+            await self._attempt(_FLUSH, self._flush())
+        while self._memtables.frozen is not None and _FLUSH not in self._backoff:
+            await self._attempt(_FLUSH, self._flush())  # a spare file was released for it
+        flushed = self._memtables.frozen is None
+        self._on_change()
+        return flushed
+
+    async def rewrite(self, entry: SSTableEntry) -> bool:
+        """Replace an SSTable by one without its dead rows. Return False if there is no space."""
+        while True:
+            try:
+                await self._unless_damaged(self._rewrite(entry.number), entry.rows)
+                break
+            except OSError as error:
+                if error.errno not in NO_SPACE_ERRNOS:
+                    raise
+                if not (self.disk_full and await self._release_spare()):
+                    return False
+        self._backoff = DiskFullBackoff()  # The jobs that lacked space may have it now.
+        if self.spare_owed and self.free_bytes() >= 3 * self._wal.file_bytes:
+            await self._attempt(_SPARE, self._prepare_spare())
+        while self._is_late():
+            await self._attempt(_MERGE, self._merge_unless_damaged(self._mergeable()))
+        self._on_change()
+        return True
+
+    async def _rewrite(self, number: int) -> None:
+        (old,) = [entry for entry in self._live_files.manifest.sstables if entry.number == number]
+        rows = DeadRows(self._live_files, old, self.pause_between_reads).live_rows()
+        batches = reblock(rows, BLOCK_ROWS, BLOCK_BYTES)
+        made = await self.drive(self._write(batches, _UNLIMITED, old.run, old.tier))
+        await self._commit_merge(lambda now: after_rewrite(now, old, made.entry), made.opened)
+
+    async def trim_spares(self) -> None:
+        """Remove the spare WAL files that only a high write rate needs."""
+        await self._loop.run_in_executor(self._pool, self._wal.trim_spares)
+
     async def _merge_unless_damaged(self, runs: list[SortedRun]) -> None:
-        """Merge the runs. A damaged input is left in place, and reads of it keep reporting the
-        damage."""
-        self.merging = sum([entry.rows for run in runs for entry in run])
+        rows = sum([entry.rows for run in runs for entry in run])
+        await self._unless_damaged(self._merge(runs), rows)
+
+    async def _unless_damaged(self, work: Coroutine[None, None, None], rows: int) -> None:
+        """Run a merge or a rewrite. A damaged input is left in place, and reads of it keep
+        reporting the damage."""
+        self.merging = rows
         try:
-            await self._merge(runs)
+            if self.error:
+                work.close()
+            else:
+                await work
         except DamagedRow:
             _log.error("damaged metadata: %s", "; ".join(self._live_files.damage()))
         except OSError as error:
@@ -341,6 +415,7 @@ class Compactor:
                 raise
             self.error = f"compaction stopped: {error}"
             _log.error("%s", self.error)
+            self.reclaimer.stop(StorageFailed(self.error))
         finally:
             self.merging = 0
 
@@ -349,9 +424,12 @@ class Compactor:
         inputs = {entry.number for entry in planned}
         run, tier = next(self._live_files.numbers), planned[-1].tier + 1
         batches = self._merged_rows(runs)
+        size = output_bytes_max(self._live_files.manifest.sstables)
+        options = self._options
+        limits = SSTableLimits(options.sstable_rows_max, min(options.sstable_bytes_max, size))
         finished = False
         while not finished:
-            made = await self._drive(self._write(batches, self._options.limits, run, tier))
+            made = await self.drive(self._write(batches, limits, run, tier))
             low = None if made.exhausted or made.entry is None else made.entry.last + b"\x00"
             finished = low is None
 
@@ -387,7 +465,7 @@ class Compactor:
         below = sstables[sstables.index(runs[-1][-1]) + 1 :]
         older = SSTableSet(below, live_files.opened, live_files.suffix_bytes)
         planned = [entry for run in runs for entry in run]
-        access = ReadContext(on_read=self._pause_between_reads)
+        access = ReadContext(on_read=self.pause_between_reads)
         sources = SSTableSet(planned, live_files.opened, live_files.suffix_bytes).sources(
             b"", None, access
         )
@@ -428,7 +506,7 @@ class Compactor:
 
     # --- pacing
 
-    async def _drive(self, steps: Generator[None, None, T]) -> T:
+    async def drive(self, steps: Generator[None, None, T]) -> T:
         """Run the steps on the background thread, one slice at a time. A due flush runs between
         slices."""
         while True:
@@ -459,7 +537,8 @@ class Compactor:
         if self._options.pause is not None and not self._should_skip_pause():
             self._options.pause(PAUSE_SECONDS)
 
-    def _pause_between_reads(self) -> None:
+    def pause_between_reads(self) -> None:
+        """Count a block read on the background thread, and pause after every few."""
         self._reads += 1
         if self._reads >= _READS_PER_PAUSE:
             self._pause()

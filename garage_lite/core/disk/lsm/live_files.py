@@ -12,11 +12,13 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.disk.lsm.recovery import write_manifest
-from garage_lite.core.disk.lsm.sstable_files import SSTableFile, SSTableSet
+from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile, SSTableSet
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.manifest import LsmManifest, Range, SSTableEntry
 from garage_lite.core.ports import Files
@@ -103,6 +105,48 @@ class LiveFiles:
             manifest = replace(self.manifest, damage=(), next_number=next(self.numbers))
             await loop.run_in_executor(self._pool, self._write, manifest, then)
             self._publish(replace(self.manifest, damage=()))
+
+    async def disk_usage(self) -> tuple[int, int]:
+        """Return the size of all files in the store's directory, and of its WAL files among them.
+
+        Raises OSError.
+        """
+        async with self.lock:
+            loop = asyncio.get_running_loop()
+            sizes = await loop.run_in_executor(self._pool, self._sizes, self.directory)
+        wal = [size for name, size in sizes.items() if name.startswith((LOG_PREFIX, SPARE_PREFIX))]
+        return sum(sizes.values()), sum(wal)
+
+    async def kept_by_snapshots(self, parent: str) -> dict[int, int]:
+        """Return the sizes, by number, of the SSTables in the snapshots under `parent`.
+
+        Snapshots on another file system are ignored, because they use none of the store's space.
+        """
+
+        def find() -> dict[int, int]:
+            kept: dict[int, int] = {}
+            try:
+                if self.files.device(parent) != self.files.device(self.directory):
+                    return kept
+                for folder in [name for name in self.files.names(parent) if name.endswith("/")]:
+                    for name, size in self._sizes(f"{parent}/{folder[:-1]}").items():
+                        if (number := parse_file_number(name, SSTABLE_PREFIX)) is not None:
+                            kept[number] = size
+            except FileNotFoundError:
+                pass  # No snapshot has been taken, or the operator is removing one.
+            except OSError as error:
+                _log.warning("the snapshots in %s can't be listed: %s", parent, error)
+            return kept
+
+        return await asyncio.get_running_loop().run_in_executor(self._pool, find)
+
+    def _sizes(self, directory: str) -> dict[str, int]:
+        sizes = {}
+        for name in self.files.names(directory):
+            if not name.endswith("/"):
+                with suppress(FileNotFoundError):  # The WAL writer renames spares at any time.
+                    sizes[name] = self.files.file_size(f"{directory}/{name}")
+        return sizes
 
     def _publish(self, manifest: LsmManifest) -> None:
         self.manifest = manifest

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from garage_lite.core.limits import (
+    KIB,
     LOG_FILE_BYTES,
     MEMORY_BLOCK_CACHE,
     MEMORY_INDEX_CACHE,
@@ -38,6 +39,20 @@ class MetadataOptions:
     sstable_rows_max: int = SSTABLE_ROWS_MAX
     sstable_bytes_max: int = SSTABLE_BYTES_MAX
     fan_in: int = FAN_IN
+    dead_bytes_min: int = 256 * KIB
+    """Amount of dead rows below which an idle store rewrites no SSTable."""
+
+
+@dataclass(frozen=True)
+class CompactionReport:
+    """The size of the store's own files, without snapshots, around a requested compaction."""
+
+    bytes_before: int
+    bytes_after: int
+    wal_bytes: int
+    """The part of `bytes_after` that is in WAL files and spares, which have a fixed size."""
+    snapshot_bytes: int
+    """Size of the SSTables that only snapshots on the same file system still keep."""
 
 
 @dataclass(frozen=True)

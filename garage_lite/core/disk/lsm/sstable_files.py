@@ -179,6 +179,20 @@ class SSTableFile:
         before = place * footer.rows // blocks + _below(shared, suffixes, key)
         return min(footer.rows, before)
 
+    def sample(self, most: int, context: ReadContext) -> Iterator[tuple[int, Batch]]:
+        """Yield up to `most` evenly spaced blocks, each with its size in the file."""
+        last = len(self.checked_footer.index_keys) - 1
+        index, loaded = self._index(last, context), last
+        blocks = last * INDEX_BLOCKS + len(index[1])
+        count = min(most, blocks)
+        for step in range(count):
+            which, place = divmod((2 * step + 1) * blocks // (2 * count), INDEX_BLOCKS)
+            if which != loaded:
+                index, loaded = self._index(which, context), which
+            offset, length = BLOCK_HANDLE.unpack_from(index[2], place * BLOCK_HANDLE.size)
+            shared, suffixes, values = self._block(offset, length, context.blocks, context)
+            yield length, ([shared + suffix for suffix in suffixes], values)
+
     def blocks(self, start: bytes, end: bytes | None, context: ReadContext) -> Iterator[Batch]:
         """Yield the rows with start <= key < end in batches. An `end` of None means no upper
         bound."""
@@ -402,15 +416,24 @@ class SSTableSet:
             rows.update(self._groups[prefix])
             return None
         position, mask = probe(crc32(prefix))
-        for words, count, sstables, _ in self._filters:
-            if words[position * count >> 32] & mask == mask or len(sstables) > 1:
+        for words, count, sstables, firsts in self._filters:
+            if len(sstables) > 1:
+                following = bisect_right(firsts, prefix)
+                if following < len(firsts) and firsts[following].startswith(prefix):
+                    break
+                opened = sstables[following - 1].opened
+                words, count = opened.words, opened.word_count
+            if words[position * count >> 32] & mask == mask:
                 break
         else:
             return None
         end = prefix + b"\xff" * (self._suffix_bytes.get(prefix[0], 0) + 1)
         known: bytes | None = None
         group: dict[bytes, bytes | None] = {}
-        for sstables, _ in reversed(self.runs):
+        for sstables, firsts in reversed(self.runs):
+            if len(sstables) > 1:
+                first = max(0, bisect_right(firsts, prefix) - 1)
+                sstables = sstables[first : bisect_left(firsts, end)]
             for sstable in sstables:
                 opened = sstable.opened
                 if opened.words[

@@ -23,13 +23,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from garage_lite.core.disk.lsm.compactor import Compactor, CompactorOptions
+from garage_lite.core.disk.lsm.compactor import Compactor
 from garage_lite.core.disk.lsm.live_files import LiveFiles
 from garage_lite.core.disk.lsm.memtables import Memtables
-from garage_lite.core.disk.lsm.options import MetadataOptions, MetadataStatus
+from garage_lite.core.disk.lsm.options import CompactionReport, MetadataOptions, MetadataStatus
 from garage_lite.core.disk.lsm.recovery import SNAPSHOTS, Recovered, recover
 from garage_lite.core.disk.lsm.snapshot import WalPart, prune_snapshots, take_snapshot
-from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, SSTableLimits, min_bound
+from garage_lite.core.disk.lsm.sstable_files import ABSENT, ReadContext, min_bound
 from garage_lite.core.disk.lsm.stats import CommitTimes, RowEstimate
 from garage_lite.core.disk.lsm.wal_writer import WalWriter
 from garage_lite.core.errors import DataDirError, DiskFull, NodeError, StorageFailed, Unavailable
@@ -168,12 +168,9 @@ class MetadataStore:
             self._memtables,
             self._wal,
             self._pool,
-            CompactorOptions(
-                SSTableLimits(options.sstable_rows_max, options.sstable_bytes_max),
-                options.pause,
-                options.memtable_bytes,
-                options.fan_in,
-            ),
+            options,
+            self._snapshots,
+            lambda: self._memtables.freeze(self._sequence),
             self._on_compactor_progress,
             self._stop_writing,
         )
@@ -391,6 +388,8 @@ class MetadataStore:
         for dropped in self._writing.drops:
             self._memtables.drop(dropped)
             self._live_files.drop(dropped)
+            self._compactor.reclaimer.check_soon()
+        self._compactor.reclaimer.record_writes(len(self._writing.rows))
         size = sum([len(w.payload) + ROW_OVERHEAD_BYTES * len(w.rows) for w in batch])
         self._memtables.active.update(self._writing.rows, size)
         self._writing = Overlay(self._options.suffix_bytes)
@@ -481,6 +480,23 @@ class MetadataStore:
             future: asyncio.Future[None] = self._loop.create_future()
             self._waiters.append(future)
             await future
+
+    async def compact(self) -> CompactionReport:
+        """Remove all dead rows that are durable now from the disk, except in damaged SSTables.
+
+        Reads and writes continue meanwhile. Raises DiskFull, StorageFailed or Unavailable.
+        """
+        if self._closed or self._failed:
+            raise Unavailable(self._failed or "the metadata store is closed")
+        try:
+            before, _ = await self._live_files.disk_usage()
+            await self._compactor.reclaimer.compact()
+            after, wal_bytes = await self._live_files.disk_usage()
+        except OSError as error:
+            raise StorageFailed(f"the metadata directory can't be read: {error}") from error
+        kept = await self._live_files.kept_by_snapshots(self._snapshots)
+        only_there = [size for n, size in kept.items() if n not in self._live_files.opened]
+        return CompactionReport(before, after, wal_bytes, sum(only_there))
 
     async def forget_damage(self) -> None:
         """Clear the recorded WAL damage and remove the quarantined WAL files.

@@ -244,6 +244,11 @@ class WalWriter:
         self._files.remove(numbered_path(self._directory, SPARE_PREFIX, self.spares.pop()))
         return True
 
+    def trim_spares(self) -> None:
+        """Remove the spare files beyond SPARES_WANTED. Raises OSError."""
+        while len(self.spares) > SPARES_WANTED:
+            self._files.remove(numbered_path(self._directory, SPARE_PREFIX, self.spares.pop()))
+
     def recycle(self, sequence: int) -> None:
         """Turn WAL files that hold no record above `sequence` into spares, or remove them.
 

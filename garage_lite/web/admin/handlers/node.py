@@ -1,4 +1,4 @@
-"""Operations on one node: information, statistics, snapshots and repairs."""
+"""Operations on one node: information, statistics, snapshots, compaction and repairs."""
 
 from __future__ import annotations
 
@@ -144,6 +144,17 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
         await context.background.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
+
+
+async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    report = await context.metadata.compact()
+    return {
+        "bytesBefore": report.bytes_before,
+        "bytesAfter": report.bytes_after,
+        "walBytes": report.wal_bytes,
+        "snapshotBytes": report.snapshot_bytes,
+    }
 
 
 async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:

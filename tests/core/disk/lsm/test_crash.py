@@ -2,18 +2,23 @@
 
 In every crash state, the store must open and contain every acknowledged record. Any further records
 must be complete and in order, with no gaps. The store must then accept writes and open again. The
-workload flushes, compacts, recycles WAL files, drops ranges, takes snapshots and restores one.
+workload flushes, compacts, recycles WAL files, drops ranges, rewrites SSTables without their dead
+rows, takes snapshots and restores one.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
+from garage_lite.core.disk.lsm.reclaimer import CHECK_SECONDS
 from tests.core.disk.lsm.metadata_world import (
     DIRECTORY,
+    SMALL,
     Model,
     Rows,
     apply,
@@ -47,9 +52,9 @@ def random_rows(chance: random.Random) -> Rows:
 
 async def workload(files: SimFiles, chance: random.Random, steps: list[Step], count: int) -> None:
     """Write `count` records, some concurrently, and mark how many have been acknowledged."""
-    store = await open_store(files)
+    store = await open_store(files, replace(SMALL, dead_bytes_min=0))
     acknowledged = 0
-    waiting: list[asyncio.Future[None]] = []
+    waiting: list[asyncio.Future[Any]] = []
     for number in range(count):
         await store.room()
         if chance.random() < 0.03:
@@ -65,6 +70,10 @@ async def workload(files: SimFiles, chance: random.Random, steps: list[Step], co
             waiting = []
             acknowledged = number + 1
             files.mark(acknowledged)
+        if number == count // 4:
+            await asyncio.sleep(CHECK_SECONDS)  # an automatic rewrite starts
+        if number == 3 * count // 4:
+            waiting.append(asyncio.ensure_future(store.compact()))
         if number == count // 2:
             await asyncio.gather(*waiting)
             waiting = []

@@ -104,6 +104,11 @@ class Engine(RuleBasedStateMachine):
         self.waiting = []
         del self.states[:-1]
 
+    @rule()
+    def compact(self) -> None:
+        self.do(self.store.compact())
+        self.let_time_pass(0)
+
     @rule(seconds=st.floats(0, 0.01))
     def let_time_pass(self, seconds: float) -> None:
         self.do(asyncio.sleep(seconds))
