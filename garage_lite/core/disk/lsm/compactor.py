@@ -186,7 +186,9 @@ class Compactor:
         """Bytes written to SSTables since startup."""
         self.error = ""
         """Reason why compaction has stopped until the store is reopened, or ""."""
-        self.reclaimer = Reclaimer(self, live_files, memtables, options, snapshots)
+        self.reclaimer = Reclaimer(
+            self, live_files, memtables, options, snapshots, replayed_wal=bool(log.closed)
+        )
         self._task = self._loop.create_task(self._run())
 
     def wake(self) -> None:

@@ -68,12 +68,16 @@ class Reclaimer:
         memtables: Memtables,
         options: MetadataOptions,
         snapshots: str,
+        *,
+        replayed_wal: bool,
     ) -> None:
         self._jobs = jobs
         self._live_files = live_files
         self._memtables = memtables
         self._options = options
         self._snapshots = snapshots
+        self._replayed_wal = replayed_wal
+        """Whether the WAL files from before the start may still be there."""
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._urgency: Urgency | None = None
@@ -151,7 +155,7 @@ class Reclaimer:
         else:
             self._idle_due_at = self._written + max(_CHANGED_ROWS_MIN, rows // _IDLE_DIVISOR)
         self._busy_due_at = self._written + rows // _BUSY_DIVISOR
-        if sstables:
+        if sstables or self._replayed_wal:
             self._urgency = urgency
             self._jobs.wake()
 
@@ -171,7 +175,16 @@ class Reclaimer:
                 request.set_result(error)
         elif self._urgency is not None:
             urgency, self._urgency = self._urgency, None
+            await self._retire_replayed_wal()
             await self._rewrite_worthwhile(urgency)
+
+    async def _retire_replayed_wal(self) -> None:
+        """Flush once after a start if the store is small, because each start adds a WAL file."""
+        replayed, self._replayed_wal = self._replayed_wal, False
+        size = sum([entry.size for entry in self._live_files.manifest.sstables])
+        if replayed and size < self._options.log_file_bytes and not self._is_low_on_space():
+            await self._jobs.flush_now()
+            await self._jobs.trim_spares()
 
     async def _rewrite_all(self) -> NodeError | None:
         for _ in range(_PASSES_MAX):

@@ -65,6 +65,19 @@ def test_an_idle_store_that_was_emptied_keeps_only_its_wal(how: str) -> None:
     run(scenario())
 
 
+def test_restarts_do_not_grow_the_wal_of_a_small_store() -> None:
+    async def scenario() -> None:
+        files = SimFiles()
+        for start in range(4):
+            store = await open_store(files, OPTIONS)
+            await store.commit([(KEYS[start], b"1")])
+            await asyncio.sleep(10)
+            assert files.used_bytes() <= 3 * OPTIONS.log_file_bytes + 4 * KIB
+            await store.close()
+
+    run(scenario())
+
+
 def test_a_few_dead_rows_are_removed_only_on_request() -> None:
     async def scenario() -> None:
         files = SimFiles()
@@ -108,9 +121,9 @@ def test_a_rewrite_keeps_the_deletions_that_cover_older_rows() -> None:
     async def scenario() -> None:
         store, model = await filled(SimFiles())
         others = [b"\x21\x00%d" % number for number in range(10)]
-        await store.commit([*((key, random.randbytes(2000)) for key in others), (KEYS[0], None)])
+        await store.commit([*((key, random.randbytes(2000)) for key in others), (KEYS[100], None)])
         await store.flush()
-        del model[KEYS[0]]
+        del model[KEYS[100]]
         size = store.status().sstable_bytes
         await delete(store, model, others)
         store._compactor.reclaimer.check_soon()
