@@ -119,14 +119,16 @@ def test_deleting_slowly_rewrites_a_bounded_multiple_of_the_store() -> None:
 
 def test_a_rewrite_keeps_the_deletions_that_cover_older_rows() -> None:
     async def scenario() -> None:
-        store, model = await filled(SimFiles())
+        files = SimFiles()
+        store, model = await filled(files)
+        await store.close()
+        store = await open_store(files, replace(OPTIONS, fan_in=100))  # no more merges
         others = [b"\x21\x00%d" % number for number in range(10)]
         await store.commit([*((key, random.randbytes(2000)) for key in others), (KEYS[100], None)])
         await store.flush()
         del model[KEYS[100]]
         size = store.status().sstable_bytes
         await delete(store, model, others)
-        store._compactor.reclaimer.check_soon()
         await asyncio.sleep(20)
         assert 19_000 < size - store.status().sstable_bytes < 21_000
         assert everything(store) == model
