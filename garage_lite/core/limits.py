@@ -134,6 +134,8 @@ MEMORY_BLOCK_CACHE: Final = 6 * MIB - MEMORY_ROW_CACHE - MEMORY_VERSIONS
 """Cache of decoded SSTable blocks."""
 MEMORY_SMALL_BLOCKS: Final = 2 * MIB
 """Cache of small object blocks, enough for a hundred web pages or more."""
+MEMORY_LISTING_CHUNKS: Final = 2 * MIB
+"""Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys."""
 MEMORY_INDEX_CACHE: Final = 6 * MIB
 MEMORY_MEMTABLE: Final = 6 * MIB
 """Size of each of the two memtables: the active one and the one being flushed."""
@@ -167,6 +169,7 @@ if (
     + MEMORY_VERSIONS
     + MEMORY_BLOCK_CACHE
     + MEMORY_SMALL_BLOCKS
+    + MEMORY_LISTING_CHUNKS
     + MEMORY_INDEX_CACHE
     + 2 * MEMORY_MEMTABLE
     + MEMORY_COMMIT

@@ -1,9 +1,10 @@
 """Local persistent storage of one node: the metadata store and the block files. It knows nothing of
 peers or clients.
 
-    replica    applies table changes to the metadata store as durable records
-    growth     which writes a node without space still accepts
-    fs         file system primitives and Linux system information
-    lsm        the metadata store: file I/O and background work of the LSM tree
-    block      block files in the data directories
+    replica      applies table changes to the metadata store as durable records
+    range_reads  this replica's responses to range reads and listings
+    growth       which writes a node without space still accepts
+    fs           file system primitives and Linux system information
+    lsm          the metadata store: file I/O and background work of the LSM tree
+    block        block files in the data directories
 """

@@ -16,6 +16,7 @@ from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.growth import Row, adds_content, is_deletion
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.disk.range_reads import RangeReads
 from garage_lite.core.errors import CallerError, DiskFull
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
 from garage_lite.core.table.apply import plan_changes
@@ -56,6 +57,7 @@ class Replica:
     def __init__(self, store: MetadataStore) -> None:
         self.latest: View = LatestView(store)
         self.durable: View = store
+        self.ranges = store.listing_observer = RangeReads(store)
         self.cascades = asyncio.Event()
         """Set whenever a commit may have queued work for the cascade worker."""
         self.counts = TableMetrics()

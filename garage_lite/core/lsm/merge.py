@@ -15,8 +15,8 @@ from typing import Final
 from garage_lite.core.lsm.manifest import Range
 from garage_lite.core.lsm.memtable import Batch
 
-_SKIPPED_MAX: Final = 1024
-"""Number of deletions that `live_rows` skips before it yields an empty batch."""
+DELETIONS_PER_EMPTY_BATCH: Final = 1024
+"""Number of deletions that `live_rows` skips for each empty batch that it yields."""
 
 
 class _Head:
@@ -71,18 +71,19 @@ def merge(sources: Sequence[Iterator[Batch]]) -> Iterator[Batch]:
 def live_rows(sources: Sequence[Iterator[Batch]]) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """Yield the merged rows without deletions.
 
-    After many consecutive deletions, yield an empty batch so that the caller can let other tasks
-    run.
+    After many deletions, yield an empty batch, so that the caller can let other tasks run and
+    can tell how much of the scan is wasted.
     """
     skipped = 0
     for keys, values in merge(sources):
         if None in values:
             live = [(k, v) for k, v in zip(keys, values, strict=True) if v is not None]
             skipped += len(keys) - len(live)
-            if not live and skipped < _SKIPPED_MAX:
-                continue
-            skipped = 0
-            yield [k for k, _ in live], [v for _, v in live]
+            if live:
+                yield [k for k, _ in live], [v for _, v in live]
+            if skipped >= DELETIONS_PER_EMPTY_BATCH:
+                skipped = 0
+                yield [], []
         else:
             yield keys, values  # type: ignore[misc]
 

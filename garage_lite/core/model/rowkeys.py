@@ -270,6 +270,20 @@ def object_prefix_of(row_key: bytes) -> bytes:
     return row_key[:-TIMESTAMP_BYTES]
 
 
+def before_object(prefix: bytes) -> bytes:
+    """Return a position just before the rows of an `object_prefix`.
+
+    It ends with a zero byte, and still follows the rows of all smaller keys without that byte.
+    """
+    return prefix[:-1]
+
+
+def object_around(position: bytes) -> bytes | None:
+    """Return the `object_prefix` among whose rows a position lies, or None between keys."""
+    end = position.find(KEY_END, 34)
+    return None if end < 0 else position[: end + len(KEY_END)]
+
+
 def object_name_of_prefix(prefix: bytes) -> bytes:
     """Return the object key in an OBJECT or UPLOAD row's key without its Bloom filter suffix."""
     return unescape(prefix[34:-2])

@@ -12,7 +12,7 @@ matter.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -38,7 +38,7 @@ class Delimiter(NamedTuple):
 
     prefix_bytes: int
     delimiter: bytes
-    """Never empty."""
+    """Empty if the listing has none."""
     versions: bool
     """Whether a listing of objects includes delete markers and noncurrent versions."""
 
@@ -50,6 +50,18 @@ class RowRun(NamedTuple):
     keys: list[bytes]
     values: list[bytes]
     past: bytes
+
+
+def common_prefix_of(stem: bytes, fold: Delimiter) -> bytes | None:
+    """Return the key prefix of the rows under a name's common prefix, or None if it has none.
+
+    `stem` is the key prefix of the name's own rows. The delimiter must not be empty.
+    """
+    name = object_name_of_prefix(stem)
+    cut = name.find(fold.delimiter, fold.prefix_bytes)
+    if cut < 0:
+        return None
+    return bucket_prefix_of(stem) + escape(name[: cut + len(fold.delimiter)])
 
 
 class PrefixSkipper:
@@ -97,7 +109,7 @@ class PrefixSkipper:
         stem = key[: -self._suffix]
         if stem != self._stem:
             self._stem = stem
-            self._group = self._group_of(stem)
+            self._group = common_prefix_of(stem, self._fold)
             self._newer = LiveVersionFilter()
             self._decided = False
         if self._group is None or self._decided:
@@ -111,13 +123,6 @@ class PrefixSkipper:
             return not version.is_tombstone
         self._decided = True
         return version.has_data
-
-    def _group_of(self, stem: bytes) -> bytes | None:
-        name = object_name_of_prefix(stem)
-        cut = name.find(self._fold.delimiter, self._fold.prefix_bytes)
-        if cut < 0:
-            return None
-        return bucket_prefix_of(stem) + escape(name[: cut + len(self._fold.delimiter)])
 
     def response(self, undecided: Sequence[bytes]) -> ReadResponse:
         """Return the response. `undecided` must cover the whole range and predate the first row
@@ -148,3 +153,17 @@ def runs_of(merged: MergedRead[Any], start: bytes, end: bytes) -> list[RowRun]:
 
 def _run(first: bytes, keys: list[bytes], rows: Mapping[bytes, bytes], past: bytes) -> RowRun:
     return RowRun(first, keys, [rows[key] for key in keys], past)
+
+
+def runs_outside(runs: Sequence[RowRun], ranges: Sequence[tuple[bytes, bytes]]) -> list[RowRun]:
+    """Return the parts of the runs that lie outside the ascending, disjoint `ranges`."""
+    parts: list[RowRun] = []
+    for run in runs:
+        first = run.first
+        within = [(low, high) for low, high in ranges if low < run.past and high > first]
+        for low, high in [*within, (run.past, run.past)]:
+            if first < low:
+                rows = slice(bisect_left(run.keys, first), bisect_left(run.keys, low))
+                parts.append(RowRun(first, run.keys[rows], run.values[rows], low))
+            first = high
+    return parts

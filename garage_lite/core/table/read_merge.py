@@ -2,7 +2,8 @@
 
 Replicas return everything they store, including tombstones. Only one of them may know that a row
 was removed, so rows are filtered only after the merge. The result also lists the rows that each
-replica lacks or has in an older state, for read repair.
+replica lacks or has in an older state, for read repair. A listing may omit the tombstones that all
+replicas are known to share; see listing/summary.py.
 """
 
 from __future__ import annotations
@@ -48,6 +49,15 @@ class SkippedRange(NamedTuple):
         return key > self.after and key[: self.prefix_bytes] == self.after[: self.prefix_bytes]
 
 
+class Segment(NamedTuple):
+    """A key range in a summary, with the digest of the rows that the replica left out there."""
+
+    start: bytes
+    end: bytes
+    digest: bytes | None
+    """None if the range must be read in full."""
+
+
 class ReadResponse(NamedTuple):
     """One replica's response to a read."""
 
@@ -61,6 +71,8 @@ class ReadResponse(NamedTuple):
     """Inline rows of the returned versions, as far as they were requested."""
     gaps: tuple[SkippedRange, ...] = ()
     """The skipped parts of the range, in ascending order. No two have the same prefix."""
+    segments: tuple[Segment, ...] | None = None
+    """None unless the response is a summary (see listing/summary.py). In ascending order."""
 
     def agrees_with(self, other: ReadResponse) -> bool:
         """Return whether two responses agree. Inline data is ignored because it never differs."""
@@ -82,6 +94,8 @@ class MergedRead(NamedTuple, Generic[Name]):
     """The gaps of all responses, up to `covered_to`, in ascending order. No row lies in a gap."""
     acceptors: frozenset[Name] = frozenset()
     """The replicas that have accepted any of the undecided rows."""
+    disputed: tuple[tuple[bytes, bytes], ...] = ()
+    """The ranges in which summaries differ. The result says nothing about them."""
 
 
 def merge_responses(

@@ -152,6 +152,8 @@ def small_and_late() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr("garage_lite.core.disk.lsm.store.live_rows", one_by_one)
         patching.setattr("garage_lite.core.cluster.table.quorum_tables._PAGE_ROWS", PAGE_ROWS)
+        patching.setattr("garage_lite.core.table.listing.summary.KEYS_PER_SEGMENT", PAGE_ROWS)
+        patching.setattr("garage_lite.core.table.listing.chunks.DEAD_ROWS_MIN", 1)
         patching.setattr(AntiEntropyWorker, "_plan", lambda self: None)
         yield
 

@@ -8,7 +8,7 @@ Paxos. The pure rules are in core/table and core/paxos.py.
     quorum_io        quorum reads and writes, with read repair
     service          the replica side: applies writes and serves reads
     messages         parses and validates row messages from peers
-    scan             iterators for range scans; fills the gaps of prefix listings
+    scan             iterators for range scans, and the reads of a listing
     prefetch         rows fetched along with an object's versions
     version_cache    current versions of recently read objects, on a single node
     settings_lease   the lease under which the catalog is read locally

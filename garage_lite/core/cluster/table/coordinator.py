@@ -22,7 +22,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table import single_node
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.cluster.table.quorum_tables import QuorumTables
-from garage_lite.core.cluster.table.scan import LocalScan, ReadFolded, Row
+from garage_lite.core.cluster.table.scan import ListingReader, LocalScan, ReadFolded, Row
 from garage_lite.core.cluster.table.service import RowService, WriteFlags
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
 from garage_lite.core.cluster.table.single_node import (
@@ -53,9 +53,11 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.paxos import Prepared
 from garage_lite.core.table.cas import Edit
+from garage_lite.core.table.listing.summary import SummaryRequest, without_disputed
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun
+from garage_lite.core.table.read_merge import MergedRead, merge_responses
 from garage_lite.core.table.schema import (
     Change,
     Update,
@@ -528,7 +530,7 @@ class TableCoordinator:
         return await self._quorum.scan_all_replicas(start, end, pushed_rows)
 
     def folded_reader(self) -> ReadFolded | None:
-        """Return the function that reads a listing with a delimiter in few round trips.
+        """Return the function that lists uploads with a delimiter in few round trips.
 
         Return None on a single node, where it is cheaper to `scan` and seek.
         """
@@ -540,6 +542,28 @@ class TableCoordinator:
             return await self._quorum.folded(start, end, fold, most)
         finally:
             self._record_read(table_of(start), self._time() - begun)
+
+    def listing_reader(self, wanted: int, pushed_rows: Sequence[Update] = ()) -> ReadFolded:
+        """Return the reader for one listing of `wanted` entries, which skips deleted keys.
+
+        A single node needs it only after a `scan` has met many. `pushed_rows` is as for `scan`.
+        """
+
+        async def read(
+            start: bytes, end: bytes, fold: Delimiter, most: int, request: SummaryRequest | None
+        ) -> MergedRead[NodeId]:
+            begun = self._time()
+            try:
+                arguments = start, end, fold, most, request
+                if not self.single_node:
+                    return await self._quorum.read_for_listing(*arguments, pushed_rows)
+                own = await self._replica.ranges.read_for_listing(*arguments)
+                responses, disputed = without_disputed({self._cluster.node: own})
+                return merge_responses(responses, start)._replace(disputed=disputed)
+            finally:
+                self._record_read(Table.OBJECT, self._time() - begun)
+
+        return ListingReader(read, wanted, required=self.single_node)
 
     # --- replicas
 

@@ -12,10 +12,19 @@ from garage_lite.core.errors import (
     InvalidArgument,
     StorageFailed,
 )
-from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES, Table, is_in_table
+from garage_lite.core.lsm.sstable import common_prefix
+from garage_lite.core.model.rowkeys import (
+    TIMESTAMP_BYTES,
+    Table,
+    after_prefix,
+    bucket_prefix_of,
+    is_in_table,
+    object_around,
+)
+from garage_lite.core.table.listing.summary import SummaryRequest
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.prefix_skip import Delimiter
-from garage_lite.core.table.read_merge import ReadResponse, SkippedRange
+from garage_lite.core.table.read_merge import ReadResponse, Segment, SkippedRange
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
 
 
@@ -72,6 +81,49 @@ def read_gaps(sent: list[Any], keys: Sequence[bytes]) -> tuple[SkippedRange, ...
             case _:
                 raise StorageFailed("a peer left out what it does not name")
     return tuple(found)
+
+
+def read_summary_request(sent: Any, start: bytes, end: bytes) -> SummaryRequest:
+    """Parse the request for a summary of the range from `start` to `end`."""
+    if end <= after_prefix(bucket_prefix_of(object_key(start))) and object_around(end) is None:
+        match sent:
+            case [bool() as versions, bool() as required, int() as wanted, *_]:
+                return SummaryRequest(versions, required, wanted)
+    raise InvalidArgument("a peer sent a malformed request for a listing summary")
+
+
+def pack_segments(segments: Sequence[Segment]) -> list[tuple[int, bytes, bytes | None]]:
+    """Encode segments as positions, each with the digest of the range that ends there.
+
+    A position is the length of the prefix that it shares with the previous one, and the remaining
+    bytes. The digest is empty for a range that is no segment.
+    """
+    packed: list[tuple[int, bytes, bytes | None]] = []
+    at = b""
+    for segment in segments:
+        for position, digest in ((segment.start, b""), (segment.end, segment.digest)):
+            if position != at:
+                shared = common_prefix(at, position)
+                packed.append((shared, position[shared:], digest))
+                at = position
+    return packed
+
+
+def read_segments(sent: Any) -> tuple[Segment, ...]:
+    """Parse the result of `pack_segments`. Raises StorageFailed."""
+    segments: list[Segment] = []
+    at = b""
+    for one in sent if isinstance(sent, list) else [None]:
+        match one:
+            case [int() as shared, bytes() as rest, bytes() | None as digest] if (
+                at[:shared] + rest > at
+            ):
+                start, at = at, at[:shared] + rest
+                if digest != b"":
+                    segments.append(Segment(start, at, digest))
+            case _:
+                raise StorageFailed("a peer sent a malformed listing summary")
+    return tuple(segments)
 
 
 def read_keys(sent: list[Any]) -> list[bytes]:

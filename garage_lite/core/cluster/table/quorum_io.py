@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
-from garage_lite.core.cluster.table.messages import read_gaps
+from garage_lite.core.cluster.table.messages import read_gaps, read_segments
 from garage_lite.core.cluster.table.prefetch import Prefetch
 from garage_lite.core.cluster.table.service import (
     READ,
@@ -39,6 +39,7 @@ from garage_lite.core.limits import INLINE_BYTES_MAX, ROWS_RESPONSE_BYTES_MAX, T
 from garage_lite.core.model.rowkeys import Table, object_prefix_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.quorum import QuorumResult
+from garage_lite.core.table.listing.summary import without_disputed
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.read_merge import (
     MergedRead,
@@ -203,13 +204,14 @@ class QuorumRows:
                 list() as undecided,
                 list() as inline,
                 list() as gaps,
-                *_,
+                *more,
             ]:
                 keys = flat[::2]
                 rows = dict(zip(keys, flat[1::2], strict=True))
                 companions = tuple((key, value) for key, value in inline)
+                segments = read_segments(more[0]) if more else None
                 return ReadResponse(
-                    rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys)
+                    rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys), segments
                 )
         raise StorageFailed("a peer answered a read with what is no answer")
 
@@ -230,8 +232,13 @@ class QuorumRows:
             lookup, readers, op, *arguments, pushed_rows=pushed_rows
         )
         start = arguments[0] if op in _RANGE_OPS else None
+        disputed: tuple[tuple[bytes, bytes], ...] = ()
+        if start is not None:
+            responses, disputed = without_disputed(responses)
         while True:
             merged = merge_responses(responses, start)
+            if disputed:
+                merged = merged._replace(disputed=disputed)
             if not merged.lacking:
                 return merged
             try:

@@ -25,7 +25,7 @@ from garage_lite.core.cluster.table.quorum_io import (
     QuorumRows,
     retry_on_new_layout,
 )
-from garage_lite.core.cluster.table.scan import QuorumScan, Row, fill_gaps
+from garage_lite.core.cluster.table.scan import QuorumScan, Row, fill_gaps, page_of
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.cluster.table.version_changes import (
     VersionChange,
@@ -52,6 +52,7 @@ from garage_lite.core.paxos import Prepared
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_alias
+from garage_lite.core.table.listing.summary import SummaryRequest
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
 from garage_lite.core.table.read_merge import MergedRead, ReadResponse, highest_counters
@@ -342,8 +343,20 @@ class QuorumTables:
         merged = await self._read_decided(
             start, ReadOp.RANGE, start, end, most, pushed_rows=pushed_rows
         )
-        rows = sorted(merged.rows.items())
-        return rows, None if merged.covered_to is None else merged.covered_to + b"\x00"
+        return page_of(merged)
+
+    async def read_for_listing(
+        self,
+        start: bytes,
+        end: bytes,
+        fold: Delimiter,
+        most: int,
+        request: SummaryRequest | None,
+        pushed_rows: Sequence[Update] = (),
+    ) -> MergedRead[NodeId]:
+        op, folding = (ReadOp.FOLD, [fold]) if fold.delimiter else (ReadOp.RANGE, [])
+        arguments = [start, end, *folding, min(most, _PAGE_ROWS), *([request] if request else [])]
+        return await self._read_decided(start, op, *arguments, pushed_rows=pushed_rows)
 
     async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
         most = min(most, _PAGE_ROWS)

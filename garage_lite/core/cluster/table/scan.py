@@ -1,21 +1,30 @@
-"""Iterators for range scans, and the follow-up reads of listings with common prefixes.
+"""Iterators for range scans, and the reads of a listing.
 
 A scan yields rows in ascending order, one batch at a time.
 
 In a listing with a delimiter, a replica skips the rest of a common prefix once one of its rows
 proves that the prefix is listed. Another replica may know that this row was removed. The skipped
 ranges are then read, all concurrently, so that a page costs a few round trips however many prefixes
-differ. This module must not know how rows are read.
+differ. The ranges in which summaries of deleted keys differ are read in the same way. This module
+must not know how rows are read.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from garage_lite.core.model.rowkeys import table_of
-from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper, RowRun
+from garage_lite.core.table.listing.summary import MIXED, SummaryRequest
+from garage_lite.core.table.prefix_skip import (
+    Delimiter,
+    PrefixSkipper,
+    RowRun,
+    runs_of,
+    runs_outside,
+)
+from garage_lite.core.table.read_merge import MergedRead
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED
 
 Row = tuple[bytes, bytes]
@@ -132,3 +141,78 @@ async def _read_gap(start: bytes, end: bytes, seen: PrefixSkipper, page: ReadLim
         if seen.resume >= end or start >= end:
             break
     return RowRun(first, keys, values, start)
+
+
+DISPUTES_AT_ONCE: Final = 8
+"""Maximum number of disputed ranges that are read concurrently after one summary."""
+_DISPUTED_ROWS: Final = 1024
+"""Rows per request for a disputed range. Hardly any segment is longer."""
+_LAGGING_ROWS: Final = 32
+"""Number of repaired rows above which a replica is taken to lag in the following range too."""
+
+
+class ReadRange(Protocol):
+    """Reads one page of a bucket's object rows from its replicas, and merges and repairs it."""
+
+    def __call__(
+        self, start: bytes, end: bytes, fold: Delimiter, most: int, request: SummaryRequest | None
+    ) -> Awaitable[MergedRead[Any]]: ...
+
+
+class ListingReader:
+    """A `ReadFolded` for the consecutive reads of one listing, with or without a delimiter.
+
+    The first read lets the replicas choose between all rows and a summary. If that does not fill
+    the page, many rows are dead, and later reads require summaries. While a replica lags, its
+    summaries would be disputed anyway, so all rows are read. The same holds if a replica is too old
+    to send summaries.
+    """
+
+    def __init__(self, read: ReadRange, wanted: int, *, required: bool = False) -> None:
+        """`wanted` is the number of entries that completes the listing."""
+        self._read = read
+        self._wanted = wanted
+        self._required = required
+        self._lagging = False
+        self._unsupported = False
+
+    async def __call__(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
+        while True:
+            plain = self._lagging or self._unsupported
+            request = None if plain else SummaryRequest(fold.versions, self._required, self._wanted)
+            merged = await self._read(start, end, fold, most, request)
+            self._unsupported |= merged.disputed == MIXED and self._required
+            self._required = True
+            if merged.disputed != MIXED:
+                break
+        self._lagging = sum(map(len, merged.lacking.values())) > _LAGGING_ROWS
+        runs = await self._runs(merged, start, end, fold)
+        if not merged.disputed:
+            return runs
+        disputed = [(max(low, start), high) for low, high in merged.disputed]
+        first = disputed[:DISPUTES_AT_ONCE]
+        reads = [self._read(*one, fold, _DISPUTED_ROWS, None) for one in first]
+        pages = await asyncio.gather(*reads)
+        self._lagging |= first != disputed or any(page.covered_to is not None for page in pages)
+        # The listing reads again from the first range that these runs leave out.
+        runs = runs_outside(runs, disputed)
+        for page, one in zip(pages, first, strict=True):
+            runs += await self._runs(page, *one, fold)
+        return sorted(runs)
+
+    async def _runs(
+        self, merged: MergedRead[Any], start: bytes, end: bytes, fold: Delimiter
+    ) -> list[RowRun]:
+        async def page(start: bytes, end: bytes, most: int) -> tuple[list[Row], bytes | None]:
+            return page_of(await self._read(start, end, fold._replace(delimiter=b""), most, None))
+
+        runs = runs_of(merged, start, end)
+        # If all replicas agreed, the returned rows already decide every skipped prefix. The same
+        # holds for summaries, except next to a disputed range.
+        return await fill_gaps(runs, fold, page) if merged.lacking and not merged.disputed else runs
+
+
+def page_of(merged: MergedRead[Any]) -> tuple[list[Row], bytes | None]:
+    """Return the rows of a range read in ascending order, and the key to continue at."""
+    rows = sorted(merged.rows.items())
+    return rows, None if merged.covered_to is None else merged.covered_to + b"\x00"

@@ -16,6 +16,8 @@ because its sender may not know all replicas. All input from peers is validated 
       VERSIONS  prefix, [key, ...] | nil, down to, prefetch        see `rows_that_decide`
       NAMED     start, [prefix, ...], [key, ...]   in one bucket; see core/table/version_history.py
       NAMED     start, [prefix, ...], [], true     only the key of each object's newest row
+      RANGE or FOLD of objects may end with [versions, required, wanted]. The response may then be a
+      summary, which ends with its segments; see core/table/listing/summary.py and `pack_segments`.
     rows/first: [layout version, [row key, ...], microseconds] -> bool       see `was_first`
 
 Only coordinators of release 1225d80 use the late rows and `rows/first`. They write small objects
@@ -25,7 +27,6 @@ last argument of NAMED, and respond with whole rows.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from enum import IntEnum
 from itertools import chain
@@ -36,10 +37,12 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.messages import (
     object_key,
     pack_gaps,
+    pack_segments,
     read_changes,
     read_delimiter,
     read_keys,
     read_preconditions,
+    read_summary_request,
     require_replicated,
 )
 from garage_lite.core.cluster.table.prefetch import Prefetch, rows_to_prefetch
@@ -50,13 +53,11 @@ from garage_lite.core.errors import (
     StaleLayout,
 )
 from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
-from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion, live_versions
 from garage_lite.core.model.rowkeys import (
     Table,
     bucket_of,
     object_prefix_of,
-    object_row_of,
     partition_of_row,
     table_of,
     timestamp_of,
@@ -70,7 +71,7 @@ from garage_lite.core.table import cas, version_history
 from garage_lite.core.table.arrival_times import ArrivalTimes
 from garage_lite.core.table.fences import fence_against, fence_error, is_contested
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, check_all
-from garage_lite.core.table.prefix_skip import Delimiter, PrefixSkipper
+from garage_lite.core.table.prefix_skip import Delimiter
 from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Change, Removal, Update, is_catalog
 from garage_lite.core.table.specs import LISTABLE_TABLES, is_placed_with_blocks
@@ -79,10 +80,6 @@ from garage_lite.core.table.version_history import history_for
 WRITE: Final = "rows/write"
 READ: Final = "rows/read"
 FIRST: Final = "rows/first"
-_BATCHES_BEFORE_SEEK: Final = 3
-"""Number of skipped batches to read through before seeking instead. A seek costs about as much."""
-_ROWS_PER_YIELD: Final = 256
-"""Number of rows read before yielding to the event loop."""
 
 
 class WriteFlags(IntEnum):
@@ -391,10 +388,10 @@ class RowService:
         match op, arguments:
             case ReadOp.GET, [list() as keys, *_]:
                 return self._get(read_keys(keys))
-            case ReadOp.RANGE, [bytes() as start, bytes() as end, int() as most, *_]:
-                return await self._range(start, end, most)
-            case ReadOp.FOLD, [bytes() as start, bytes() as end, fold, int() as most, *_]:
-                return await self._range_skipping_prefixes(start, end, read_delimiter(fold), most)
+            case ReadOp.RANGE, [bytes() as start, bytes() as end, int() as most, *more]:
+                return await self._range(start, end, None, most, more)
+            case ReadOp.FOLD, [bytes() as start, bytes() as end, fold, int() as most, *more]:
+                return await self._range(start, end, read_delimiter(fold), most, more)
             case ReadOp.PREFIX, [bytes() as prefix, *_]:
                 return ReadResponse(
                     dict(self._replica.durable.with_prefix(self.readable(prefix))), None
@@ -434,53 +431,17 @@ class RowService:
                 rows[key] = value
         return ReadResponse(rows, None)
 
-    async def _range(self, start: bytes, end: bytes, most: int) -> ReadResponse:
-        self.readable(start)
-        # Read these first, so that a proposal learned during the scan is in one of the two results.
-        undecided = self._undecided(start, end)
-        rows: dict[bytes, bytes] = {}
-        size = rows_since_yield = 0
-        for keys, values in self._replica.durable.scan(start, end):
-            rows.update(zip(keys, values, strict=True))
-            size += sum(map(len, keys)) + sum(map(len, values))
-            if rows and (len(rows) >= most or size >= ROWS_RESPONSE_BYTES_MAX):
-                covered_to = next(reversed(rows))
-                return ReadResponse(
-                    rows, covered_to, tuple(key for key in undecided if key <= covered_to)
-                )
-            rows_since_yield += len(keys) or _ROWS_PER_YIELD
-            if rows_since_yield >= _ROWS_PER_YIELD:
-                rows_since_yield = 0
-                await asyncio.sleep(0)
-        return ReadResponse(rows, None, undecided)
-
-    async def _range_skipping_prefixes(
-        self, start: bytes, end: bytes, fold: Delimiter, most: int
+    async def _range(
+        self, start: bytes, end: bytes, fold: Delimiter | None, most: int, more: Sequence[Any]
     ) -> ReadResponse:
-        if table_of(self.readable(start)) not in LISTABLE_TABLES:
+        self.readable(start)
+        if fold is not None and table_of(start) not in LISTABLE_TABLES:
             raise InvalidArgument("a peer asked to fold what has no names")
-        # Read these first, so that a proposal chosen during the scan is in one of the two results.
-        undecided = self._undecided(start, end)
-        skipper = PrefixSkipper(fold, start, most)
-        seek = True
-        while seek and skipper.resume < end:
-            seek = False
-            idle = rows_since_yield = 0
-            for keys, values in self._replica.durable.scan(skipper.resume, end):
-                if keys and keys[-1] < skipper.resume:
-                    idle += 1
-                    seek = idle == _BATCHES_BEFORE_SEEK
-                else:
-                    idle = 0
-                    skipper.feed(keys, values)
-                if skipper.done or seek:
-                    break
-                rows_since_yield += len(keys) or _ROWS_PER_YIELD
-                if rows_since_yield >= _ROWS_PER_YIELD:
-                    rows_since_yield = 0
-                    await asyncio.sleep(0)
-            await asyncio.sleep(0)
-        return skipper.response(undecided)
+        if not more:
+            return await self._replica.ranges.read(start, end, fold, most)
+        request = read_summary_request(more[0], start, end)
+        fold = fold or Delimiter(0, b"", request.versions)
+        return await self._replica.ranges.read_for_listing(start, end, fold, most, request)
 
     def _versions(
         self, prefix: bytes, named: list[bytes] | None, down_to: bytes, prefetch: Prefetch
@@ -501,14 +462,6 @@ class RowService:
             found,
         )
 
-    def _undecided(self, start: bytes, end: bytes) -> tuple[bytes, ...]:
-        """Return the object rows in a range that this replica accepted and that are still
-        undecided."""
-        if table_of(start) != Table.OBJECT:
-            return ()
-        scanned = self._replica.durable.scan(undecided_row(start), undecided_row(end))
-        return tuple(object_row_of(key) for keys, _ in scanned for key in keys)
-
     async def _on_read(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, int() as op, *arguments] if op in _READ_OPS:
@@ -518,7 +471,9 @@ class RowService:
                     self._refuse_moved(key)
                 flat = list(chain.from_iterable(response.rows.items()))
                 gaps = pack_gaps(response)
-                return [flat, response.covered_to, response.undecided, response.inline, gaps]
+                reply = [flat, response.covered_to, response.undecided, response.inline, gaps]
+                segments = response.segments
+                return reply if segments is None else [*reply, pack_segments(segments)]
         raise InvalidArgument("a peer asked what is no question")
 
 

@@ -37,8 +37,8 @@ from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MAX
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.manifest import Range
-from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES
-from garage_lite.core.lsm.merge import in_ranges, live_rows
+from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
+from garage_lite.core.lsm.merge import in_ranges, live_rows, merge
 from garage_lite.core.lsm.overlay import Overlay
 from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -117,6 +117,7 @@ class MetadataStore:
         found: Recovered,
     ) -> None:
         self.observer: RowObserver | None = None
+        self.listing_observer: RowObserver | None = None
         self._loop = asyncio.get_running_loop()
         self._files = files
         self._directory = directory
@@ -262,7 +263,7 @@ class MetadataStore:
         hundred.
 
         The scan is lazy: a row that changes during the scan is returned with either its old or its
-        new value. A long run of deletions yields an empty batch, so that the caller can let other
+        new value. Every so many deletions yield an empty batch, so that the caller can let other
         tasks run. Raises DamagedRow on reaching a block that cannot be read.
         """
         if not latest and self.is_surely_empty(start, end):
@@ -273,6 +274,11 @@ class MetadataStore:
             for overlay in (self._writing, self._queued):
                 sources = overlay.prepend_to(sources, start, end)
         return live_rows(sources)
+
+    def scan_with_deletions(self, start: bytes, end: bytes) -> Iterator[Batch]:
+        """Iterate like `scan`, but include as None the deletions that are still stored."""
+        older = self._live_files.view.sources(start, end, self._access)
+        return merge([*self._memtables.sources(start, end), *older])
 
     def is_surely_empty(self, start: bytes, end: bytes) -> bool:
         """Return whether readers certainly see no row with start <= key < end, without disk I/O."""
@@ -383,8 +389,9 @@ class MetadataStore:
             self._fail_records(batch[done:], DiskFull())
             batch = batch[:done]
             self._writing = overlay_of(batch, self._options.suffix_bytes)
-        if self.observer is not None:
-            self.observer.written(self._writing.rows, self._writing.drops, self.get)
+        for observer in (self.observer, self.listing_observer):
+            if observer is not None:
+                observer.written(self._writing.rows, self._writing.drops, self.get)
         for dropped in self._writing.drops:
             self._memtables.drop(dropped)
             self._live_files.drop(dropped)

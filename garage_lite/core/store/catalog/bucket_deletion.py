@@ -55,8 +55,12 @@ class FencedScan:
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
         return self._tables.scan(start, end, pushed_rows=self._rows)
 
-    def folded_reader(self) -> ReadFolded | None:
-        return self._tables.folded_reader()
+    @property
+    def single_node(self) -> bool:
+        return self._tables.single_node
+
+    def listing_reader(self, wanted: int) -> ReadFolded:
+        return self._tables.listing_reader(wanted, self._rows)
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None

@@ -113,6 +113,8 @@ class ObjectPageBuilder:
         """Stem of the key that `_newer` tracks."""
         self._newer = LiveVersionFilter()
         self.page = ListPage()
+        self.dead_rows = 0
+        """Number of delete markers and removed versions consumed."""
         self.resume = key_range.start(after, inclusive=inclusive)
         self.done = limit <= 0 or self.resume >= key_range.end
 
@@ -135,9 +137,11 @@ class ObjectPageBuilder:
             if tag not in _TAGS:
                 raise StorageFailed(f"an object's row has a format of a newer version: {tag}")
             if (flags & _REMOVED or stem == self._undecided) and not self._admit(stem, key, value):
+                self.dead_rows += 1
                 continue
             self._current_of = stem
             if kind == _DELETE_MARKER:
+                self.dead_rows += 1
                 continue
             name = key_range.name(stem)
             group = key_range.common_prefix_of(name)
@@ -193,6 +197,8 @@ class VersionPageBuilder:
         self._newer = LiveVersionFilter()
         self._latest = True
         self.page = VersionPage()
+        self.dead_rows = 0
+        """Number of tombstones and removed versions consumed."""
         self.resume = key_range.start(after, inclusive=bool(preceding))
         if preceding:
             last = object_row(key_range.from_name(after) + KEY_END, preceding[-1].timestamp)
@@ -231,6 +237,7 @@ class VersionPageBuilder:
     def _take(self, version: ObjectVersion) -> None:
         shown, is_latest = self._admit(version)
         if not shown:
+            self.dead_rows += 1
             return
         if self._left == 0:
             self.page.next = self._last

@@ -2,7 +2,7 @@
 
 Only durable rows are read. This module decides when to continue a scan and when to seek; `pages.py`
 decides what a page contains. In a cluster, the replicas skip most rows that roll up into common
-prefixes.
+prefixes. Long stretches of deleted keys are skipped by means of core/table/listing.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
+from garage_lite.core.lsm.merge import DELETIONS_PER_EMPTY_BATCH
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     TIMESTAMP_BYTES,
@@ -29,6 +30,7 @@ from garage_lite.core.store.listing.pages import (
     VersionPage,
     VersionPageBuilder,
 )
+from garage_lite.core.table.listing.chunks import DEAD_PER_LISTED_MIN, DELETIONS_PER_ROW
 from garage_lite.core.table.prefix_skip import Delimiter
 from garage_lite.core.table.version_history import decode_versions
 
@@ -47,9 +49,12 @@ class ListingSource(Protocol):
     A scan may yield an empty batch after it has skipped many rows, so that other tasks can run.
     """
 
+    @property
+    def single_node(self) -> bool: ...
+
     def scan(self, start: bytes, end: bytes) -> AsyncIterator[tuple[list[bytes], list[bytes]]]: ...
 
-    def folded_reader(self) -> ReadFolded | None: ...
+    def listing_reader(self, wanted: int) -> ReadFolded: ...
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None
@@ -59,6 +64,7 @@ class ListingSource(Protocol):
 class _Builder(Protocol):
     done: bool
     resume: bytes
+    dead_rows: int
 
     def feed(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None: ...
 
@@ -140,31 +146,27 @@ class Listing:
         return preceding
 
     async def _fill(self, builder: _Builder, end: bytes, fold: Delimiter, limit: int) -> None:
-        if fold.delimiter and (folded := self._rows.folded_reader()) is not None:
-            await self._fill_skipping_prefixes(folded, builder, end, fold, limit + _SPARE_ROWS)
-        else:
-            await self._fill_by_scan(builder, end)
-
-    async def _fill_skipping_prefixes(
-        self, folded: ReadFolded, builder: _Builder, end: bytes, fold: Delimiter, most: int
-    ) -> None:
-        at = builder.resume
+        at = await self._fill_by_scan(builder, end) if self._rows.single_node else builder.resume
+        read = self._rows.listing_reader(limit + 1)
+        # Replicas send summaries where more rows than this are dead.
+        most = limit * (1 + DEAD_PER_LISTED_MIN) + _SPARE_ROWS
         while not builder.done and at < end:
-            for run in await folded(at, end, fold, most):
+            for run in await read(at, end, fold, most):
                 if at < run.first:
                     break
                 builder.feed(run.keys, run.values)
-                at = max(run.past, builder.resume)
-            # many rows were deleted and produced no entry
+                at = max(at, run.past, builder.resume)
             most = max(most, LIST_KEYS_MAX + _SPARE_ROWS)
 
-    async def _fill_by_scan(self, builder: _Builder, end: bytes) -> None:
-        rows = 0
+    async def _fill_by_scan(self, builder: _Builder, end: bytes) -> bytes:
+        """Feed local rows until the page is complete or most are dead. Return where to continue."""
+        rows = total = deletions = 0
         seek = not builder.done
         while seek and builder.resume < end:
             seek = False
             idle = 0
-            async for keys, values in self._rows.scan(builder.resume, end):
+            at = builder.resume
+            async for keys, values in self._rows.scan(at, end):
                 if keys and keys[-1] < builder.resume:
                     idle += 1
                     seek = idle == _BATCHES_BEFORE_SEEK
@@ -173,7 +175,14 @@ class Listing:
                     builder.feed(keys, values)
                 if builder.done or seek:
                     break
+                at = keys[-1] + b"\x00" if keys else at
+                total += len(keys)
+                deletions += 0 if keys else DELETIONS_PER_EMPTY_BATCH
+                dead = builder.dead_rows + deletions // DELETIONS_PER_ROW
+                if dead >= _SPARE_ROWS + DEAD_PER_LISTED_MIN * (total - builder.dead_rows):
+                    return max(at, builder.resume)
                 rows += len(keys)
                 if rows >= _YIELD_ROWS or not keys:
                     rows = 0
                     await asyncio.sleep(0)
+        return end

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from random import Random
 
@@ -40,8 +40,9 @@ class Replicated:
     among: tuple[int, ...] = (0, 1, 2)
     asked: int = 0
     sent: int = 0
+    single_node = False
 
-    def folded_reader(self) -> ReadFolded:
+    def listing_reader(self, wanted: int) -> ReadFolded:
         return self.folded
 
     async def folded(self, start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
@@ -72,13 +73,6 @@ class Replicated:
         answer = folded.response(())
         self.sent += len(answer.rows)
         return answer
-
-    async def scan(
-        self, start: bytes, end: bytes
-    ) -> AsyncIterator[tuple[list[bytes], list[bytes]]]:
-        rows = {key: value for replica in self.replicas for key, value in replica.items()}
-        keys = sorted(key for key in rows if start <= key < end)
-        yield keys, [rows[key] for key in keys]
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None

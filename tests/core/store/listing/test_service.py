@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import (
@@ -22,6 +23,7 @@ from garage_lite.core.model.objects import (
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 
 BUCKET = BucketId(b"\xff" * 32)
 NEIGHBOURS = (BucketId(b"\xff" * 31 + b"\xfe"), BucketId(b"\x00" * 32))
@@ -35,6 +37,7 @@ class SortedRows:
     batch: int = 32
     scans: int = 0
     rows_read: int = 0
+    single_node = True
 
     def __post_init__(self) -> None:
         self.rows.sort()
@@ -54,8 +57,13 @@ class SortedRows:
                 yield [], []
             yield [key for key, _ in rows], [value for _, value in rows]
 
-    def folded_reader(self) -> None:
-        return None
+    def listing_reader(self, wanted: int) -> ReadFolded:
+        async def read(start: bytes, end: bytes, fold: Delimiter, most: int) -> list[RowRun]:
+            rows = self.rows[bisect_left(self.keys, start) : bisect_left(self.keys, end)]
+            self.rows_read += len(rows)
+            return [RowRun(start, [key for key, _ in rows], [value for _, value in rows], end)]
+
+        return read
 
     async def versions(
         self, prefix: bytes, named: Iterable[bytes] | None = None
