@@ -16,6 +16,7 @@ from typing import Any, Final
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
@@ -80,7 +81,13 @@ async def _call_remote(
     if target not in context.up:
         return False, "The node is not connected."
     parameters = {"node": "self", "body": body}
-    reply = await context.cluster.call(target, JSON_API, [name, parameters], timeout=seconds)
+    try:
+        reply = await context.cluster.call(target, JSON_API, [name, parameters], timeout=seconds)
+    except PeerFailed as failure:
+        if failure.code != "NoSuchEndpoint":
+            raise
+        # The node runs an older release, which callers must be able to tell from a failure.
+        return False, AdminError(failure.code, failure.message[:MESSAGE_CHARS_MAX]).line
     match reply.payload:
         case {"success": {**success}} if target.hex() in success:
             return True, success[target.hex()]

@@ -16,7 +16,14 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.refcount import references
-from garage_lite.core.block.resync import ARRIVAL_US, ResyncEntry, due_key, due_of, resync_rows
+from garage_lite.core.block.resync import (
+    ARRIVAL_US,
+    ResyncEntry,
+    due_key,
+    due_of,
+    entry_key,
+    resync_rows,
+)
 from garage_lite.core.block.resync_counts import slice_range
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
@@ -128,11 +135,13 @@ def _due_blocks(store: BlockStore) -> Iterator[BlockHash]:
     """Yield the blocks that have not failed yet and are due, or whose references just arrived."""
     end_us = store.clock.now_us() + ARRIVAL_US + 1
     start, end = (due_key(at_us, BlockHash(b"")) for at_us in (0, end_us))
-    for keys, _ in islice(store.tables.durable().scan(start, end), _SCAN_BATCHES_MAX):
+    # Use the same view as for failed blocks, so that a block that is just failing is in one list.
+    rows = store.tables.durable()
+    for keys, _ in islice(rows.scan(start, end), _SCAN_BATCHES_MAX):
         for key in keys[:SAMPLE_BLOCKS]:
             _, block = due_of(key)
-            entry = store.entry(block)
-            if entry is not None and not entry.errors:
+            entry = rows.get(entry_key(block))
+            if entry is not None and not ResyncEntry.decode(entry).errors:
                 yield block
 
 

@@ -6,15 +6,17 @@ import errno
 import os
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from blake3 import blake3
 
 from garage_lite.core.disk.fs.files import LocalFile
-from garage_lite.core.errors import BlockMissing, StorageFailed
+from garage_lite.core.errors import BlockMissing, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.ports import VolumeState
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
@@ -158,3 +160,29 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
     assert "versioning" not in await lone.do("GetBucketInfo", {"id": bucket})
     await lone.context.buckets.set_versioning(bytes.fromhex(bucket), Versioning.ENABLED)
     assert (await lone.do("GetBucketInfo", {"id": bucket}))["versioning"] == "Enabled"
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (PeerFailed("NoSuchEndpoint", "There is no operation", 404), set()),
+        (Unavailable("no answer"), {"no_report"}),
+        ({"checking": True}, {"checking"}),
+        ({"troubles": [{"kind": "no_inodes", "detail": {}}, {"kind": "newer"}]}, {"no_inodes"}),
+    ],
+    ids=["older release", "silent", "checking", "trouble"],
+)
+async def test_what_another_node_reports(lone, answer, expected):
+    await lay_out(lone, "a", "b")
+    peer = bytes.fromhex("ab" * 32)
+
+    async def ask(*_, **__):
+        if isinstance(answer, Exception):
+            raise answer
+        return SimpleNamespace(payload={"success": {peer.hex(): answer}})
+
+    peers = SimpleNamespace(connected=lambda: [peer])
+    cluster = SimpleNamespace(peers=peers, call=ask, clock_is_sane=lambda: True)
+    found = await call(replace(lone.context, cluster=cluster), "ListClusterTroubles", None)
+    kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
+    assert kinds - {"disk_low", "disk_full"} == expected
