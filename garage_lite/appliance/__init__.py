@@ -7,4 +7,6 @@ uses `join` and `restore`.
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation
     restore           restores a node's identity from its recovery kit
+    backup_search     finds backups on the machine's disks
+    backup_restore    restores a backup for the wizard
 """

@@ -14,6 +14,8 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import GIB, MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, read_node_id
 from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
+from garage_lite.node import RESTORE_MARKER
+from garage_lite.privileged.protocol import attached_volume
 from garage_lite.web.console.state.machine import DataLocation
 
 FREE_BYTES_MIN: Final = 2 * GIB
@@ -37,7 +39,7 @@ def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
     space."""
     places = []
     for mount in mounts(files):
-        if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only:
+        if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only or attached_volume(mount.path):
             continue
         root = mount.path == "/"
         path = f"{own_directory}/storage" if root else f"{mount.path}/{FOLDER}"
@@ -118,6 +120,8 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         problem = "filesystem"
     elif mount.read_only:
         problem = "readonly"
+    elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):
+        problem, holds = "restoring", ""
     elif not problem and not holds and free < FREE_BYTES_MIN:
         problem = "small"
     name = model(files, mount.device)

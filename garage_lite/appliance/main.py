@@ -21,6 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
@@ -130,6 +131,7 @@ async def _run(options: ApplianceOptions) -> int:
             appliance = Appliance(options, console_listeners, notifier)
             console.machine = appliance
             stop.push_async_callback(appliance.stop)
+            stop.push_async_callback(appliance.restorer.stop)
             await stop.enter_async_context(
                 advertising_mdns(console, socket.gethostname(), console_listeners.ports.items())
             )
@@ -203,6 +205,7 @@ class Appliance:
         self._running: contextlib.AsyncExitStack | None = None
         self._node: Node | None = None
         self._lock = asyncio.Lock()
+        self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
 
     @property
     def s3_port(self) -> int:
@@ -226,10 +229,11 @@ class Appliance:
 
         If it fails to start, `failure` holds the reason and the call may be retried.
         """
-        if self._running is not None or not self._files.exists(self._config_path):
-            return
         async with self._lock:
             try:
+                await self.restorer.commit()
+                if self._running is not None or not self._files.exists(self._config_path):
+                    return
                 await asyncio.to_thread(self._check_disk)
                 await self._start(load(self._config_path, GlobalFlags()))
             except (GarageLiteError, OSError) as error:
@@ -267,6 +271,9 @@ class Appliance:
         async with self._lock:
             if self._running is not None:
                 return
+            if self.restorer.progress is not None:
+                raise Unavailable("A backup is being restored on this machine.")
+            await asyncio.to_thread(self.restorer.discard)
             config = await self._configure(plan)
             node = await self._start(config)
             try:
@@ -383,6 +390,17 @@ async def _wait_for_layout(node: Node) -> None:
                 known.clear()
     except TimeoutError as error:
         raise Unavailable("The cluster's nodes can't be reached yet; try again.") from error
+
+
+def _addresses(options: ApplianceOptions) -> dict[str, str | None]:
+    """Return the listen addresses that `garage_toml` writes, by the name of their setting."""
+    return {
+        "rpc_bind_addr": options.rpc,
+        "s3_api.api_bind_addr": options.s3,
+        "s3_web.bind_addr": options.web,
+        "admin.api_bind_addr": options.console[0],
+        "console.bind_addr": next(iter(options.console[1:]), None),
+    }
 
 
 def garage_toml(plan: SetupPlan, options: ApplianceOptions, is_joined: bool) -> str:

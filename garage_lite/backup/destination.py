@@ -53,9 +53,9 @@ class Destination:
     """The directory of a node that runs without a configuration file."""
     owner: str | None = None
     """The name of the user who will run the node; see `Host.user_for`."""
-    in_appliance: bool = False
-    """Set by the running appliance, which holds the lock of its directory. Its console keeps its
-    account and its setup state."""
+    addresses: Mapping[str, str | None] = field(default_factory=dict)
+    """Listen addresses that replace the saved ones in a new configuration, by the name of their
+    setting. None removes one."""
 
 
 @dataclass(slots=True)
@@ -99,8 +99,8 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
                 " or name a new configuration file with -c."
             )
     else:
-        plan = _with_new_config(host, settings, config_file, appliance, wanted.into)
-    own = _own_files(plan, saved, wanted.in_appliance)
+        plan = _with_new_config(host, settings, config_file, appliance, wanted)
+    own = _own_files(plan, saved)
     plan.files = own | plan.files
     return plan
 
@@ -162,9 +162,9 @@ def _with_new_config(
     settings: Mapping[str, Any],
     config_file: str,
     appliance: str | None,
-    into: str | None,
+    wanted: Destination,
 ) -> Plan:
-    saved, paths = saved_files(settings), settings["paths"]
+    saved, paths, into = saved_files(settings), settings["paths"], wanted.into
     text = saved.get(CONFIG_NAME)
     if text is None:
         before = embedded_table(parent_of(paths["metadata_dir"]))
@@ -191,11 +191,21 @@ def _with_new_config(
             if "." in setting:
                 section = table.setdefault(setting.partition(".")[0], section)
             section[name] = f"{metadata_dir}/{setting.removesuffix('_file')}"
+    _set_addresses(table, wanted.addresses)
     plan = _directories(host, table, config_file, appliance)
     _add_named_files(host, plan, table, saved)
     plan.files[config_file] = text if text is not None and table == before else _toml(table)
     plan.notes.append(f"The node's settings are in {config_file}.")
     return plan
+
+
+def _set_addresses(table: Table, addresses: Mapping[str, str | None]) -> None:
+    for setting, address in addresses.items():
+        section, _, name = setting.rpartition(".")
+        if address is None:
+            _setting(table, setting)[0].pop(name, None)
+        else:
+            (table.setdefault(section, {}) if section else table)[name] = address
 
 
 def _setting(table: Table, setting: str) -> tuple[Table, str]:
@@ -232,17 +242,13 @@ def _add_tokens(plan: Plan, table: Table, saved: Mapping[str, bytes]) -> None:
             )
 
 
-def _own_files(
-    plan: Plan, saved: Mapping[str, bytes], in_appliance: bool
-) -> dict[str, bytes | None]:
+def _own_files(plan: Plan, saved: Mapping[str, bytes]) -> dict[str, bytes | None]:
     """Return the files that a node and its console keep beside the metadata store."""
     files: dict[str, bytes | None] = {
         f"{plan.metadata_dir}/{SECRET_NAME}": saved[SECRET_NAME],
         f"{plan.metadata_dir}/{PUBLIC_NAME}": saved[SECRET_NAME][SEED_BYTES:],
         f"{plan.metadata_dir}/{JOINED_NAME}": saved.get(JOINED_NAME),
     }
-    if in_appliance:
-        return files
     console = plan.appliance or plan.metadata_dir
     if ACCOUNT_NAME in saved:
         files[f"{console}/{ACCOUNT_NAME}"] = saved[ACCOUNT_NAME]

@@ -57,6 +57,15 @@ _USER_TABLES: Final = (Table.BUCKET, Table.KEY, Table.TOKEN, Table.OBJECT, Table
 _BATCH_BLOCKS: Final = 256
 
 
+class DataMissing(BackupFailed):
+    """The backup lacks data, so only a partial restore is possible."""
+
+    def __init__(self, cause: str = "", options: str = "") -> None:
+        """`options` names the command's options that would restore the rest."""
+        super().__init__(f"{cause} {options}".rstrip())
+        self.cause = cause
+
+
 @dataclass(frozen=True, slots=True)
 class Restored:
     node: str
@@ -115,9 +124,9 @@ def _choose(index: Index, partial: bool, last_complete: bool) -> Generation:
         return oldest
     if not newest.is_complete and not partial:
         older = ", or --last-complete for the older, complete one" if oldest.is_complete else ""
-        raise BackupFailed(
-            f"The newest backup is incomplete. {newest.problems[0]}. Nothing was changed."
-            f" Pass --partial to restore everything else{older}."
+        raise DataMissing(
+            f"The newest backup is incomplete. {newest.problems[0]}. Nothing was changed.",
+            f"Pass --partial to restore everything else{older}.",
         )
     return newest
 
@@ -128,9 +137,10 @@ def _check_damage(damage: Damage, path: str, partial: bool) -> None:
             f"The backup in {path} can't be restored: {damage.named[0]}. Nothing was changed."
         )
     if damage.blocks and not partial:
-        raise BackupFailed(
+        raise DataMissing(
             f"The backup in {path} is damaged: {damage.named[0]} (blocks affected:"
-            f" {damage.blocks}). Nothing was changed. Pass --partial to restore everything else."
+            f" {damage.blocks}). Nothing was changed.",
+            "Pass --partial to restore everything else.",
         )
 
 
@@ -157,7 +167,7 @@ class _Target:
         self.marker = f"{plan.metadata_dir}/{RESTORE_MARKER}"
         self._data_paths = [directory.path for directory in plan.data_dirs]
         self._unlocked = [plan.metadata_dir]
-        if plan.appliance not in (None, plan.metadata_dir) and not destination.in_appliance:
+        if plan.appliance not in (None, plan.metadata_dir):
             self._unlocked.append(str(plan.appliance))
         self._user: User | None = None
 

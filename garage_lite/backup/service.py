@@ -9,15 +9,16 @@ import asyncio
 import contextlib
 import errno
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.backup.create import create
 from garage_lite.backup.folder import Claimant, Folder, claim
-from garage_lite.backup.format import BackupFailed
+from garage_lite.backup.format import INDEX, BackupFailed
 from garage_lite.backup.host import Host, threads
 from garage_lite.backup.source import Change, LocalSource, Metadata, NodeParts, check_single_node
+from garage_lite.backup.verify import verify
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.errors import DiskFull, GarageLiteError, InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import (
@@ -27,6 +28,7 @@ from garage_lite.core.health.backups import (
     BackupRecord,
     FailedRun,
     Progress,
+    Verification,
 )
 from garage_lite.node import Node
 
@@ -56,6 +58,10 @@ class BackupService:
         self.record = BackupRecord.decode(node.state.get(STATE_NAME))
         self.progress: Progress | None = None
         """The progress of the scheduled run, or None if there is none."""
+        self.verification: Verification | None = None
+        """The last verification of the scheduled folder since the node started."""
+        self.directories = [node.config.metadata_dir, *(d.path for d in node.config.data_dir)]
+        self._is_verifying = self._was_missing = False
         self._exclusive = asyncio.Lock()
         self._recording = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -172,6 +178,7 @@ class BackupService:
         self._wake.set()
 
     def _cancel_run(self) -> None:
+        self.verification = None
         if self._scheduled_run is not None:
             self._scheduled_run.cancel()
 
@@ -181,8 +188,18 @@ class BackupService:
             raise NotAllowedHere(
                 "No backup folder is set. Set one with `garage-lite backup schedule`."
             )
-        self._is_requested = self.progress is None
+        self._is_requested = self.progress is None or self._is_verifying
         self._wake.set()
+
+    def verify_now(self) -> None:
+        """Start to verify the scheduled folder, which delays runs. Raises NotAllowedHere."""
+        if self.record.schedule is None:
+            raise NotAllowedHere("No backup folder is set.")
+        if self.is_running and not self._is_verifying:
+            raise NotAllowedHere("A backup is running. Verify it when it has finished.")
+        if not self._is_verifying:
+            self._is_verifying, self.verification, self.progress = True, None, Progress("verify")
+            self._wake.set()
 
     async def run_schedule(self) -> None:
         """Run the backups that are due, until cancelled."""
@@ -190,18 +207,61 @@ class BackupService:
             await asyncio.to_thread(self._remove_snapshot)  # left by a crash
         while True:
             self._wake.clear()
+            if self._is_verifying:
+                await self._supervise(self._verify())
+                self._is_verifying = False
+            await self._notice_returned_disk()
             schedule = self.record.schedule
             is_due = self.record.is_due(self._now_ms()) and self._node.cluster.clock_is_sane()
-            if schedule and (is_due or self._is_requested) and not self._exclusive.locked():
+            is_busy = self._exclusive.locked() or self._is_verifying
+            if schedule and (is_due or self._is_requested) and not is_busy:
                 self._is_requested, self.progress = False, Progress("snapshot")
-                self._scheduled_run = asyncio.create_task(self._run(schedule.folder))
-                try:
-                    await asyncio.gather(self._scheduled_run, return_exceptions=True)
-                finally:
-                    self._scheduled_run = self.progress = None
+                await self._supervise(self._run(schedule.folder))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):
                     await self._wake.wait()
+
+    async def _supervise(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run `work` in a task that a change of the schedule can cancel."""
+        self._scheduled_run = asyncio.create_task(work)
+        try:
+            await asyncio.gather(self._scheduled_run, return_exceptions=True)
+        finally:
+            self._scheduled_run = self.progress = None
+
+    async def _notice_returned_disk(self) -> None:
+        """After a failure, request a run as soon as a missing folder is there again."""
+        schedule = self.record.schedule
+        if schedule is None or self.record.failure is None:
+            self._was_missing = False
+            return
+        is_there = await asyncio.to_thread(self._host.files.exists, f"{schedule.folder}/{INDEX}")
+        self._is_requested |= is_there and self._was_missing
+        self._was_missing = not is_there
+
+    def _report(self, progress: Progress) -> None:
+        self.progress = progress
+
+    async def _verify(self) -> None:
+        """Damage counts as a failed run, so that it is alerted and a run soon repairs it."""
+        if self.record.schedule is None:
+            return
+        path, message = self.record.schedule.folder, None
+        try:
+            found = await verify(self._host, path, self._report)
+        except Exception as error:
+            expected = isinstance(error, GarageLiteError)
+            message = str(error) if expected else f"An internal error: {error!r}"
+            log.error("%s can't be verified: %s", path, message, exc_info=not expected)
+        else:
+            if problems := found.index.generations[0].problems:
+                message = f"The backup is incomplete. {problems[0]}."
+            if found.damage.count:
+                then = "The next backup repairs it." if found.is_noted else "Check its disk."
+                message = f"The backup is damaged (files affected: {found.damage.count}). {then}"
+                failure = FailedRun(self._now_ms(), message)
+                await self._note(lambda record: record.failed(path, failure))
+        self.verification = Verification(self._now_ms(), message)
 
     async def _run(self, path: str) -> None:
         try:
@@ -214,9 +274,6 @@ class BackupService:
             await self._note(lambda record: record.failed(path, failure))
 
     async def _back_up(self, path: str) -> None:
-        def report(progress: Progress) -> None:
-            self.progress = progress
-
         folder = Folder(self._host.files, path)
         with folder.explaining_errors():
             if await asyncio.to_thread(folder.read_index) is None:
@@ -225,8 +282,10 @@ class BackupService:
                     " For a new disk, set the schedule again."
                 )
         async with self.source() as source:
-            created = await create(self._host, source, path, report)
+            created = await create(self._host, source, path, self._report)
         if not created.generation.is_complete:
             problems = "; ".join(created.generation.problems)
             raise BackupFailed(f"The backup is incomplete. {problems}")
+        if self.verification is not None and self.verification.error is not None:
+            self.verification = None  # it describes the folder before this run
         log.info("Backed up into %s; %d bytes were copied", path, created.copied_bytes)

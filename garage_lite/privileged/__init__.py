@@ -5,6 +5,7 @@ runs as root, and the client through which a node calls it.
     client      the node's client
     server      accepts, authorizes and dispatches requests on a Unix socket
     disks       lists, formats and mounts disks
+    volumes     mounts file systems for backups and restores
     host        clock, Wi-Fi and power
     upgrade     installs a signed Debian package
     commands    interface to the system's commands and files

@@ -10,6 +10,7 @@ from garage_lite.privileged.protocol import (
     SOCKET,
     HostDisk,
     Refused,
+    Volume,
     encode_line,
     read_response,
 )
@@ -46,8 +47,15 @@ class PrivilegedClient:
     async def disks(self) -> list[HostDisk]:
         """Return the machine's disks, or an empty list if the service is missing. Raises
         Refused."""
+        return [HostDisk(**fields) for fields in await self._list("list_disks")]
+
+    async def volumes(self) -> list[Volume]:
+        """Like `disks`, for the file systems that can hold a backup."""
+        return [Volume(**fields) for fields in await self._list("list_volumes")]
+
+    async def _list(self, operation: str) -> list[dict[str, Any]]:
         try:
-            return [HostDisk(**fields) for fields in await self.call("list_disks")]
+            return list(await self.call(operation))
         except Refused as refused:
             if refused.code != "absent":
                 raise

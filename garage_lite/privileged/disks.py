@@ -48,11 +48,11 @@ class Disks:
     ) -> None:
         """`names` selects the disks to consider. `mounts` is the directory under which they are
         mounted."""
-        self._system, self._owner, self._names, self._mounts = system, owner, names, mounts
+        self.system, self.owner, self._names, self.mounts = system, owner, names, mounts
 
     def all(self) -> list[HostDisk]:
         """Return every disk that could hold data, including the system disk. Raises Refused."""
-        return [self._describe(found) for found in self._list_devices()]
+        return [self._describe(found) for found in self.list_devices()]
 
     def format(self, id: str, confirmation: str) -> str:
         """Create an ext4 file system on the whole disk, mount it persistently and return its path.
@@ -60,6 +60,11 @@ class Disks:
         This destroys all data on the disk. Raises Refused, or OSError if the mount unit cannot be
         written.
         """
+        return self._mount(self.make_file_system(id, confirmation, LABEL, self.owner))
+
+    def make_file_system(self, id: str, confirmation: str, label: str, owner: Owner) -> str:
+        """Replace everything on a disk with an ext4 file system, and return its UUID. Raises
+        Refused."""
         found = self._require_unused(id)
         name = found["name"]
         if found["ro"]:
@@ -67,15 +72,14 @@ class Disks:
         if confirmation != name and not self._is_empty(found):
             raise Refused("unconfirmed", f"{name} holds something; its name was not given")
         log.warning("Formatting %s: %s, %d bytes", name, found["model"] or "?", found["size"])
-        uuid = self._system.new_uuid()
-        self._run_checked("wipefs", "--all", "--quiet", f"/dev/{name}")
-        owner = f"root_owner={self._owner.uid}:{self._owner.gid}"
-        self._run_checked(
-            *("mkfs.ext4", "-q", "-m", "0", "-L", LABEL, "-U", uuid),
-            *("-E", f"nodiscard,{owner}", f"/dev/{name}"),
+        uuid = self.system.new_uuid()
+        self.run_checked("wipefs", "--all", "--quiet", f"/dev/{name}")
+        self.run_checked(
+            *("mkfs.ext4", "-q", "-m", "0", "-L", label, "-U", uuid),
+            *("-E", f"nodiscard,root_owner={owner.uid}:{owner.gid}", f"/dev/{name}"),
             seconds=FORMAT_SECONDS_MAX,
         )
-        return self._mount(uuid)
+        return uuid
 
     def mount(self, id: str) -> str:
         """Mount a disk formatted by this or another appliance, keeping its data, and return its
@@ -86,20 +90,20 @@ class Disks:
         found = self._require_unused(id)
         if not _is_ours(found):
             raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
-        for other in self._list_devices():
+        for other in self.list_devices():
             if other["uuid"] == found["uuid"] and other["name"] != found["name"]:
                 raise Refused("copy", f"{found['name']} is a copy of {other['name']}")
         path = self._mount(found["uuid"])
-        if self._system.owner(path) != self._owner.uid:  # user ids differ between installations
-            log.info("Giving what is in %s to user %d", path, self._owner.uid)
-            owner = f"{self._owner.uid}:{self._owner.gid}"
+        if self.system.owner(path) != self.owner.uid:  # user ids differ between installations
+            log.info("Giving what is in %s to user %d", path, self.owner.uid)
+            owner = f"{self.owner.uid}:{self.owner.gid}"
             argv = ("chown", "--recursive", "--no-dereference", owner, path)
-            self._run_checked(*argv, seconds=FORMAT_SECONDS_MAX)
+            self.run_checked(*argv, seconds=FORMAT_SECONDS_MAX)
         return path
 
     def _require_unused(self, id: str) -> Mapping[str, Any]:
         """Return the disk if it is still present and unused. Raises Refused otherwise."""
-        found = next((each for each in self._list_devices() if _id(each) == id), None)
+        found = next((each for each in self.list_devices() if _id(each) == id), None)
         if found is None:
             raise Refused("changed", f"there is no disk {id} any more")
         if self._is_used(found):
@@ -107,27 +111,31 @@ class Disks:
         return found
 
     def _mount(self, uuid: str) -> str:
-        path = f"{self._mounts}/disk-{uuid[:8]}"
-        unit = f"{systemd_escape(path)}.mount"
-        self._system.replace(f"{UNITS}/{unit}", mount_unit(path, uuid))
-        try:
-            self._run_checked("systemctl", "daemon-reload")
-            self._run_checked("systemctl", "enable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
-        except Refused:
-            self._system.run("systemctl", "disable", "--now", unit)
-            self._system.remove(f"{UNITS}/{unit}")
-            raise
+        path = f"{self.mounts}/disk-{uuid[:8]}"
+        self.enable_mount(path, mount_unit(path, uuid))
         return path
 
-    def _run_checked(self, *argv: str, seconds: float = 60) -> str:
+    def enable_mount(self, path: str, text: str) -> None:
+        """Install and start the mount unit for `path`. Raises Refused or OSError."""
+        unit = f"{systemd_escape(path)}.mount"
+        self.system.replace(f"{UNITS}/{unit}", text)
+        try:
+            self.run_checked("systemctl", "daemon-reload")
+            self.run_checked("systemctl", "enable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
+        except Refused:
+            self.system.run("systemctl", "disable", "--now", unit)
+            self.system.remove(f"{UNITS}/{unit}")
+            raise
+
+    def run_checked(self, *argv: str, seconds: float = 60) -> str:
         """Run a command and return its output. Raises Refused if it fails."""
-        result = self._system.run(*argv, seconds=seconds)
+        result = self.system.run(*argv, seconds=seconds)
         if result.status:
             raise Refused("failed", f"{argv[0]}: status {result.status}: {result.stderr[-500:]}")
         return result.output
 
-    def _list_devices(self) -> list[dict[str, Any]]:
-        text = self._run_checked("lsblk", "--json", "--bytes", "--output", _COLUMNS)
+    def list_devices(self) -> list[dict[str, Any]]:
+        text = self.run_checked("lsblk", "--json", "--bytes", "--output", _COLUMNS)
         return [
             each
             for each in json.loads(text)["blockdevices"]
@@ -142,10 +150,9 @@ class Disks:
             state = "ours"
         else:
             state = "empty" if self._is_empty(found) else "full"
-        kind = "sd" if name.startswith("mmcblk") else "usb" if found["tran"] == "usb" else "disk"
         systems = (
             f'{part["fstype"]} "{part["label"]}"' if part["label"] else part["fstype"]
-            for part in _tree(found)
+            for part in device_tree(found)
             if part["fstype"]
         )
         health, celsius = self._health(name)
@@ -154,7 +161,7 @@ class Disks:
             name=name,
             model=(found["model"] or "").strip(),
             size=int(found["size"]),
-            kind=kind,
+            kind=kind_of(found),
             state=state,
             holds=", ".join(systems)[:200],
             health=health,
@@ -162,10 +169,10 @@ class Disks:
         )
 
     def _is_used(self, found: Mapping[str, Any]) -> bool:
-        if any(path for part in _tree(found) for path in part["mountpoints"] or ()):
+        if any(path for part in device_tree(found) for path in part["mountpoints"] or ()):
             return True
         return not all(
-            self._system.is_free(f"/dev/{part['name']}") for part in _disk_and_partitions(found)
+            self.system.is_free(f"/dev/{part['name']}") for part in _disk_and_partitions(found)
         )
 
     def _is_empty(self, found: Mapping[str, Any]) -> bool:
@@ -177,11 +184,11 @@ class Disks:
         device = f"/dev/{found['name']}"
         if found.get("children") or found["fstype"]:
             return False
-        traces = self._system.run("wipefs", "--no-act", "--noheadings", device)
+        traces = self.system.run("wipefs", "--no-act", "--noheadings", device)
         if traces.status or traces.output.strip():
             return False
         try:
-            return not any(self._system.read_start(device, EMPTY_CHECK_BYTES))
+            return not any(self.system.read_start(device, EMPTY_CHECK_BYTES))
         except OSError:
             return False
 
@@ -190,7 +197,7 @@ class Disks:
         not woken."""
         flags = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
         try:
-            result = self._system.run("smartctl", *flags, f"/dev/{name}", seconds=20)
+            result = self.system.run("smartctl", *flags, f"/dev/{name}", seconds=20)
             report = json.loads(result.output)
         except (Refused, ValueError) as error:
             log.debug("No health of %s: %s", name, error)
@@ -220,11 +227,17 @@ def _is_worn(report: Mapping[str, Any]) -> bool:
     return bool(raw.get(5) or raw.get(197) or raw.get(198)) or used >= 100
 
 
-def _tree(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def kind_of(found: Mapping[str, Any]) -> str:
+    if found["name"].startswith("mmcblk"):
+        return "sd"
+    return "usb" if found["tran"] == "usb" else "disk"
+
+
+def device_tree(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     """Yield a disk, its partitions and all devices built on them."""
     yield found
     for child in found.get("children", ()):
-        yield from _tree(child)
+        yield from device_tree(child)
 
 
 def _disk_and_partitions(found: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -246,7 +259,9 @@ def _id(found: Mapping[str, Any]) -> str:
     """
     report = [found[name] for name in ("serial", "wwn", "model")]
     report += [
-        part[name] for part in _tree(found) for name in ("name", "size", "fstype", "label", "uuid")
+        part[name]
+        for part in device_tree(found)
+        for name in ("name", "size", "fstype", "label", "uuid")
     ]
     return f"{found['name']}-{blake2b(json.dumps(report).encode(), digest_size=8).hexdigest()}"
 

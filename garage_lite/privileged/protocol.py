@@ -22,6 +22,10 @@ from garage_lite.core.limits import KIB
 SOCKET: Final = "/run/garage-lite-caretaker.socket"
 REQUEST_BYTES_MAX: Final = 4 * KIB
 RESPONSE_BYTES_MAX: Final = 256 * KIB
+BACKUP_MOUNT: Final = "backup-"
+"""The name of a backup disk's mount point, before the id of its volume."""
+BACKUPS: Final = "garage-lite-backups"
+"""The folder on a backup disk that belongs to the node's user."""
 
 
 class Refused(NodeError):
@@ -57,6 +61,7 @@ _NOW_MIN: Final = 1_767_225_600
 _NOW_MAX: Final = 4_102_444_800
 """The first second of 2100."""
 _DISK: Final = _text(r"[a-z0-9]{3,16}-[0-9a-f]{16}")
+_VOLUME: Final = _text(r"[0-9a-f]{16}")
 OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
     "list_disks": {},
     "format_disk": {
@@ -64,6 +69,12 @@ OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
         "confirmation": _text(r"[a-z0-9]{0,16}"),
     },
     "mount_disk": {"disk": _DISK},
+    "list_volumes": {},
+    "attach_volume": {"volume": _VOLUME},
+    "format_volume": {"disk": _DISK, "confirmation": _text(r"[a-z0-9]{0,16}")},
+    "detach_volumes": {"keep": _text(r"|[0-9a-f]{16}")},
+    "inspect_volume": {"volume": _VOLUME},
+    "release_volume": {"volume": _VOLUME},
     "ask_clock": {},
     "set_clock": {"seconds": _is_time},
     "ask_wifi": {},
@@ -101,6 +112,29 @@ class HostDisk(NamedTuple):
     health: str
     """The disk's SMART self-assessment: "good", "worn" or "failing". Empty if it reports none."""
     celsius: int | None
+
+
+class Volume(NamedTuple):
+    """A file system on a disk other than the system's, as reported by `list_volumes`."""
+
+    id: str
+    """A fingerprint of its UUID, which is the same on every machine."""
+    name: str
+    """The device name under /dev, such as sda1."""
+    disk: str
+    """The name of the whole disk, which `model` and `kind` describe as in HostDisk."""
+    model: str
+    kind: str
+    size: int
+    file_system: str
+    label: str
+    mounted_at: list[str]
+
+
+def attached_volume(folder: str) -> str:
+    """Return the id of the volume whose backup mount holds `folder`, or "" if there is none."""
+    match = re.search(f"/{BACKUP_MOUNT}([0-9a-f]{{16}})(/|$)", folder)
+    return "" if match is None else match[1]
 
 
 class PrivilegedRequest(NamedTuple):

@@ -23,6 +23,7 @@ from garage_lite.privileged.protocol import (
     read_request,
 )
 from garage_lite.privileged.upgrade import PackageUpgrader
+from garage_lite.privileged.volumes import Volumes
 
 log = logging.getLogger("garage_lite.caretaker.desk")
 
@@ -42,10 +43,17 @@ def operation_handlers(
     disks: Disks, host: HostControl, upgrader: PackageUpgrader
 ) -> Mapping[str, OperationHandler]:
     """Return the handler for each operation in protocol.OPERATIONS."""
+    volumes = Volumes(disks)
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],
         "format_disk": lambda disk, confirmation: {"path": disks.format(disk, confirmation)},
         "mount_disk": lambda disk: {"path": disks.mount(disk)},
+        "list_volumes": lambda: [volume._asdict() for volume in volumes.all()],
+        "attach_volume": lambda volume: {"path": volumes.attach(volume)},
+        "format_volume": lambda disk, confirmation: {"path": volumes.format(disk, confirmation)},
+        "detach_volumes": lambda keep: volumes.detach(keep),
+        "inspect_volume": lambda volume: {"path": volumes.inspect(volume)},
+        "release_volume": lambda volume: volumes.release(volume),
         "ask_clock": lambda: {"synchronised": host.is_synchronised()},
         "set_clock": lambda seconds: host.set_clock(seconds),
         "ask_wifi": lambda: {"interface": host.wifi_interface()},

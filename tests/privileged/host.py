@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from garage_lite.privileged.commands import CommandResult
-from garage_lite.privileged.disks import Disks, Owner
+from garage_lite.privileged.disks import Disks, Owner, systemd_escape
 from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import Refused
 from garage_lite.privileged.server import PrivilegedServer, operation_handlers
@@ -49,6 +49,8 @@ class SimDisk:
     bytes: bytes = b""
     uuid: str = ""
     owner: int = 997
+    contents: Path | None = None
+    """The folder that appears, as a link, where the disk is mounted for backups."""
     smart: dict[str, Any] = field(default_factory=dict)
 
     def told(self) -> dict[str, Any]:
@@ -136,6 +138,15 @@ class SimBox:
                 return self._systemctl(*arguments)
             case "journalctl":
                 return CommandResult(0, "E: dpkg was interrupted\n", "")
+            case "systemd-mount":
+                assert any(word.startswith("--options=ro,") for word in arguments)
+                (disk,) = (d for d in self.disks.values() if f"/dev/{d.name}" in arguments[-2])
+                self._mount(disk, arguments[-1])
+                return CommandResult(0, "", "")
+            case "systemd-run" if "--pipe" in arguments:
+                if "mkdir" in arguments and self._with_folders:
+                    Path(arguments[-1]).mkdir(exist_ok=True)
+                return CommandResult(0, "", "")
             case "systemd-run":
                 assert arguments[-2] == "date"
                 self.clock = int(arguments[-1].removeprefix("--set=@"))
@@ -159,8 +170,13 @@ class SimBox:
         return CommandResult(0, "", "")
 
     def _systemctl(self, verb: str, *arguments: str) -> CommandResult:
+        mounted = {
+            f"{systemd_escape(d.mounted)}.mount": d for d in self.disks.values() if d.mounted
+        }
+        if verb in ("stop", "disable") and arguments[-1] in mounted:
+            self._unmount(mounted[arguments[-1]])
         if verb == "is-active":
-            return CommandResult(0 if arguments[-1] in self.active else 3, "", "")
+            return CommandResult(0 if arguments[-1] in {*self.active, *mounted} else 3, "", "")
         if verb == "start":
             assert arguments == (UNIT,)
             if "apt-get" in self.failing:
@@ -178,17 +194,41 @@ class SimBox:
             disk = next((d for d in self.disks.values() if d.uuid == what[1]), None)
             if disk is None:
                 return CommandResult(1, "", "the device never came")
-            disk.mounted = where[1]
-            if self._with_folders:
-                Path(where[1]).mkdir(parents=True, exist_ok=True)
+            self._mount(disk, where[1])
         return CommandResult(0, "", "")
+
+    def _mount(self, disk: SimDisk, where: str) -> None:
+        disk.mounted = where
+        if disk.contents is not None and not Path(where).exists():
+            Path(where).parent.mkdir(exist_ok=True)
+            Path(where).symlink_to(disk.contents)
+        elif self._with_folders:
+            Path(where).mkdir(parents=True, exist_ok=True)
+
+    def _unmount(self, disk: SimDisk) -> None:
+        if disk.contents is not None and disk.mounted is not None:
+            Path(disk.mounted).unlink()
+        disk.mounted = None
+
+    def unplug(self, name: str) -> SimDisk:
+        self._unmount(self.disks[name])
+        return self.disks.pop(name)
+
+    def plug(self, disk: SimDisk) -> None:
+        """Connect a disk, and start the mount units that its device wants."""
+        self.disks[disk.name] = disk
+        device = systemd_escape(f"/dev/disk/by-uuid/{disk.uuid}")
+        for path, text in self.files.items():
+            if f"WantedBy={device}.device\n" in text:
+                self._systemctl("enable", Path(path).name)
 
     def read(self, path: str) -> str:
         return self.files.get(path, "")
 
     def names(self, path: str) -> list[str]:
-        assert path == "/sys/class/net"
-        return self.interfaces
+        if path == "/sys/class/net":
+            return self.interfaces
+        return [Path(each).name for each in self.files if each.startswith(f"{path}/")]
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:
         self.files[path], self.modes[path] = text, mode

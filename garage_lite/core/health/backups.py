@@ -40,6 +40,13 @@ class FailedRun(NamedTuple):
     message: str
 
 
+class Verification(NamedTuple):
+    """The result of reading the whole scheduled backup."""
+
+    at_ms: int
+    error: str | None
+
+
 class Progress(NamedTuple):
     """The progress of a backup, a verification or a restore."""
 

@@ -121,6 +121,7 @@ OPERATIONS: Final[dict[str, AdminOperation]] = {
     "GetBackupStatus": AdminOperation(backups.get_status),
     "SetBackupSchedule": _post(backups.set_schedule),
     "StartBackup": _post(backups.start, body=BodyForm.NONE),
+    "VerifyBackup": _post(backups.verify, body=BodyForm.NONE),
     "GetClusterLayout": AdminOperation(layout.get_layout, query=("details",)),
     "GetClusterLayoutHistory": AdminOperation(layout.get_layout_history),
     "UpdateClusterLayout": _post(layout.update_layout),

@@ -30,6 +30,7 @@ from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_ad
 from garage_lite.web.admin.service import TRUSTED
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import (
+    backups,
     endpoints,
     home,
     host,
@@ -52,11 +53,20 @@ from garage_lite.web.console.state.context import (
 )
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
-from garage_lite.web.console.wizard import bucket, claim, cluster, connect, location, storage
+from garage_lite.web.console.wizard import (
+    backup_choice,
+    bucket,
+    claim,
+    cluster,
+    connect,
+    location,
+    restore,
+    storage,
+)
 
 log = logging.getLogger(__name__)
 
-_SETUP: Final = (claim, storage, cluster, location, bucket, connect)
+_SETUP: Final = (claim, storage, cluster, location, bucket, connect, backup_choice, restore)
 _OBJECTS: Final = (browse, download, share, uploads)
 MODULES: Final = (
     home,
@@ -69,6 +79,7 @@ MODULES: Final = (
     pairing_server,
     update,
     host,
+    backups,
 )
 """The handler modules. Each defines ROUTES."""
 

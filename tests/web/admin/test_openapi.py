@@ -166,6 +166,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     without_door |= {"CreateRecoveryKit", "CheckReachability", "SetRouterPort"}
     without_door |= {"RevokeClusterInvitation", "AdmitClusterNode", "RemoveClusterNode"}
     without_door |= {"GetBackupStatus", "SetBackupSchedule", "StartBackup"}  # see tests/backup
+    without_door |= {"VerifyBackup"}  # see tests/e2e/test_backup.py
     assert set(OPERATIONS) - answers.asked == without_door | {"ClusterLayoutSkipDeadNodes"}
 
 

@@ -82,6 +82,33 @@ def mounts(files: Files) -> list[Mount]:
     return parse_mounts(_text(files, "/proc/self/mountinfo", MIB))
 
 
+def _device_number(files: Files, path: str) -> int | None:
+    """Return the number of the file system that holds `path`, or would hold it."""
+    while path != "/" and not files.exists(path):
+        path = path.rpartition("/")[0] or "/"
+    try:
+        return files.device(path)
+    except OSError:
+        return None
+
+
+def disk_holding(files: Files, path: str) -> str:
+    """Return the name of the disk that holds `path` or would hold it, or "" if that is unknown."""
+    number = _device_number(files, path)
+    if number is None:
+        return ""
+    return next((m.device for m in mounts(files) if _device_number(files, m.path) == number), "")
+
+
+def shares_disk(files: Files, first: str, second: str) -> bool:
+    """Return whether two paths are on one file system, or on partitions of one disk."""
+    number = _device_number(files, first)
+    if number is not None and number == _device_number(files, second):
+        return True
+    disk = disk_holding(files, first)
+    return bool(disk) and disk == disk_holding(files, second)
+
+
 def model(files: Files, device: str) -> str:
     """Return the model name that a disk reports, or "" if it reports none."""
     return _text(files, f"/sys/block/{device}/device/model", _SMALL_READ).strip() if device else ""

@@ -40,9 +40,15 @@ async def start(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
+async def verify(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    _backups(context).verify_now()
+    return _status(context)
+
+
 def _status(context: AdminContext) -> dict[str, Any]:
     backups = _backups(context)
-    record, progress = backups.record, backups.progress
+    record, progress, verified = backups.record, backups.progress, backups.verification
     schedule, good, failure = record.schedule, record.last_good, record.failure
     return {
         "schedule": schedule
@@ -60,6 +66,8 @@ def _status(context: AdminContext) -> dict[str, Any]:
             "bytes": good.size,
         },
         "lastError": failure and {"at": format_date(failure.at_ms), "message": failure.message},
+        "lastVerification": verified
+        and {"at": format_date(verified.at_ms), "error": verified.error},
         "isOverdue": record.is_overdue(context.now_ms()),
         "isRunning": backups.is_running,
         "progress": progress

@@ -13,7 +13,7 @@ from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.backups import BackupRecord, Progress
+from garage_lite.core.health.backups import BackupRecord, Progress, Verification
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import PortMapper
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -66,6 +66,8 @@ class Backups(Protocol):
 
     record: BackupRecord
     progress: Progress | None
+    verification: Verification | None
+    directories: list[str]
 
     @property
     def is_running(self) -> bool: ...
@@ -78,6 +80,8 @@ class Backups(Protocol):
     async def clear_schedule(self) -> None: ...
 
     def run_now(self) -> None: ...
+
+    def verify_now(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -133,6 +133,12 @@ class Account:
         or OSError."""
         await self._replace_password(await self._hashing().make(password.encode(), PASSWORD_PASSES))
 
+    async def restore_password(self, hashed: str) -> None:
+        """Adopt the password hash from a backup. The sessions of the user who restored it stay
+        valid. The change is durable on return. Raises OSError."""
+        self._password = hashed
+        await self._store()
+
     async def _replace_password(self, hashed: str) -> None:
         before, self._password = self._password, hashed
         try:

@@ -28,7 +28,7 @@ _FILE_BYTES_MAX: Final = 512 * KIB
 _TEXT_CHARS_MAX: Final = 100
 _UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
 _NOT_AUDITED: Final = re.compile(
-    r"/language|/setup/(?!claim).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
+    r"/language|/setup/(?!claim|restore).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
     r"(content|present|uploads.*)|/v2/(Preview|Check|GetWorker|ListWorkers|GetBlockInfo).*"
 )
 

@@ -5,6 +5,7 @@ login            login, logout, sessions, password and language
 endpoints        URLs of the S3 and website endpoints
 traffic          data for the traffic charts
 host             the host's clock, Wi-Fi and power
+backups          the choice of a disk or folder for scheduled backups
 update           upload and installation of updates
 pairing          join strings and discovery of new machines
 pairing_client   the cluster's side of pairing

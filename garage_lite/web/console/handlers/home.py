@@ -11,7 +11,7 @@ from garage_lite.web.console.state.context import AccessLevel, RequestContext, R
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.static_files import static_response
-from garage_lite.web.console.state.wizard_state import WizardEvent
+from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE, WizardEvent
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
@@ -20,6 +20,8 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     if ctx.session is None:
         return see_other("/login")
     machine, progress = ctx.console.machine, ctx.console.progress
+    if machine is not None and machine.restorer.progress is not None:
+        return see_other(PROGRESS_PAGE)
     if machine is not None and machine.failure:
         return _stopped(ctx, machine)
     if progress is not None and progress.page() != "/":

@@ -117,6 +117,8 @@ class Console:
         this machine."""
         self.update_lock = asyncio.Lock()
         """Held while an update is being received or installed."""
+        self.backup_lock = asyncio.Lock()
+        """Held while the place of the scheduled backups changes."""
         self.staged_package = StagedPackage(files, directory)
         """The location where a new package waits for the privileged service to install it."""
         self.verified_version = ""

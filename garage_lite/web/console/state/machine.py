@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from garage_lite.core.health.backups import Progress
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 
 GIB = 2**30
@@ -30,7 +31,8 @@ class DataLocation:
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
-    key: "readonly", "permission", "small", "occupied", "filesystem", "missing" or "broken"."""
+    key: "readonly", "permission", "small", "occupied", "filesystem", "missing", "broken" or
+    "restoring"."""
     device: str = ""
     """The disk's name under /dev, such as sda, or "" if it is unknown."""
     speed: int = 0
@@ -54,6 +56,64 @@ class SetupPlan:
     """The recovery kit of the node that this machine replaces."""
     existing_node: str = ""
     """The id of the node whose data is already at `path`. That node resumes there."""
+
+
+@dataclass(frozen=True, slots=True)
+class FoundBackup:
+    """A backup that the wizard can offer, or a place that looks like one but can't be used."""
+
+    path: str
+    """The folder. With a `volume`, the path starts at that file system's root."""
+    volume: str = ""
+    """The id of the volume, if the privileged service makes it available."""
+    disk: str = ""
+    """The disk's name under /dev, if it is known."""
+    disk_name: str = ""
+    node: str = ""
+    hostname: str = ""
+    made_ms: int = 0
+    objects: int = 0
+    size: int = 0
+    problem: str = ""
+    """Why the backup can't be restored, as a sentence."""
+    is_locked: bool = False
+    """Whether the folder belongs to another user id until its volume is attached."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestorePlan:
+    backup: FoundBackup
+    into: str
+    partial: bool
+    """Whether to accept a backup that lacks data."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreFailure:
+    message: str
+    is_partial_possible: bool = False
+    is_disk_gone: bool = False
+
+
+class Restorer(Protocol):
+    """Finds backups, and restores one as this machine's node."""
+
+    progress: Progress | None
+    """The progress of the running restore, or None if there is none."""
+    failure: RestoreFailure | None
+
+    async def find(self, disk: str = "") -> list[FoundBackup]:
+        """Return the backups on the named disk or on all disks, newest first. Raises Refused."""
+        ...
+
+    async def find_in(self, folder: str) -> list[FoundBackup]:
+        """Return the backups in or below a folder. If there is none, one entry says why."""
+        ...
+
+    def start(self, plan: RestorePlan) -> None:
+        """Restore in the background unless a restore is running, then finish the wizard and start
+        the node."""
+        ...
 
 
 class Machine(Protocol):
@@ -92,6 +152,9 @@ class Machine(Protocol):
     def failure(self) -> str:
         """Why the configured node is not running, or "" if it is running or none is configured."""
         ...
+
+    @property
+    def restorer(self) -> Restorer: ...
 
     @property
     def hostname(self) -> str: ...

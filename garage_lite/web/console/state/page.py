@@ -12,8 +12,9 @@ from html import escape
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.i18n import LANGUAGES
+from garage_lite.web.i18n import LANGUAGES, texts
 
 
 def document(
@@ -73,6 +74,12 @@ def error_page(ctx: RequestContext, status: int, message: str) -> web.Response:
     return document(ctx, ctx.t("error.title"), body, status=status)
 
 
+def disk_error_text(ctx: RequestContext, refused: Refused) -> str:
+    """Return the error message for the user who chose the disk."""
+    key = f"disk.refused_{refused.code}"
+    return ctx.t(key if key in texts(ctx.language) else "disk.failed", why=refused.message)
+
+
 def notice(message: str, tone: str = "", attributes: str = "") -> str:
     """Return a highlighted message. Screen readers announce it immediately if `tone` is "bad"."""
     role = ' role="alert"' if tone == "bad" else ""
@@ -102,6 +109,13 @@ def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong:
         f'<div class="field"><label for="{name}">{escape(label)}</label>'
         f'<div class="with-button"><input id="{name}" name="{name}" {attributes}></div>'
         f"{text}</div>"
+    )
+
+
+def checkbox(name: str, label: str, value: str = "yes", *, checked: bool = False) -> str:
+    return (
+        f'<label class="check"><input type="checkbox" name="{name}" value="{escape(value)}"'
+        f"{' checked' if checked else ''}><span>{escape(label)}</span></label>"
     )
 
 

@@ -35,6 +35,8 @@ class WizardEvent(Enum):
     CLAIMED = "claimed"
     LAID_OUT = "laid out"
     FINISHED = "finished"
+    RESTORED = "restored"
+    """A backup has been restored, which replaces all further steps."""
     GIVEN_UP = "given up"
     """The node's disk is permanently lost."""
 
@@ -43,6 +45,7 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
     (WizardState.UNCLAIMED, WizardEvent.CLAIMED): WizardState.CLAIMED,
     (WizardState.CLAIMED, WizardEvent.LAID_OUT): WizardState.HAS_LAYOUT,
     (WizardState.HAS_LAYOUT, WizardEvent.FINISHED): WizardState.DONE,
+    (WizardState.CLAIMED, WizardEvent.RESTORED): WizardState.DONE,
     # Setting a password again after a reset does not change the state.
     (WizardState.CLAIMED, WizardEvent.CLAIMED): WizardState.CLAIMED,
     (WizardState.HAS_LAYOUT, WizardEvent.CLAIMED): WizardState.HAS_LAYOUT,
@@ -57,6 +60,10 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
 
 PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
 """The pages after the claim page, which is the first step. The last one leads to /setup/done."""
+RESTORE_PAGE: Final = "/setup/restore"
+"""Where a user who has chosen a backup continues."""
+PROGRESS_PAGE: Final = "/setup/restoring"
+"""Replaces every step while a backup is being restored."""
 _FIRST_WITH_NODE: Final = PAGES.index("bucket")
 
 
@@ -105,6 +112,8 @@ class WizardProgress:
             return "/"
         if self.state is WizardState.UNCLAIMED:
             return "/setup"
+        if self.state is WizardState.CLAIMED and self.drafts.get("backup"):
+            return RESTORE_PAGE
         return f"/setup/{PAGES[self.first_unfinished()]}"
 
     def first_unfinished(self) -> int:

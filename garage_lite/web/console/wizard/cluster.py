@@ -16,12 +16,13 @@ from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import Machine, SetupPlan
 from garage_lite.web.console.state.page import button, field, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress
+from garage_lite.web.console.wizard import backup_choice
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
 SLOW_BYTES_PER_SECOND: Final = 10_000_000
 """In bytes per second. A slower disk cannot keep up with an ordinary Internet connection."""
-NEW, JOIN, RESTORE = "new", "join", "restore"
+NEW, JOIN, RESTORE, BACKUP = "new", "join", "restore", "backup"
 
 
 @step("cluster")
@@ -41,6 +42,9 @@ async def choose(
     cluster = fields.get("cluster", NEW)
     if cluster == RESTORE:
         return await _restore(ctx, progress, machine, fields)
+    if cluster == BACKUP:
+        await progress.save_drafts(into=progress.drafts["path"])
+        return see_other(backup_choice.PATH)
     if cluster != JOIN:
         await progress.save_drafts(cluster=NEW, join="")
         return see_other(progress.page())
@@ -97,7 +101,7 @@ def _page(
         f'<label class="choice"><input type="radio" name="cluster" value="{name}" id="is-{name}"'
         f"{' checked' if name == chosen else ''}><span><strong>{escape(t(f'cluster.{name}'))}"
         f'</strong><span class="soft">{escape(t(f"cluster.{name}_hint"))}</span></span></label>'
-        for name in (NEW, JOIN, RESTORE)
+        for name in (NEW, JOIN, RESTORE, BACKUP)
     )
     plain = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
     body = (

@@ -12,8 +12,8 @@ from typing import Final
 
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.console.state.page import field
-from garage_lite.web.i18n import size_text, texts
+from garage_lite.web.console.state.page import checkbox, field
+from garage_lite.web.i18n import size_text
 
 log = logging.getLogger("garage_lite.web.console.setup.disks")
 
@@ -21,6 +21,10 @@ CHOICE: Final = "disk:"
 """Prefix of the form value that selects a whole disk."""
 ERASE: Final = "erase-"
 """Prefix of the form field in which the user retypes a disk's name to confirm erasing it."""
+KEPT: Final = "kept"
+"""Replaces the state "ours" in a restore, where the node on such a disk does not resume."""
+HOLDS_BACKUP: Final = "holds_backup"
+"""The code of the refusal to erase a disk with a backup, and the field that overrides it."""
 FOLDER: Final = "garage-lite"
 """The name of the data directory on a disk."""
 
@@ -39,7 +43,7 @@ async def list_disks(ctx: RequestContext) -> list[HostDisk]:
 def usable_disks(disks: Sequence[HostDisk]) -> list[HostDisk]:
     """Return the disks that can be used: Garage Lite's own first, then empty ones, with larger
     disks first."""
-    order = {"ours": 0, "empty": 1, "full": 2}
+    order = {"ours": 0, "empty": 1, KEPT: 2, "full": 3}
     free = [disk for disk in disks if disk.state in order]
     return sorted(free, key=lambda disk: (order[disk.state], disk.kind == "sd", -disk.size))
 
@@ -48,7 +52,8 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     """Mount the chosen disk and return its data directory. The disk is formatted unless it is
     already a Garage Lite disk.
 
-    Raises Refused, in particular if the disk holds data and `fields` do not confirm its name.
+    Raises Refused, in particular if the disk holds data and `fields` do not confirm its name, or
+    if it holds a backup and they do not confirm that too.
     """
     privileged, id = ctx.console.privileged, choice.removeprefix(CHOICE)
     if privileged is None:
@@ -61,14 +66,18 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     else:
         typed = fields.get(f"{ERASE}{disk.name}", "").strip().lower()
         name = disk.name if typed == disk.name else ""
+        if name and fields.get(HOLDS_BACKUP) != choice:
+            await _refuse_backup_disk(ctx, disk)
         done = await privileged.call("format_disk", disk=id, confirmation=name)
     return f"{done['path']}/{FOLDER}"
 
 
-def error_text(ctx: RequestContext, refused: Refused) -> str:
-    """Return the error message for the user who chose the disk."""
-    key = f"disk.refused_{refused.code}"
-    return ctx.t(key if key in texts(ctx.language) else "disk.failed", why=refused.message)
+async def _refuse_backup_disk(ctx: RequestContext, disk: HostDisk) -> None:
+    assert ctx.console.machine is not None
+    # An entry without a path is a file system that can't be mounted.
+    found = [each for each in await ctx.console.machine.restorer.find(disk.name) if each.path]
+    if found:
+        raise Refused(HOLDS_BACKUP)
 
 
 def health_tag(ctx: RequestContext, disk: HostDisk | None) -> str:
@@ -87,7 +96,7 @@ def tag_row(tags: str) -> str:
     return f'<span class="row">{tags}</span>' if tags else ""
 
 
-def tile(ctx: RequestContext, disk: HostDisk, chosen: bool) -> str:
+def tile(ctx: RequestContext, disk: HostDisk, chosen: bool, holds_backup: bool) -> str:
     """Return the option for a whole disk, followed by any confirmation field, which is shown when
     the option is selected."""
     t = ctx.t
@@ -105,7 +114,10 @@ def tile(ctx: RequestContext, disk: HostDisk, chosen: bool) -> str:
     if disk.state == "full":
         attributes = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
         label, hint = t("disk.erase", disk=disk.name), t("disk.erase_hint")
-        below = f'<div class="erase">{field(ERASE + disk.name, label, attributes, hint=hint)}</div>'
+        below = field(ERASE + disk.name, label, attributes, hint=hint)
+        if chosen and holds_backup:
+            below += checkbox(HOLDS_BACKUP, t("disk.erase_backup"), CHOICE + disk.id)
+        below = f'<div class="erase">{below}</div>'
     return (
         f'<label class="choice"><input type="radio" name="place" value="{CHOICE}{escape(disk.id)}"'
         f' data-free="{disk.size}"{" checked" if chosen else ""}><span class="stack tight">'

@@ -14,7 +14,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import Handler, RequestContext
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import document, see_other
-from garage_lite.web.console.state.wizard_state import PAGES, WizardProgress
+from garage_lite.web.console.state.wizard_state import PAGES, PROGRESS_PAGE, WizardProgress
 
 STEPS: Final = 1 + len(PAGES)
 
@@ -65,6 +65,8 @@ def step(page: str) -> Callable[[StepHandler], Handler]:
             progress, machine = ctx.console.progress, ctx.console.machine
             if progress is None or machine is None:
                 raise AdminError("NoSuchEndpoint", "This node was set up by its configuration.")
+            if machine.restorer.progress is not None:
+                return see_other(PROGRESS_PAGE)
             if machine.failure or not progress.may_show(page):
                 return see_other("/" if machine.failure else progress.page())
             return await handler(ctx, progress, machine)

@@ -6,6 +6,7 @@ whole disks (disks.py), on which that service creates such a directory.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from html import escape
 from typing import Final
 
@@ -14,9 +15,9 @@ from aiohttp import web
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import DataLocation, Machine
-from garage_lite.web.console.state.page import button, field, notice, see_other
+from garage_lite.web.console.state.page import button, disk_error_text, field, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardProgress
-from garage_lite.web.console.wizard import disks
+from garage_lite.web.console.wizard import backup_choice, disks
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
@@ -43,9 +44,7 @@ async def choose(
     ctx: RequestContext, progress: WizardProgress, machine: Machine
 ) -> web.StreamResponse:
     fields = await ctx.form()
-    path = fields.get("place", "")
-    if path == OTHER:
-        path = fields.get("folder", "").strip().rstrip("/")
+    path = chosen_place(fields)
     share = fields.get("share", "")
     if not share.isdecimal() or not PERCENT_MIN <= int(share) <= PERCENT_MAX:
         share = str(DEFAULT_PERCENT)
@@ -53,9 +52,18 @@ async def choose(
         try:
             path = await disks.prepare_disk(ctx, path, fields)
         except Refused as refused:
-            message = disks.error_text(ctx, refused)
-            return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
-    if not path.startswith("/") or "\0" in path or "/../" in f"{path}/":
+            message = disk_error_text(ctx, refused)
+            is_backup = refused.code == disks.HOLDS_BACKUP
+            return await _page(
+                ctx,
+                progress,
+                machine,
+                wrong=message,
+                status=400,
+                picked=path,
+                holds_backup=is_backup,
+            )
+    if not is_folder(path):
         message = ctx.t("storage.no_path")
         return await _page(ctx, progress, machine, wrong=message, status=400, picked=path)
     place = await machine.probe(path)
@@ -65,7 +73,12 @@ async def choose(
     capacity = capacity_of(place, int(share))
     speed = str(place.speed)
     await progress.save_drafts(
-        path=path, share=share, capacity=str(capacity), holds=place.existing_node, speed=speed
+        path=path,
+        share=share,
+        capacity=str(capacity),
+        holds=place.existing_node,
+        speed=speed,
+        backup="",
     )
     return see_other(progress.page())
 
@@ -85,12 +98,41 @@ async def _page(
     wrong: str = "",
     status: int = 200,
     picked: str = "",
+    holds_backup: bool = False,
 ) -> web.Response:
     """Render the page. If the form is shown again, `picked` is the disk or directory that was
     selected."""
     t, places, found = ctx.t, await machine.locations(), await disks.list_disks(ctx)
+    before = picked or progress.drafts.get("path", "")
+    share = progress.drafts.get("share", str(DEFAULT_PERCENT))
+    body = (
+        f'<p>{escape(t("storage.intro"))} <a href="{backup_choice.PATH}">'
+        f"{escape(t('restore.link'))}</a></p>{notice(wrong, 'bad') if wrong else ''}"
+        '<form class="card stack wide" method="post" action="/setup/storage">'
+        f"{place_choices(ctx, places, found, before, holds_backup=holds_backup)}"
+        '<div class="field">'
+        f'<label for="share">{escape(t("storage.share"))}</label>'
+        f'<input type="range" id="share" name="share" min="{PERCENT_MIN}"'
+        f' max="{PERCENT_MAX}" step="5"'
+        f' data-left="{LEFT_BYTES_MIN}" value="{escape(share)}" aria-describedby="share-hint">'
+        f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
+        f"{button(t('setup.next'))}</form>"
+    )
+    return step_page(ctx, "storage", body, status=status, scripts=("storage.js",))
+
+
+def place_choices(
+    ctx: RequestContext,
+    places: list[DataLocation],
+    found: list[HostDisk],
+    before: str,
+    *,
+    holds_backup: bool,
+) -> str:
+    """Return the form's options, with `before` or else the best one selected. With `holds_backup`,
+    the selected disk gets the confirmation that its backup may be erased."""
     offers = _options(places, found)
-    before, folder = picked or progress.drafts.get("path", ""), ""
+    t, folder = ctx.t, ""
     if before in offers:
         chosen = before
     elif before and not before.startswith(disks.CHOICE):
@@ -103,13 +145,10 @@ async def _page(
     tiles = "".join(
         _tile(ctx, offer, value == chosen, known.get(offer.device))
         if isinstance(offer, DataLocation)
-        else disks.tile(ctx, offer, value == chosen)
+        else disks.tile(ctx, offer, value == chosen, holds_backup)
         for value, (_, offer) in offers.items()
     )
-    share = progress.drafts.get("share", str(DEFAULT_PERCENT))
-    body = (
-        f"<p>{escape(t('storage.intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
-        '<form class="card stack wide" method="post" action="/setup/storage">'
+    return (
         f'<fieldset class="stack"><legend>{escape(t("storage.where"))}</legend>{tiles}'
         f'<label class="choice"><input type="radio" name="place" value="{OTHER}"'
         f"{' checked' if chosen == OTHER else ''}><span><strong>{escape(t('storage.elsewhere'))}"
@@ -121,15 +160,18 @@ async def _page(
             f'type="text" autocomplete="off" spellcheck="false" placeholder="/mnt/disk/garage-lite"'
             f' value="{escape(folder)}"',
         )
-        + '</div></fieldset><div class="field">'
-        f'<label for="share">{escape(t("storage.share"))}</label>'
-        f'<input type="range" id="share" name="share" min="{PERCENT_MIN}"'
-        f' max="{PERCENT_MAX}" step="5"'
-        f' data-left="{LEFT_BYTES_MIN}" value="{escape(share)}" aria-describedby="share-hint">'
-        f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
-        f"{button(t('setup.next'))}</form>"
+        + "</div></fieldset>"
     )
-    return step_page(ctx, "storage", body, status=status, scripts=("storage.js",))
+
+
+def chosen_place(fields: Mapping[str, str]) -> str:
+    """Return the disk or folder that was chosen among `place_choices`."""
+    place = fields.get("place", "")
+    return fields.get("folder", "").strip().rstrip("/") if place == OTHER else place
+
+
+def is_folder(path: str) -> bool:
+    return path.startswith("/") and "\0" not in path and "/../" not in f"{path}/"
 
 
 def _options(
@@ -152,7 +194,7 @@ def _location_rank(place: DataLocation) -> int:
 
 
 def _disk_rank(disk: HostDisk) -> int:
-    if disk.state == "full" or disk.health == "failing":
+    if disk.state in ("full", disks.KEPT) or disk.health == "failing":
         return NO_PRESELECT_RANK
     return 0 if disk.state == "ours" else 6 if disk.kind == "sd" else 2
 

@@ -10,6 +10,7 @@ import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, inMinutes, number, percent, rate, relative, t } from "../texts.js";
 import { html, useState } from "../view.js";
+import { BackupSummary } from "./settings/backup.js";
 import { kitState } from "./settings/kit.js";
 
 const SPANS = ["hour", "day", "month"];
@@ -47,6 +48,7 @@ export function Panel() {
       <${Problems} problems=${current.troubles} reload=${result.reload} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${KitReminder} />
+      <${BackupSummary} />
       ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
       <${Nodes} nodes=${nodes} />
       ${workers.length > 0 && html`<${Workers} workers=${workers} />`}

@@ -1,5 +1,5 @@
-// The settings panel: recovery kit, alerts, bandwidth, password, sessions, audit log, updates,
-// host, appearance and node information.
+// The settings panel: backups, recovery kit, alerts, bandwidth, password, sessions, audit log,
+// updates, host, appearance and node information.
 import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { QueryResult, Tag } from "../parts/status.js";
@@ -9,6 +9,7 @@ import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../text
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
 import { Audit } from "./settings/audit.js";
+import { Backup } from "./settings/backup.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
@@ -18,7 +19,7 @@ const THEMES = ["", "light", "dark"];
 
 export const Panel = () => html`
   <${Title}>${t("shell.settings")}<//>
-  <div class="stack narrow"><${Kit} /><${Alerts} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
+  <div class="stack narrow"><${Backup} /><${Kit} /><${Alerts} /><${Bandwidth} /><${Password} /><${Sessions} /><${Audit} /><${Update} /><${Host} /><${Appearance} /><${About} /></div>`;
 
 function Appearance() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");

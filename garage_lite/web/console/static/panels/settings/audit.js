@@ -11,7 +11,8 @@ const describeAction = (action) => ({
   "POST /login": t("audit.login"), "POST /logout": t("audit.logout"),
   "POST /setup/claim": t("audit.claim"), "POST /api/password": t("audit.password"), "POST /api/update": t("audit.update"),
   "PUT /api/update": t("audit.upload"), "POST /api/box/clock": t("box.clock_set"), "POST /api/box/wifi": t("box.wifi"),
-  "POST /api/box/power": t("box.power"),
+  "POST /api/box/power": t("box.power"), "POST /api/backup/schedule": t("backup.set_up"), "POST /api/backup/off": t("backup.switch_off"),
+  "POST /setup/restore": t("restore.title"),
 })[action] ?? describeFileAction(action) ?? action;
 
 function describeFileAction(action) {

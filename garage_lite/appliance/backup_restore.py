@@ -1,0 +1,165 @@
+"""Restores a backup for the wizard, in the background.
+
+The restore writes the node's configuration to RESTORED_NAME, which no node reads. Once the data is
+whole, `commit` adopts the old password, finishes the wizard, and renames that file to garage.toml.
+The appliance also calls `commit` when it starts. After a power cut at any moment, the restore has
+therefore either finished, or it can be run again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import tomllib
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+from garage_lite.appliance.backup_search import BackupSearch, describe_backup, search
+from garage_lite.backup.destination import Destination
+from garage_lite.backup.host import Host
+from garage_lite.backup.restore import DataMissing, restore
+from garage_lite.backup.settings import CONFIG_NAME
+from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
+from garage_lite.core.health.backups import Progress
+from garage_lite.core.limits import MIB
+from garage_lite.core.net.rpc.identity import SECRET_NAME
+from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.node import RESTORE_MARKER
+from garage_lite.privileged.client import PrivilegedClient
+from garage_lite.privileged.protocol import BACKUPS, Refused
+from garage_lite.web.console.auth.account import ACCOUNT_NAME
+from garage_lite.web.console.state.context import Console
+from garage_lite.web.console.state.machine import FoundBackup, RestoreFailure, RestorePlan
+from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
+
+log = logging.getLogger(__name__)
+
+RESTORED_NAME: Final = f"{CONFIG_NAME}.restored"
+
+
+class BackupRestore:
+    """The appliance's `Restorer`. `start_node` starts the node from garage.toml, and
+    `addresses` are this machine's; see `Destination`."""
+
+    def __init__(
+        self,
+        console: Console,
+        addresses: Mapping[str, str | None],
+        start_node: Callable[[], Awaitable[None]],
+    ) -> None:
+        assert console.progress is not None
+        self._wizard, self._account, self._files = console.progress, console.account, console.files
+        self._privileged = console.privileged or PrivilegedClient()
+        self._search = BackupSearch(self._files, self._privileged)
+        self._addresses, self._start_node = addresses, start_node
+        self._directory = console.account.directory
+        self._restored = f"{self._directory}/{RESTORED_NAME}"
+        self._task: asyncio.Task[None] | None = None
+        self.progress: Progress | None = None
+        self.failure: RestoreFailure | None = None
+
+    async def find(self, disk: str = "") -> list[FoundBackup]:
+        return await self._search.find(disk)
+
+    async def find_in(self, folder: str) -> list[FoundBackup]:
+        found = await asyncio.to_thread(search, self._files, folder)
+        return found or [await asyncio.to_thread(describe_backup, self._files, folder)]
+
+    def start(self, plan: RestorePlan) -> None:
+        if self.progress is None:
+            self.progress, self.failure = Progress("verify"), None
+            self._task = asyncio.create_task(self._run(plan))
+
+    async def stop(self) -> None:
+        if self._task is not None:
+            await cancel_and_wait(self._task)
+
+    def discard(self) -> None:
+        """Forget an unfinished restore. This blocks. Raises OSError."""
+        if self._files.exists(self._restored):
+            self._files.remove(self._restored)
+            self._files.sync_directory(self._directory)
+
+    async def _run(self, plan: RestorePlan) -> None:
+        try:
+            if not await self.commit():
+                await self._restore(plan)
+                if not await self.commit():
+                    raise DataDirError(f"{plan.into} is gone. Was its disk unplugged?")
+            await self._start_node()
+        except DataMissing as error:
+            self.failure = RestoreFailure(error.cause, is_partial_possible=True)
+        except Refused as refused:
+            self.failure = RestoreFailure(refused.message, is_disk_gone=refused.code == "changed")
+        except (GarageLiteError, OSError) as error:
+            self.failure = RestoreFailure(str(error))
+        except Exception as error:
+            log.exception("The restore failed")
+            self.failure = RestoreFailure(f"An internal error: {error!r}")
+        finally:
+            self.progress = None
+        if self.failure is not None:
+            log.error("The restore failed: %s", self.failure.message)
+
+    async def _restore(self, plan: RestorePlan) -> None:
+        def report(progress: Progress) -> None:
+            self.progress = progress
+
+        if await asyncio.to_thread(self._files.exists, f"{self._directory}/{CONFIG_NAME}"):
+            raise Conflict("A node has been set up on this machine in the meantime.")
+        await asyncio.to_thread(self.discard)
+        backup = plan.backup
+        destination = Destination(self._restored, plan.into, addresses=self._addresses)
+        async with contextlib.AsyncExitStack() as stack:
+            root = ""
+            if backup.volume:
+                root = await stack.enter_async_context(self._search.mounted(backup.volume))
+            path = f"{root}{backup.path}".rstrip("/")
+            done = await restore(Host(), path, destination, report, partial=plan.partial)
+        if done.missing_blocks or not done.generation.is_complete:
+            await self._wizard.save_drafts(incomplete="yes")
+        if backup.volume and backup.path.startswith(f"/{BACKUPS}/"):
+            try:  # The restored node's schedule names this disk.
+                await self._privileged.call("attach_volume", volume=backup.volume)
+            except Refused as refused:
+                log.warning("The backup disk can't be mounted for writing: %s", refused.message)
+
+    async def commit(self) -> bool:
+        """Make a completely restored node this machine's node, and return whether there was one.
+
+        Raises GarageLiteError or OSError.
+        """
+        metadata_dir = await asyncio.to_thread(self._restored_metadata_dir)
+        if metadata_dir is None:
+            return False
+        account = f"{metadata_dir}/{ACCOUNT_NAME}"
+        if self._wizard.state is WizardState.CLAIMED:
+            if not await asyncio.to_thread(self._is_whole, metadata_dir):
+                return False
+            saved = await asyncio.to_thread(read_whole, self._files, account, MIB)
+            password = json.loads(saved or b"{}").get("password")
+            if password and not self._wizard.drafts.get("keep_password"):
+                await self._account.restore_password(password)
+                await self._wizard.save_drafts(old_password="yes")
+            await self._wizard.advance(WizardEvent.RESTORED)
+        await asyncio.to_thread(self._install, account)
+        return True
+
+    def _restored_metadata_dir(self) -> str | None:
+        text = read_whole(self._files, self._restored, MIB)
+        if text is None or self._files.exists(f"{self._directory}/{CONFIG_NAME}"):
+            return None
+        return str(tomllib.loads(text.decode())["metadata_dir"])
+
+    def _is_whole(self, metadata_dir: str) -> bool:
+        has_key = self._files.exists(f"{metadata_dir}/{SECRET_NAME}")
+        return has_key and not self._files.exists(f"{metadata_dir}/{RESTORE_MARKER}")
+
+    def _install(self, account: str) -> None:
+        if self._files.exists(account):  # An appliance keeps its account in its own directory.
+            self._files.remove(account)
+        self._files.rename(self._restored, f"{self._directory}/{CONFIG_NAME}")
+        self._files.sync_directory(self._directory)

@@ -1,0 +1,195 @@
+"""The other pages of a restore: choose where the data goes, follow the progress, see the result.
+
+The progress page reloads itself through a Refresh header, so it needs no script.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from html import escape
+from typing import Final
+
+from aiohttp import web
+
+from garage_lite.core.health.backups import Progress
+from garage_lite.privileged.protocol import Refused
+from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.machine import DataLocation, FoundBackup, Machine, RestorePlan
+from garage_lite.web.console.state.page import (
+    button,
+    checkbox,
+    disk_error_text,
+    document,
+    notice,
+    see_other,
+)
+from garage_lite.web.console.state.wizard_state import (
+    PROGRESS_PAGE,
+    RESTORE_PAGE,
+    WizardProgress,
+    WizardState,
+)
+from garage_lite.web.console.wizard import backup_choice, disks, storage
+from garage_lite.web.console.wizard.steps import step
+from garage_lite.web.i18n import size_text
+
+REFRESH_SECONDS: Final = 2
+
+
+def as_target(place: DataLocation, backup: FoundBackup) -> DataLocation:
+    """Return a location with the problem, if any, that it has as the target of a restore."""
+    problem = place.problem
+    if problem == "restoring":  # The restore reuses what its earlier attempt has written.
+        problem = ""
+    elif place.existing_node:
+        problem = "has_node"
+    elif not problem and place.free_bytes < backup.size:
+        problem = "small"
+    return replace(place, problem=problem, existing_node="")
+
+
+@step("storage")
+async def show(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    backup, failure = backup_choice.chosen_backup(progress), machine.restorer.failure
+    if backup is None:
+        return see_other(backup_choice.PATH)
+    wrong = ""
+    if failure is not None:
+        why = ctx.t("restore.disk_gone") if failure.is_disk_gone else failure.message
+        wrong = ctx.t("restore.failed", why=why)
+    elif progress.drafts.get("started"):
+        wrong = ctx.t("restore.interrupted")
+    return await _form(ctx, progress, machine, backup, wrong, progress.drafts.get("into", ""), 200)
+
+
+@step("storage")
+async def start(
+    ctx: RequestContext, progress: WizardProgress, machine: Machine
+) -> web.StreamResponse:
+    backup, fields = backup_choice.chosen_backup(progress), await ctx.form()
+    if backup is None:
+        return see_other(backup_choice.PATH)
+    path = storage.chosen_place(fields)
+    try:
+        if path.startswith(disks.CHOICE):
+            await _check_disk(ctx, backup, path)
+            path = await disks.prepare_disk(ctx, path, fields)
+    except Refused as refused:
+        wrong = disk_error_text(ctx, refused)
+        is_backup = refused.code == disks.HOLDS_BACKUP
+        return await _form(ctx, progress, machine, backup, wrong, path, holds_backup=is_backup)
+    if not storage.is_folder(path):
+        return await _form(ctx, progress, machine, backup, ctx.t("storage.no_path"), path)
+    problem = as_target(await machine.probe(path), backup).problem
+    if problem:
+        wrong = ctx.t(f"storage.{problem}", path=path)
+        return await _form(ctx, progress, machine, backup, wrong, path)
+    keep = fields.get("keep_password", "")
+    await progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")
+    machine.restorer.start(RestorePlan(backup, path, "partial" in fields))
+    return see_other(PROGRESS_PAGE)
+
+
+async def _check_disk(ctx: RequestContext, backup: FoundBackup, choice: str) -> None:
+    """Raise Refused before a whole disk is erased, if the restore could not use it."""
+    for disk in await disks.list_disks(ctx):
+        if disks.CHOICE + disk.id != choice:
+            continue
+        if disk.name in await _backup_disks(ctx, backup):
+            raise Refused("backup_source")
+        if disk.size < backup.size:
+            raise Refused("small")
+
+
+async def _backup_disks(ctx: RequestContext, backup: FoundBackup) -> set[str]:
+    """Return the present name of the disk with the backup; it can change when it is plugged in."""
+    if not backup.volume or ctx.console.privileged is None:
+        return {backup.disk} - {""}
+    try:
+        volumes = await ctx.console.privileged.volumes()
+    except Refused:
+        return {backup.disk}
+    return {volume.disk for volume in volumes if volume.id == backup.volume}
+
+
+async def _form(
+    ctx: RequestContext,
+    progress: WizardProgress,
+    machine: Machine,
+    backup: FoundBackup,
+    wrong: str,
+    picked: str,
+    status: int = 400,
+    *,
+    holds_backup: bool = False,
+) -> web.Response:
+    t, failure, source = ctx.t, machine.restorer.failure, await _backup_disks(ctx, backup)
+    places = [
+        replace(place, problem="backup_source")
+        if place.device in source and place.kind != "system"
+        else as_target(place, backup)
+        for place in await machine.locations()
+    ]
+    found = [
+        disk._replace(state=disks.KEPT) if disk.state == "ours" else disk
+        for disk in await disks.list_disks(ctx)
+        if disk.name not in source
+    ]
+    is_kept = bool(progress.drafts.get("keep_password"))
+    options = checkbox("keep_password", t("restore.keep_password"), checked=is_kept)
+    if failure is not None and failure.is_partial_possible:
+        options += checkbox("partial", t("restore.partial"))
+    body = (
+        f"{notice(wrong, 'bad') if wrong else ''}"
+        f'<section class="card">{backup_choice.summary(ctx, backup)}</section>'
+        f'<form class="card stack wide" method="post" action="{RESTORE_PAGE}">'
+        f"{storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)}"
+        f'<div class="stack">{options}<p class="hint">{escape(t("restore.hint"))}</p></div>'
+        f"{button(t('restore.start'))}</form>"
+        f'<p><a href="{backup_choice.PATH}">{escape(t("setup.back"))}</a></p>'
+    )
+    return document(ctx, t("restore.where"), body, status=status, back=RESTORE_PAGE)
+
+
+async def follow(ctx: RequestContext) -> web.StreamResponse:
+    """Show the progress, and then the result."""
+    wizard, machine, t = ctx.console.progress, ctx.console.machine, ctx.t
+    if wizard is None or machine is None:
+        return see_other("/")
+    if machine.restorer.progress is not None:
+        return _progress_page(ctx, machine.restorer.progress)
+    backup = backup_choice.chosen_backup(wizard)
+    if backup is None or machine.failure or wizard.state is not WizardState.DONE:
+        return see_other("/")
+    is_incomplete = bool(wizard.drafts.get("incomplete"))
+    password = "old" if wizard.drafts.get("old_password") else "new"
+    body = (
+        (notice(t("restore.incomplete"), "warn") if is_incomplete else "")
+        + f'<section class="card">{backup_choice.summary(ctx, backup)}</section>'
+        f"<p>{escape(t('restore.done_text'))} {escape(t(f'restore.password_{password}'))}</p>"
+        f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
+    )
+    return document(ctx, t("restore.done"), body, back=PROGRESS_PAGE)
+
+
+def _progress_page(ctx: RequestContext, progress: Progress) -> web.Response:
+    t, phase = ctx.t, ctx.t(f"backup.phase_{progress.phase}")
+    percent = 100 * progress.done // max(1, progress.total)
+    amount = t("restore.amount", percent=percent, size=size_text(ctx.language, progress.size))
+    body = (
+        f'<section class="card stack"><h2>{escape(phase)}</h2>'
+        f'<progress class="bar" max="100" value="{percent}" aria-label="{escape(phase)}">'
+        f"</progress><p>{escape(amount)}</p></section><p>{escape(t('restore.wait'))}</p>"
+    )
+    response = document(ctx, t("restore.running"), body, back=PROGRESS_PAGE)
+    response.headers["Refresh"] = str(REFRESH_SECONDS)
+    return response
+
+
+ROUTES: Final = (
+    Route("GET", RESTORE_PAGE, show),
+    Route("POST", RESTORE_PAGE, start, form=True),
+    Route("GET", PROGRESS_PAGE, follow),
+)
