@@ -46,6 +46,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_cluster.py",
         "tests/sim/cases/test_power_cut.py::test_power_cuts_lose_nothing_that_was_acknowledged",
         "tests/sim/cases/test_healing.py",
+        "tests/sim/cases/test_space.py::test_deleted_inline_objects_make_room[3]",
         "tests/sim/cases/test_dead_nodes.py",
         "tests/sim/cases/test_versioning_change.py::test_also_where_the_writer_and_its_replica_missed_the_change",
         "tests/sim/cases/test_long_reads.py::test_what_is_overwritten_meanwhile_is_read_to_its_end",

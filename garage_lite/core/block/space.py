@@ -30,6 +30,14 @@ def allocated_bytes(size: int) -> int:
     return -(-size // PAGE_BYTES) * PAGE_BYTES
 
 
+def is_worth_compacting(deleted_count: int, metadata_bytes: int) -> bool:
+    """Return whether so many deleted objects may have taken 1/64 of the metadata.
+
+    A compaction can rewrite all of the metadata, so a few deletions do not start one.
+    """
+    return deleted_count > 0 and 64 * deleted_count * PAGE_BYTES >= metadata_bytes
+
+
 def advice(*, freeing: bool, old_nodes: bool) -> str:
     """Return the sentences that tell a refused client how and when space comes back.
 

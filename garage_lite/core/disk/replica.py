@@ -27,6 +27,8 @@ Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
 
 _OBJECT: Final = int(Table.OBJECT)
+_DELETED_TABLES: Final = frozenset({Table.OBJECT, Table.K2V_ITEM})
+"""Tables in which a deletion can free much metadata."""
 _NOTIFIED_TABLES: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
 """Tables other than the object table whose changes trigger a notification."""
 
@@ -113,6 +115,8 @@ class Replica:
             return
         if not (deletes_only or decided or over_limit):
             self.check_limit(rows)
+        elif deletes_only and self.space is not None and self.space.limit is not None:
+            self.space.deleted_count += sum(one.key[TABLE_AT] in _DELETED_TABLES for one in changes)
         try:
             await self._commit(rows, deletes_only)
         except DiskFull as error:

@@ -21,7 +21,7 @@ from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.block.snapshot_hold import SnapshotHold
-from garage_lite.core.workers.block.usage import UsageWorker
+from garage_lite.core.workers.block.usage import LimitCompactionWorker, UsageWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import (
     PEER_BANDWIDTH,
@@ -98,6 +98,7 @@ class Workers:
         self.runner.add(EarlyCascadeWorker(tables, cascades, blocks.leases, store.clock))
         self.runner.add(ReclaimWorker(store, blocks.handoff.unreferenced))
         self.runner.add(UsageWorker(store.files, store.clock))
+        self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
 

@@ -300,3 +300,22 @@ def test_no_space_is_promised_for_a_refused_block() -> None:
         assert "about to come back" not in (await fill(sim, BLOCK, count))[1]
 
     simulate(test, 1)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_deleted_inline_objects_make_room(nodes: int) -> None:
+    async def test(cluster: Cluster) -> None:
+        first = cluster.nodes[0]
+        for sim in cluster.nodes:
+            await limit(sim)
+        start, _ = await fill(first, BLOCK)
+        await delete(first, 0)
+        await delete(first, 1)
+        await asyncio.sleep(MINUTE)
+        end, _ = await fill(first, 3000, start)
+        for number in range(start, end):
+            await delete(first, number)
+        await asyncio.sleep(MINUTE)
+        assert (await fill(first, 3000, end))[0] - end >= 0.7 * (end - start) > 20
+
+    simulate(test, nodes)

@@ -14,7 +14,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from garage_lite.core.block.space import PAGE_BYTES, SHORT_SECONDS, advice, is_low
+from garage_lite.core.block.space import (
+    PAGE_BYTES,
+    SHORT_SECONDS,
+    advice,
+    is_low,
+    is_worth_compacting,
+)
 from garage_lite.core.disk.block.directories import SmallState
 from garage_lite.core.errors import DiskFull, InvalidArgument
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
@@ -47,6 +53,8 @@ class StorageSpace:
         self.refusals = 0
         """Number of writes refused for lack of space since startup."""
         self.metadata_bytes: Callable[[], int] = lambda: 0
+        self.deleted_count = 0
+        """Objects and K2V items deleted under a limit since the metadata was last compacted."""
         self.has_old_peers: Callable[[], bool] = lambda: False
         """Returns whether a node of the cluster cannot take part in early deletion."""
         self._state = state
@@ -120,6 +128,14 @@ class StorageSpace:
         self.refusals += 1
         more = advice(freeing=self.is_freeing, old_nodes=self.has_old_peers())
         return DiskFull(f"{cause}. {more}")
+
+    @property
+    def needs_compaction(self) -> bool:
+        """Whether the limit is in the way of writes, and deleted rows may be the reason."""
+        has_refused = self._time() - self._refused_at < SHORT_SECONDS
+        return (has_refused or self.is_at_limit) and is_worth_compacting(
+            self.deleted_count, self.metadata_bytes()
+        )
 
     async def is_short(self) -> bool:
         """Return whether deleted data should be removed early. Raises StorageFailed."""

@@ -3,7 +3,7 @@ layout.
 
     resync           fetches missing blocks, and deletes or hands off surplus ones
     reclaim          deletes unreferenced blocks early if space is short
-    usage            recounts and saves the stored bytes for the storage limit
+    usage            counts the stored bytes for the storage limit, and compacts at the limit
     scrub            periodically verifies every block file
     presence         looks for missing block files after a start, and counts them
     rebalance        moves blocks between data directories; queues all blocks for resync

@@ -3,17 +3,21 @@
 The count is saved every few seconds, so a node enforces its limit from the moment that it starts. A
 crash loses the changes since the last save. The blocks are therefore recounted in the background
 after every start, and when a limit is set.
+
+Deleted rows count against the limit until they are compacted, so a node at its limit does not wait
+for the metadata store's own schedule.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.block.files import BlockFiles
+from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.ports import Clock
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -24,6 +28,8 @@ from garage_lite.core.workers.runtime.runner import (
 )
 
 SAVE_SECONDS: Final = 2.0
+COMPACT_POLL_SECONDS: Final = 5.0
+COMPACT_TRANQUILITY: Final = 4
 FULL_SPEED_US: Final = 10_000_000
 """A recount runs at full speed for this long, and then takes half of the disk's time."""
 
@@ -84,3 +90,33 @@ class UsageWorker:
         return WorkerProgress(
             freeform=() if self._space.counted.is_set() else ("counting the blocks",)
         )
+
+
+class LimitCompactionWorker:
+    """Compacts the metadata after deletions on a node that has reached its storage limit."""
+
+    name = "Storage limit compaction worker"
+
+    def __init__(
+        self, space: StorageSpace, compact: Callable[[], Awaitable[object]], clock: Clock
+    ) -> None:
+        self._space = space
+        self._compact = compact
+        self._clock = clock
+        self._pace = Tranquilizer()
+
+    async def work(self) -> StepResult:
+        if not self._space.needs_compaction:
+            return IDLE
+        begun_us, deleted_count = self._clock.monotonic_us(), self._space.deleted_count
+        await self._compact()
+        self._space.deleted_count -= deleted_count
+        rest_us = self._pace.rest_us(self._clock.monotonic_us() - begun_us, COMPACT_TRANQUILITY)
+        return StepResult(WorkerState.THROTTLED, max(rest_us, int(COMPACT_POLL_SECONDS * 1e6)))
+
+    async def wait(self) -> None:
+        await self._space.counted.wait()
+        await asyncio.sleep(COMPACT_POLL_SECONDS)
+
+    def progress(self) -> WorkerProgress:
+        return WorkerProgress()
