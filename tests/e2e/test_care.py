@@ -182,6 +182,21 @@ def test_it_says_how_long_data_will_be_on_the_move(
     expect(page.get_by_text("On, copying: 2 hours to go")).to_be_visible()
 
 
+def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):
+    status = client.ask("GET", "/v2/GetClusterStatus?details=true")
+    (here,) = status["nodes"]
+    off = {"id": "ab" * 32, "hostname": "attic", "isUp": False, "role": None, "draining": True}
+    status["nodes"].append({**here, **off, "layoutWaitsFor": "data"})
+    trackers = {one["id"]: {"ack": 2, "sync": 1, "syncAck": 1} for one in status["nodes"]}
+    moves = {"currentVersion": 2, "minAck": 2, "updateTrackers": trackers}
+    page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
+    page.route("**/v2/GetClusterLayoutHistory", lambda route: route.fulfill(json=moves))
+    page.goto(f"{node.url}/#/nodes")
+    moving = page.get_by_role("status").filter(has_text="Data is moving to layout 2")
+    expect(moving).to_contain_text("Off: attic. The change waits for attic: switch it on again.")
+    assert "attic" not in moving.inner_text().split("Still copying:")[1]
+
+
 def test_no_copies_are_promised_that_are_still_being_made(
     page: Page, node: ConsoleNode, client: Client
 ) -> None:
