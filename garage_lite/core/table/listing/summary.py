@@ -9,7 +9,7 @@ each segment of the range. If all replicas send the same digest for a segment, t
 hidden rows, and merging the listed rows gives the same listing as merging all rows. Every other
 segment is *disputed*. The coordinator reads it with its tombstones and repairs it.
 
-A segment begins at each object key whose checksum is divisible by KEYS_PER_SEGMENT. Replicas thus
+A segment begins at each object key whose hash is divisible by KEYS_PER_SEGMENT. Replicas thus
 cut a range at the same places, and a difference affects only the segment that it lies in.
 """
 
@@ -50,7 +50,8 @@ class SummaryRequest(NamedTuple):
 
 def starts_segment(stem: bytes) -> bool:
     """Return whether a segment begins with the object whose `object_prefix` is `stem`."""
-    return crc32(stem) % KEYS_PER_SEGMENT == 0
+    # A CRC is linear, so without the multiplication numbered keys would give very uneven segments.
+    return (crc32(stem) * 0x9E3779B1 >> 16 & 0xFFFF) % KEYS_PER_SEGMENT == 0
 
 
 def row_digest(key: bytes, value: bytes) -> int:
