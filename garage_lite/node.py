@@ -416,6 +416,7 @@ def _connect_space(
 ) -> None:
     replica.space = space
     space.metadata_bytes = metadata.stored_bytes
+    metadata.reclaim_early_if(lambda: space.is_near_limit)
     space.has_old_peers = lambda: not features.supports(Feature.EARLY_DELETION)
 
 

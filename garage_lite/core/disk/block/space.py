@@ -100,6 +100,11 @@ class StorageSpace:
         """Whether the limit leaves no room for a block of the default size."""
         return self.limit is not None and self.used_bytes + BLOCK_BYTES + PAGE_BYTES > self.limit
 
+    @property
+    def is_near_limit(self) -> bool:
+        """Whether so little is left under the limit that deleted data should be removed early."""
+        return is_low(self.left_bytes or 0, self.limit or 0)
+
     def fits(self, size: int) -> bool:
         """Return whether the limit allows `size` more bytes."""
         return self.limit is None or self.used_bytes + self._reserved_bytes + size <= self.limit
@@ -140,8 +145,7 @@ class StorageSpace:
     async def is_short(self) -> bool:
         """Return whether deleted data should be removed early. Raises StorageFailed."""
         if self._time() - self._measured_at >= _MEASURED_SECONDS:
-            near_limit = is_low(self.left_bytes or 0, self.limit or 0)
-            if near_limit or await self._disks_are_low():
+            if self.is_near_limit or await self._disks_are_low():
                 self._low_at = self._time()
             self._measured_at = self._time()
         return self._time() - max(self._low_at, self._refused_at) < SHORT_SECONDS

@@ -78,6 +78,8 @@ class Reclaimer:
         self._snapshots = snapshots
         self._replayed_wal = replayed_wal
         """Whether the WAL files from before the start may still be there."""
+        self.is_near_limit: Callable[[], bool] = lambda: False
+        """Returns whether the node has little space left under its storage limit."""
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._urgency: Urgency | None = None
@@ -142,7 +144,7 @@ class Reclaimer:
         self._timer = None
         sstables = self._live_files.manifest.sstables
         rows = sum([entry.rows for entry in sstables])
-        if self._is_low_on_space():
+        if self._is_low_on_space() or self.is_near_limit():
             urgency = Urgency.LOW_SPACE
         elif self._written - self._at_last_timer <= _IDLE_ROWS_MAX:
             urgency = Urgency.IDLE
@@ -155,7 +157,7 @@ class Reclaimer:
         else:
             self._idle_due_at = self._written + max(_CHANGED_ROWS_MIN, rows // _IDLE_DIVISOR)
         self._busy_due_at = self._written + rows // _BUSY_DIVISOR
-        if sstables or self._replayed_wal:
+        if sstables or self._replayed_wal or self.is_near_limit():
             self._urgency = urgency
             self._jobs.wake()
 
@@ -176,6 +178,7 @@ class Reclaimer:
         elif self._urgency is not None:
             urgency, self._urgency = self._urgency, None
             await self._retire_replayed_wal()
+            await self._flush_deletions_near_limit()
             await self._rewrite_worthwhile(urgency)
 
     async def _retire_replayed_wal(self) -> None:
@@ -185,6 +188,14 @@ class Reclaimer:
         if replayed and size < self._options.log_file_bytes and not self._is_low_on_space():
             await self._jobs.flush_now()
             await self._jobs.trim_spares()
+
+    async def _flush_deletions_near_limit(self) -> None:
+        """Flush a memtable with many deletions, since its dead rows count against the limit."""
+        active = self._memtables.active
+        if self.is_near_limit() and active.bytes >= self._options.dead_bytes_min:
+            deletions = list(active.rows.values()).count(None)
+            if deletions >= Urgency.LOW_SPACE.value * len(active):
+                await self._jobs.flush_now()
 
     async def _rewrite_all(self) -> NodeError | None:
         for _ in range(_PASSES_MAX):

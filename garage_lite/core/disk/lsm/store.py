@@ -505,6 +505,10 @@ class MetadataStore:
         only_there = [size for n, size in kept.items() if n not in self._live_files.opened]
         return CompactionReport(before, after, wal_bytes, sum(only_there))
 
+    def reclaim_early_if(self, is_near_limit: Callable[[], bool]) -> None:
+        """Free dead rows as eagerly as on a nearly full disk whenever `is_near_limit()` is true."""
+        self._compactor.reclaimer.is_near_limit = is_near_limit
+
     async def forget_damage(self) -> None:
         """Clear the recorded WAL damage and remove the quarantined WAL files.
 

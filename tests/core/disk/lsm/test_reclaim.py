@@ -101,6 +101,33 @@ def test_a_few_dead_rows_are_removed_only_on_request() -> None:
     run(scenario())
 
 
+def test_a_few_dead_rows_are_removed_near_the_storage_limit() -> None:
+    async def scenario() -> None:
+        store, model = await filled(SimFiles())
+        before = store.stored_bytes()
+        store.reclaim_early_if(lambda: True)
+        await delete(store, model, sorted(KEYS)[::10])
+        await asyncio.sleep(20)
+        assert before - store.stored_bytes() > 30 * 2000 and everything(store) == model
+        await store.close()
+
+    run(scenario())
+
+
+def test_deleted_rows_in_the_memtable_stop_counting_near_the_storage_limit() -> None:
+    async def scenario() -> None:
+        store = await open_store(SimFiles(), OPTIONS)
+        store.reclaim_early_if(lambda: True)
+        await store.commit([(key, bytes(500)) for key in KEYS[:50]])
+        await store.commit([(key, None) for key in KEYS[:50]])
+        assert store.stored_bytes() > 25_000
+        await asyncio.sleep(20)
+        assert store.stored_bytes() == 0
+        await store.close()
+
+    run(scenario())
+
+
 def test_deleting_slowly_rewrites_a_bounded_multiple_of_the_store() -> None:
     async def scenario() -> None:
         store, model = await filled(SimFiles())
