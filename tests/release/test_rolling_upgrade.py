@@ -234,3 +234,35 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
                 worker.check(node)
         lost = [k for k, body in load.written.items() if load.call(node, "GET", k).body != body]
         assert lost == []
+
+
+def test_versioning_is_enabled_in_a_mixed_cluster(cluster):
+    new, other, old = cluster.nodes
+    for node in (new, other):
+        node.stop()
+        node.tree = ROOT
+        node.start()
+    wait_until_healthy(cluster)
+
+    def call(node, method, bucket, name="", query="", body=b""):
+        with contextlib.closing(client_of(node, cluster.key)) as client:
+            return client.call(method, bucket, name, query, body)
+
+    def enable(bucket):
+        return call(new, "PUT", bucket, "", "versioning=", ENABLE_VERSIONING)
+
+    assert call(old, "PUT", BUCKET, "key", body=b"first").status == 200
+    old.stop()
+    refused = enable(BUCKET)
+    assert refused.status == 503 and old.id()[:16].encode() in refused.body, refused
+    assert b"Enabled" not in call(other, "GET", BUCKET, query="versioning=").body
+    assert call(new, "PUT", VERSIONED).status == 200
+    assert enable(VERSIONED).status == 200, "an empty bucket needs only a quorum"
+
+    old.start()
+    wait_until_healthy(cluster)
+    assert enable(BUCKET).status == 200
+    assert call(old, "PUT", BUCKET, "key", body=b"second").status == 200
+    for node in cluster.nodes:
+        assert call(node, "GET", BUCKET, "key").body == b"second"
+        assert call(node, "GET", BUCKET, "key", "versionId=null").body == b"first"
