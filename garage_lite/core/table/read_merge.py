@@ -9,7 +9,7 @@ replicas are known to share; see listing/summary.py.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
@@ -17,7 +17,6 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import (
     ObjectVersion,
     VersionKind,
-    live_versions,
     prunable_versions,
 )
 from garage_lite.core.model.rowkeys import (
@@ -132,6 +131,7 @@ def merge_responses(
     undecided = _undecided(responses.values(), merged, least if cut else None)
     undecided = frozenset(key for key in undecided if not _in_gap(key, gaps))
     _drop_superseded(merged, start)
+    _remove_stray_tombstones(merged, responses.values())
     lacking = {name: _missing_rows(response, merged) for name, response in responses.items()}
     lacking = {name: rows for name, rows in lacking.items() if rows}
     acceptors = _acceptors(responses, undecided)
@@ -200,23 +200,29 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
             versions = [ObjectVersion.decode(timestamp_of(key), rows[key]) for key in keys]
             for gone in prunable_versions(versions):
                 del rows[object_row(prefix, gone.timestamp)]
-            _remove_stray_tombstones(rows, keys, versions)
     return rows
 
 
 def _remove_stray_tombstones(
-    rows: dict[bytes, bytes], keys: Sequence[bytes], versions: Sequence[ObjectVersion]
+    merged: dict[bytes, bytes], responses: Collection[ReadResponse]
 ) -> None:
-    """Mark the tombstones above a live version as removed, as a replica does that has both.
+    """Mark a tombstone as removed if a replica that lacks it has an older version with an id.
 
-    A listing takes rows one at a time, and would otherwise consider the key deleted.
+    A replica that has both rows does the same. A listing takes rows one at a time, and would
+    otherwise consider the key deleted. The older version may lie beyond the merged range.
     """
-    if not any(version.is_tombstone for version in versions[:-1]):
-        return
-    kept = [version.timestamp for version in live_versions(list(versions)) if not version.null]
-    for key, version in zip(keys, versions, strict=True):
-        if kept and version.is_tombstone and version.timestamp > kept[-1] and key in rows:
-            rows[key] = version._replace(removed=True).encode()
+    for response in responses:
+        lacking = {
+            key[OBJECT_PREFIX]: (key, version)
+            for key in sorted(merged.keys() - response.rows.keys(), reverse=True)
+            if key[TABLE_AT] == Table.OBJECT
+            and (version := ObjectVersion.decode(timestamp_of(key), merged[key])).is_tombstone
+        }
+        for older, value in response.rows.items() if lacking else ():
+            if older[OBJECT_PREFIX] in lacking:
+                key, tombstone = lacking[older[OBJECT_PREFIX]]
+                if key < older and not ObjectVersion.decode(timestamp_of(older), value).null:
+                    merged[key] = tombstone._replace(removed=True).encode()
 
 
 def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:

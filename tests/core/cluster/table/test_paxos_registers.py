@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from garage_lite.core.cluster.table import service as table_service
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
+from garage_lite.core.disk import range_reads
 from garage_lite.core.errors import (
     CallerError,
     InvalidArgument,
@@ -231,7 +231,7 @@ def test_a_range_misses_nothing_that_is_learnt_while_it_is_read(
         ]
         value = made(1).encode()
         await w.members[0].plant(*(Update(key, value) for key in many))
-        monkeypatch.setattr(table_service, "asyncio", SimpleNamespace(sleep=lambda _: turn(1.0)))
+        monkeypatch.setattr(range_reads, "asyncio", SimpleNamespace(sleep=lambda _: turn(1.0)))
         reading = asyncio.create_task(
             w[0].rows.read(ReadOp.RANGE, start, start + b"\xff", len(many) * 2)
         )

@@ -22,13 +22,14 @@ from garage_lite.core.cluster.table.messages import (
 )
 from garage_lite.core.disk import range_reads
 from garage_lite.core.errors import DamagedRow, InvalidArgument, StorageFailed
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import (
     Table,
     after_prefix,
     in_bucket,
     object_name_of,
     object_prefix,
+    object_prefix_of,
     object_row,
     timestamp_of,
 )
@@ -37,6 +38,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.table.listing import chunks, summary
 from garage_lite.core.table.read_merge import merge_responses
 from garage_lite.core.table.specs import merge_rows
+from garage_lite.core.table.version_history import decode_versions
 from tests.core.store.listing.test_service import BUCKET, Model, version
 
 NAMES = [folder + b"%d" % n for folder in (b"", b"a/", b"a/\x00", b"b/") for n in range(4)]
@@ -56,6 +58,21 @@ class Store:
         value = value and merge_rows(key, self.rows.get(key), value)
         self.reads.written({key: value}, (), self.rows.get)
         self.rows[key] = value
+        self._remove_stray_tombstone(object_prefix_of(key))
+
+    def _remove_stray_tombstone(self, prefix: bytes) -> None:
+        """Mark a tombstone above a live version as removed, as a replica does."""
+        rows = [row for row in self.rows.items() if row[1] and row[0].startswith(prefix)]
+        stored = decode_versions(sorted(rows))
+        alive = live_versions(stored)
+        for one in stored:
+            if (
+                one.is_tombstone
+                and not one.removed
+                and alive
+                and one.timestamp > alive[-1].timestamp
+            ):
+                self.write(object_row(prefix, one.timestamp), one.as_removed().encode())
 
     def drop(self) -> None:
         self.reads.written({}, [(START[:2], after_prefix(START[:2]))], self.rows.get)
@@ -165,11 +182,11 @@ def change(stores: list[Store], random: Random, seed: int) -> None:
     """Write, remove or garbage-collect a version on all stores or on some."""
     name, number = random.choice(NAMES), random.randrange(4)
     fixed = Random(f"{seed} {name!r} {number}")  # the immutable fields of that version
-    floor = fixed.choice([Supersedes.NONE, Supersedes.NONE, Supersedes.ALL])
+    floor = fixed.choice([Supersedes.NONE, Supersedes.ALL])
     row = version(
         number,
         fixed.choice([VersionKind.INLINE, VersionKind.DELETE_MARKER]),
-        null=False,
+        null=floor is Supersedes.ALL,
         supersedes=floor,
         replaces=version(number - 1).timestamp if number == 3 and fixed.random() < 0.5 else None,
         removed=random.random() < 0.2,
@@ -290,8 +307,8 @@ async def test_replacements_on_different_replicas_uncover_a_hidden_version() -> 
     stores = [deleted(200), deleted(200)]
     for store, own, other in ((stores[0], 2, 3), (stores[1], 3, 2)):
         for row in (
-            version(1, null=False),
-            version(own, null=False, supersedes=Supersedes.ALL),
+            version(1),
+            version(own, supersedes=Supersedes.ALL),
             version(own + 2, null=False, replaces=version(other).timestamp),
         ):
             store.write(object_row(object_prefix(BUCKET, b"key"), row.timestamp), row.encode())
