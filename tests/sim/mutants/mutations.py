@@ -82,6 +82,7 @@ def _not_asked(original: Any) -> Any:
             key: value
             for key, value in answer.rows.items()
             if key[0] != Table.OBJECT
+            or not value  # a timestamp read returns only keys
             or not ObjectVersion.decode(timestamp_of(key), value).is_tombstone
         }
         return answer._replace(rows=rows)
@@ -137,7 +138,7 @@ QUORUMS: Final = (
         ("a lone write is read", "registers"),
         setting(QuorumRows, "_repair", _unrepaired),
     ),
-    Mutant("replicas hide tombstones", MANY, around(RowService, "read", _not_asked)),
+    Mutant("replicas hide tombstones", ("pairs", *MANY), around(RowService, "read", _not_asked)),
     Mutant("acknowledged before durable", ("power goes",), around(Replica, "apply", _undurable)),
     Mutant(
         "writes do not read the newest timestamp",

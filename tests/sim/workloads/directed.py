@@ -25,6 +25,7 @@ from tests.sim.harness.simulation import Run
 from tests.sim.harness.versions import writing_blindly
 from tests.sim.workloads.pairs import (
     NODES,
+    after_timestamp_read,
     by_pairs,
     forgetting,
     healed,
@@ -342,13 +343,18 @@ async def a_gateway_is_behind(run: Run) -> None:
         holding(run, LAYOUT, [behind]),
         holding(run, LAYOUT, range(behind), [behind]),
     )
+    # The first rejected request makes the node fetch the layout. That must be a write, because
+    # reads are also rejected for other reasons, so the write reads its timestamp before the move.
+    moved = asyncio.Event()
+    with after_timestamp_read(moved.wait):
+        writing = asyncio.create_task(client.put("a", small(run)))
+        await asyncio.sleep(1)
     await change(run, (3, 4, 5))
     await asyncio.sleep(MOVE_SECONDS + run.random.uniform(0, 3))
     for hold in hidden:
         hold.let_go()
-    # The first rejected request makes the node fetch the layout. Write first, because reads are
-    # also rejected for reasons other than an outdated layout.
-    await client.put("a", small(run))
+    moved.set()
+    await writing
     await client.get("b")
     for key in ("a", "b"):
         await run.client("new", 4).get(key)

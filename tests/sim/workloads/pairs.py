@@ -86,22 +86,31 @@ async def partly(run: Run, write: Step) -> None:
 
 
 @contextlib.contextmanager
-def isolated_after_read(run: Run, nodes: Sequence[int]) -> Iterator[None]:
+def after_timestamp_read(act: Callable[[], Awaitable[object]]) -> Iterator[None]:
+    """Run `act` between the two phases of every plain write."""
+    read = TableCoordinator.newest_clocks
+
+    async def read_then_act(self: TableCoordinator, prefixes: list[bytes]) -> dict[bytes, int]:
+        clocks = await read(self, prefixes)
+        await act()
+        return clocks
+
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr(TableCoordinator, "newest_clocks", read_then_act)
+        yield
+
+
+def isolated_after_read(run: Run, nodes: Sequence[int]) -> contextlib.AbstractContextManager[None]:
     """Isolate each of `nodes` once a write has read the newest timestamp.
 
     The write then reaches only its own node. If that were isolated earlier, it would reach none.
     """
-    read = TableCoordinator.newest_clocks
 
-    async def read_then_isolate(self: TableCoordinator, prefixes: list[bytes]) -> dict[bytes, int]:
-        clocks = await read(self, prefixes)
+    async def isolate() -> None:
         for node in nodes:
             run.cluster.isolate([node])
-        return clocks
 
-    with pytest.MonkeyPatch.context() as patching:
-        patching.setattr(TableCoordinator, "newest_clocks", read_then_isolate)
-        yield
+    return after_timestamp_read(isolate)
 
 
 def cut_links(run: Run) -> None:
