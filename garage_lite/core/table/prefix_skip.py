@@ -117,10 +117,10 @@ class PrefixSkipper:
         if self._table is Table.UPLOAD:
             return Upload.decode(value).state is UploadState.OPEN
         version = ObjectVersion.decode(timestamp_of(key), value)
-        if not self._newer.admit(version):
+        if not self._newer.admit(version) or version.is_tombstone:
             return False
         if self._fold.versions:
-            return not version.is_tombstone
+            return True
         self._decided = True
         return version.has_data
 

@@ -136,7 +136,8 @@ class ObjectPageBuilder:
                 raise StorageFailed(f"an object's row can't be read: {error}") from error
             if tag not in _TAGS:
                 raise StorageFailed(f"an object's row has a format of a newer version: {tag}")
-            if (flags & _REMOVED or stem == self._undecided) and not self._admit(stem, key, value):
+            is_special = flags & _REMOVED or kind == _DELETE_MARKER or stem == self._undecided
+            if is_special and not self._admit(stem, key, value):
                 self.dead_rows += 1
                 continue
             self._current_of = stem
@@ -156,11 +157,12 @@ class ObjectPageBuilder:
 
     def _admit(self, stem: bytes, key: bytes, value: bytes) -> bool:
         """Return whether this version is the current one, for a key whose newest version is
-        removed."""
+        removed or a delete marker. A tombstone does not cover the versions that it leaves live."""
         if stem != self._undecided:
             self._undecided = stem
             self._newer = LiveVersionFilter()
-        return self._newer.admit(ObjectVersion.decode(timestamp_of(key), value))
+        version = ObjectVersion.decode(timestamp_of(key), value)
+        return self._newer.admit(version) and not version.is_tombstone
 
     def _fits(self, item: bytes) -> bool:
         if self._left == 0:

@@ -73,10 +73,10 @@ class VersionClassifier:
     def is_listed(self, key: bytes, value: bytes) -> bool:
         """Raises StorageFailed if the row cannot be decoded."""
         version = ObjectVersion.decode(timestamp_of(key), value)
-        if not self._newer.admit(version):
-            return False
+        if not self._newer.admit(version) or version.is_tombstone:
+            return False  # A tombstone does not cover the versions that it leaves live.
         if self._versions:
-            return not version.is_tombstone
+            return True
         self.decided = True
         return version.has_data
 
