@@ -190,6 +190,8 @@ def _drop_superseded(rows: dict[bytes, bytes], start: bytes) -> dict[bytes, byte
     If `start` lies among the versions of a key, that key's versions are kept, because a version
     before `start` may replace the superseding one.
     """
+    if len({key[OBJECT_PREFIX] for key in rows}) == len(rows):
+        return rows  # In most listings every key has one row.
     by_name: dict[bytes, list[bytes]] = {}
     for key in rows:
         if key[TABLE_AT] == Table.OBJECT and key[OBJECT_PREFIX] >= start:
