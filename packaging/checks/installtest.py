@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Test installing, running, upgrading and removing the Debian package.
+"""Test installing, running, backing up, upgrading and removing the Debian package.
 
     python3 packaging/check.py installtest dist/garage-lite_0.1.0_amd64.deb
     python3 packaging/check.py installtest --key release.key dist/garage-lite_0.1.0_amd64.deb
@@ -45,6 +45,7 @@ CARETAKER_EXPOSURE_MAX: Final = 2.0
 CARETAKER: Final = "/run/garage-lite-caretaker.socket"
 CONSOLE: Final = "http://127.0.0.1"
 OBJECT: Final = "http://127.0.0.1:3900/kept/object"
+BACKUP: Final = "/mnt/garage-backup"
 SOURCE: Final = f"deb [trusted=yes] file:/opt/apt {repository.SUITE} {repository.COMPONENT}\n"
 SETTING: Final = "GARAGE_LITE_LOG=info"
 
@@ -247,6 +248,28 @@ class Stored(NamedTuple):
         _require(box.until(ANSWER_SECONDS_MAX, *self.get) == self.content, f"changed by {after}")
 
 
+def check_backup(box: Box, stored: Stored) -> None:
+    """The manual's steps work: a backup by root, one by the sandboxed service, and a restore."""
+    state = "/var/lib/garage-lite"
+    # Unlike the stored object, this one is large enough to have blocks.
+    large = [f"{OBJECT}-large" if word == OBJECT else word for word in stored.get]
+    box.run(*large, "-T", "/usr/bin/bash")
+    box.run("garage-lite", "backup", "create", BACKUP)
+    box.run("chown", "-R", "garage-lite:", BACKUP)
+    box.run("garage-lite", "backup", "schedule", BACKUP, "--every", "1d")
+    box.run("garage-lite", "backup", "run")
+    box.run("garage-lite", "backup", "verify", BACKUP)
+    box.run("systemctl", "stop", "garage-lite")
+    box.run("find", state, "-mindepth", "1", "-delete")
+    box.run("garage-lite", "backup", "restore", BACKUP, "--directory", state)
+    box.run("systemctl", "start", "garage-lite")
+    stored.check(box, "a backup and a restore")
+    box.run(*large, "-o", "/tmp/large")
+    box.run("cmp", "/tmp/large", "/usr/bin/bash")
+    box.run("garage-lite", "backup", "run")
+    print("  backed up and restored, the objects are there", flush=True)
+
+
 def upgrade_by_apt(box: Box) -> None:
     """Upgrade from the local repository only, because the container has no network."""
     own = ("-oDir::Etc::SourceList=/opt/apt.list", "-oDir::Etc::SourceParts=-")
@@ -279,6 +302,7 @@ def check_updates(root: Path) -> Stored:
         check_caretaker(box)
         password = set_up(box)
         stored = Stored(store_object(box), box.run("cat", "/etc/debian_version"))
+        check_backup(box, stored)
         box.run("sh", "-c", f"echo {SETTING} >> /etc/default/garage-lite")
         upgrade_by_apt(box)
         _require("0.0.1" not in box.run("dpkg-query", "--show", "garage-lite"), "not upgraded")
